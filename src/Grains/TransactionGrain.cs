@@ -97,11 +97,19 @@ internal sealed class TransactionGrain(
             return Refused(e.Message);
         }
 
+        var until = Environment.TickCount64 + Math.Min(waitMilliseconds, TransactionSubmission.MaxWait);
         var onDecided = audit.Watch(caller, id, request.Descriptor);
         var answer = Host is { } host
             ? await host.Submissions.SubmitAsync(
                 id, request, waitMilliseconds, submission.Until, onDecided, submission.TraceParent)
             : Away();
+        if (answer.Status == TransactionStatus.Committed && submission.Awaited is [_, ..])
+        {
+            string[] awaited = [.. submission.Participants.Intersect(submission.Awaited)];
+            var waiting = Host?.Submissions.AwaitAsync(id, awaited, until - Environment.TickCount64);
+            var unfinished = (waiting is null ? null : await waiting) ?? submission.Participants;
+            answer = answer with { Unfinished = unfinished, IsFinished = unfinished is [] };
+        }
 
         // The answer during a transfer of the leadership has the same status, but names no transaction.
         if (answer is { Status: TransactionStatus.Overloaded, Transaction: not null })

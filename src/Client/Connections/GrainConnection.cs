@@ -19,6 +19,8 @@ internal sealed class GrainConnection(IClusterConnection clusterConnection, IZNo
 
     public int Server => server;
 
+    public bool HasLinearizableReads { get; init; }
+
     /// <summary>Continues on the thread pool, because a grain call runs the program's filters and loggers.</summary>
     internal static ConfiguredTaskAwaitable LeaveSessionThread() =>
         Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);

@@ -15,7 +15,7 @@ internal sealed class GrainDialer(GrainKeeperClientOptions options) : IServerDia
         try
         {
             var info = await GrainInvoker.InvokeAsync(gateway, g => g.GetGrain<IServerInfoGrain>(0).GetInfo(), cancellationToken).ConfigureAwait(false);
-            return await OpenAsync(gateway, options, info.Server, cancellationToken).ConfigureAwait(false);
+            return await OpenAsync(gateway, options, info, cancellationToken).ConfigureAwait(false);
         }
         catch
         {
@@ -41,8 +41,13 @@ internal sealed class GrainDialer(GrainKeeperClientOptions options) : IServerDia
 
     /// <summary>Opens a virtual connection to a server's replica.</summary>
     /// <exception cref="ServerConnectionException">The server does not answer, or does not serve the tree.</exception>
-    internal static async Task<IServerConnection> OpenAsync(IClusterConnection clusterConnection, GrainKeeperClientOptions options, int server, CancellationToken cancellationToken)
+    internal static async Task<IServerConnection> OpenAsync(
+        IClusterConnection clusterConnection,
+        GrainKeeperClientOptions options,
+        ServerInfo info,
+        CancellationToken cancellationToken)
     {
+        var server = info.Server;
         var key = ServerGrainKey.Format(options.Tree, new ServerId(server));
         var name = ProcessName.Of(options);
         var description = new VirtualConnectionOptions(name.Application!, options.MaxWritesInFlight)
@@ -52,6 +57,9 @@ internal sealed class GrainDialer(GrainKeeperClientOptions options) : IServerDia
         var number = await GrainInvoker.InvokeAsync(clusterConnection, g => g.GetGrain<IZNodeTreeGrain>(key).OpenConnection(description), cancellationToken).ConfigureAwait(false);
         return number >= 0
             ? new GrainConnection(clusterConnection, clusterConnection.Grains.GetGrain<IZNodeTreeGrain>(key), server, number)
+            {
+                HasLinearizableReads = !info.Version.StartsWith("0.1.0", StringComparison.Ordinal),
+            }
             : throw new ServerConnectionException($"tree '{options.Tree}' is not running on server {server} (yet)");
     }
 }
@@ -70,7 +78,8 @@ internal sealed class ClusterClientDialer(GrainKeeperClientOptions options, IGra
         // Start the rotation at the server that answered GetInfo, because it is nearby, perhaps in the same process.
         var servers = info.Servers.Select(s => s.Id).Order().ToList();
         var turn = (uint)Interlocked.Increment(ref _dialed) + (uint)Math.Max(servers.IndexOf(info.Server), 0);
-        return await GrainDialer.OpenAsync(gateway, options, servers.Count > 0 ? servers[(int)(turn % (uint)servers.Count)] : info.Server, cancellationToken).ConfigureAwait(false);
+        info = servers.Count > 0 ? info with { Server = servers[(int)(turn % (uint)servers.Count)] } : info;
+        return await GrainDialer.OpenAsync(gateway, options, info, cancellationToken).ConfigureAwait(false);
     }
 
     public async Task<IServerRpcClient> OpenRpcClientAsync(ServerEndpoint endpoint, CancellationToken cancellationToken) => await GrainRpcClient.OpenAsync(new ClusterClientConnection(grains), cancellationToken).ConfigureAwait(false);

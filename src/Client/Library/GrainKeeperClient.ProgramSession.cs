@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.Jute;
@@ -9,7 +10,7 @@ namespace GrainKeeper.Client;
 public sealed partial class GrainKeeperClient : IProgramSession
 {
     // Not the clock of the options, which a test may have stopped.
-    private readonly RecordWriteGroups _writeGroups = new(TimeProvider.System);
+    private readonly RecordWriteGroups _writeGroups = new(ProgramContext.Time);
 
     IGrainKeeperClient IProgramSession.Client => this;
 
@@ -28,7 +29,9 @@ public sealed partial class GrainKeeperClient : IProgramSession
     bool IProgramSession.IsSessionEnded => IsSessionEnded;
 
     async Task<IProgramSession> IProgramSession.ReopenAsync(CancellationToken cancellationToken) =>
-        await ReopenAsync(cancellationToken).ConfigureAwait(false);
+        await ReopenAsync(cancellationToken).OnPool();
+
+    void IProgramSession.Run(Func<Task> work) => _ = _session.Scheduler.RunOnPoolAsync(work);
 
     /// <summary>Reads a stat that may show later writes of the session, which therefore do not wait for it.</summary>
     internal async Task<Stat?> StatWithoutBlockingAsync(string path)

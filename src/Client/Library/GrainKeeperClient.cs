@@ -120,15 +120,15 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
         GrainKeeperClientOptions options, IServerDialer dialer, Random random, CancellationToken cancellationToken)
     {
         options.Validate();
-        var client = Start(options, dialer, random);
+        var client = Start(options, dialer, random, ProgramContext.Active?.Scheduler);
         try
         {
-            await client.ConnectedAsync(cancellationToken).ConfigureAwait(false);
+            await client.ConnectedAsync(cancellationToken).OnPool();
             return client;
         }
         catch
         {
-            await client.DisposeAsync().ConfigureAwait(false);
+            await client.DisposeAsync().OnPool();
             throw;
         }
     }
@@ -138,13 +138,16 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     {
         try
         {
-            await _session.FirstConnected.WaitAsync(_options.ConnectTimeout, _options.TimeProvider, cancellationToken).ConfigureAwait(false);
+            await FirstAsync().WaitAsync(_options.ConnectTimeout, _options.TimeProvider, cancellationToken).OnPool();
         }
         catch (TimeoutException)
         {
             throw new ConnectionLossException(
                 $"no server accepted a session within {_options.ConnectTimeout.TotalSeconds:0.###} s ({_session.Failures}): check that the servers run, that a majority of them is up, and that the ports are their gateway or client ports");
         }
+
+        // WaitAsync would observe the session's task outside of a ProgramContext.
+        async Task FirstAsync() => await _session.FirstConnected.OnPool();
     }
 
     /// <inheritdoc/>
@@ -326,7 +329,7 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     public async ValueTask DisposeAsync()
     {
         _writeGroups.Flush();
-        await TransactionCleaner.DisposeAsync().ConfigureAwait(false);
+        await TransactionCleaner.DisposeAsync().OnPool();
         await _session.DisposeAsync().ConfigureAwait(KeepsContext);
         await _transactions.DisposeAsync().ConfigureAwait(false);
     }
@@ -374,7 +377,8 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     /// <summary>Opens another session with the same options and identities.</summary>
     internal async Task<GrainKeeperClient> ReopenAsync(CancellationToken cancellationToken)
     {
-        var client = await ConnectAsync(_options with { RenewSession = false, StateChanged = null }, _dialer, Random.Shared, cancellationToken).ConfigureAwait(false);
+        var options = _options with { RenewSession = false, StateChanged = null };
+        var client = await ConnectAsync(options, _dialer, ProgramContext.Random, cancellationToken).OnPool();
         try
         {
             foreach (var identity in _session.GetTransactionCredentials())

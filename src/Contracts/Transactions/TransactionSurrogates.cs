@@ -106,6 +106,7 @@ internal struct TransactionAnswerSurrogate
     [Id(12)] public byte[][]? SpareSeals;
     [Id(13)] public bool IsFinished;
     [Id(14)] public bool IsFinishing;
+    [Id(15)] public string[]? Unfinished;
 }
 
 [RegisterConverter]
@@ -122,6 +123,7 @@ internal sealed class TransactionAnswerConverter : IConverter<TransactionAnswer,
         SpareSeals = surrogate.SpareSeals ?? [],
         IsFinished = surrogate.IsFinished,
         IsFinishing = surrogate.IsFinishing,
+        Unfinished = surrogate.Unfinished ?? [],
     };
 
     public TransactionAnswerSurrogate ConvertToSurrogate(in TransactionAnswer value) => new()
@@ -141,6 +143,7 @@ internal sealed class TransactionAnswerConverter : IConverter<TransactionAnswer,
         SpareSeals = value.SpareSeals,
         IsFinished = value.IsFinished,
         IsFinishing = value.IsFinishing,
+        Unfinished = value.Unfinished,
     };
 }
 
@@ -247,6 +250,7 @@ internal struct TransactionSubmissionSurrogate
     [Id(8)] public int LockWait;
     [Id(9)] public int VoteTimeout;
     [Id(10)] public string? TraceParent;
+    [Id(11)] public string[]? Awaited;
 }
 
 [RegisterConverter]
@@ -260,6 +264,7 @@ internal sealed class TransactionSubmissionConverter : IConverter<TransactionSub
         LockWait = surrogate.LockWait,
         VoteTimeout = surrogate.VoteTimeout,
         TraceParent = surrogate.TraceParent,
+        Awaited = surrogate.Awaited ?? [],
     };
 
     public TransactionSubmissionSurrogate ConvertToSurrogate(in TransactionSubmission value) => new()
@@ -275,6 +280,7 @@ internal sealed class TransactionSubmissionConverter : IConverter<TransactionSub
         LockWait = value.LockWait,
         VoteTimeout = value.VoteTimeout,
         TraceParent = value.TraceParent,
+        Awaited = value.Awaited,
     };
 }
 

@@ -30,6 +30,11 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
     /// <summary>Whether all participants have carried the decision out.</summary>
     public bool IsEnded { get; private set; }
 
+    /// <summary>The names of the participants that may not have carried the decision out.</summary>
+    public string[] ListUnfinished() => IsEnded || Descriptor is null
+        ? []
+        : [.. Descriptor.Participants.Where((_, i) => !_acknowledged[i]).Select(p => p.Name)];
+
     /// <summary>Whether a promotion or restore may have lost the decision. No record then proves no abort.</summary>
     public bool MayHaveLostRecords { get; init; }
 

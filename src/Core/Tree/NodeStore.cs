@@ -11,6 +11,8 @@ internal sealed partial class NodeStore
 {
     public const int None = -1;
 
+    private const int MinBarrierName = 48;
+
     private readonly PathTable _paths = new();
     private readonly ChunkedArray<TreeNode> _nodes = new();
     private readonly ValueArena _values = new();
@@ -47,6 +49,9 @@ internal sealed partial class NodeStore
 
     public AutoDeletedNodes AutoDeleted => _specials;
 
+    /// <summary>The nodes that are named like commit barriers. Some may no longer be <see cref="IsLive"/>.</summary>
+    public HashSet<int> Barriers { get; } = [];
+
     public ref TreeNode this[int index] => ref _nodes[index];
 
     /// <summary>The sorted children of those nodes for which they were requested.</summary>
@@ -60,6 +65,9 @@ internal sealed partial class NodeStore
         var slash = path.LastIndexOf((byte)'/');
         return slash <= 0 ? "/"u8 : path[..slash];
     }
+
+    /// <summary>Whether a name or its start is that of a commit barrier, which keeps a holder's place.</summary>
+    public static bool IsBarrierName(ReadOnlySpan<byte> name) => name.StartsWith("_tx_"u8);
 
     /// <summary>Whether a path is that of a descendant of a node other than the root.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
@@ -337,6 +345,11 @@ internal sealed partial class NodeStore
         AddSubtreeToTotals(child, 1);
         _orders?.Added(parent, child);
         _lists?.Forget(parent);
+        if (_paths.LengthOf(child) > MinBarrierName && NameOf(child) is { Length: >= MinBarrierName } name
+            && IsBarrierName(name))
+        {
+            Barriers.Add(child);
+        }
     }
 
     /// <summary>Removes a node that has no children.</summary>
@@ -394,6 +407,7 @@ internal sealed partial class NodeStore
         ref var node = ref _nodes[index];
         Invariant.That(FirstChildOf(index) == None, $"a node with {NumChildrenOf(index)} children is removed");
         Digest?.Remove(index);
+        Barriers.Remove(index);
         _orders?.Forget(index);
         if (node.Parent != None)
         {

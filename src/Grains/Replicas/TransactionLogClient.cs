@@ -69,6 +69,10 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
     }
 
     /// <inheritdoc/>
+    public void ReleaseBarriers(long incarnation, TransactionId id) =>
+        post(new TransactionLogRequest.ReleaseBarriers(EpochOf(incarnation), id));
+
+    /// <inheritdoc/>
     public Task ApplyAsync(TransactionId id, long incarnation, ReadOnlyMemory<byte> redo) => FinishAsync(id, incarnation, commit: true);
 
     /// <inheritdoc/>
@@ -108,6 +112,17 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
                 break;
             case TransactionLogEvent.LeadershipEnded leadershipEnded:
                 End(leadershipEnded.Epoch);
+                break;
+            case TransactionLogEvent.CoordinatorAwaited awaited:
+                _hosts.ForEach(host => host.OnCoordinatorAwaited(awaited.Key));
+                break;
+            case TransactionLogEvent.WorkerAwaited awaited:
+                logger.LogWarning(
+                    "The lock {Lock} in tree {Tree} waits for a recovery worker to finish transaction {Id}: run a "
+                        + "program with AddGrainKeeperTransactions, and check the databases that 'gk tx list' names",
+                    awaited.Lock,
+                    tree,
+                    awaited.Record);
                 break;
             default:
                 logger.LogError("Unknown event {Event} of atomic commit", transactionLogEvent.GetType().Name);
@@ -236,6 +251,9 @@ internal interface ILeadershipListener
 
     /// <summary>The tree has an established leader, which is this server or the one that it follows: participants that did not answer before may answer now.</summary>
     void OnLeaderAvailable();
+
+    /// <summary>See <see cref="TransactionLogEvent.CoordinatorAwaited"/>.</summary>
+    void OnCoordinatorAwaited(TransactionRoleKey tree);
 }
 
 /// <summary>The result of a request to a tree's transaction log.</summary>

@@ -38,6 +38,11 @@ internal interface ITransactionRecordLog
         return Task.FromResult(true);
     }
 
+    /// <summary>Lets a tree delete the commit barriers of a transaction that has finished.</summary>
+    void ReleaseBarriers(long incarnation, TransactionId id)
+    {
+    }
+
     /// <summary>The memory of the records; 0 if their tree counts it. Thread-safe.</summary>
     long Bytes => 0;
 }
@@ -73,4 +78,7 @@ internal sealed class TransactionHostLeadershipListener(TransactionHost host, Zx
 
     /// <inheritdoc/>
     public void OnLeaderAvailable() => leaderAvailable();
+
+    /// <inheritdoc/>
+    public void OnCoordinatorAwaited(TransactionRoleKey tree) => host.AskWhetherFinished(tree);
 }

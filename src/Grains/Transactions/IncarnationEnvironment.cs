@@ -91,6 +91,9 @@ internal sealed class IncarnationEnvironment(TransactionHost host, ITransactionR
         Continue(ReleaseAsync(role), done ?? (static _ => { }));
 
     /// <inheritdoc/>
+    public void ReleaseBarriers(TransactionId id) => log.ReleaseBarriers(number, id);
+
+    /// <inheritdoc/>
     public void FindRemovalReason(HostedTransactionRole role, ParticipantId participant, Action<string?> done) =>
         Continue(FindRemovalReasonAsync(role.Key.Id, participant), done);
 

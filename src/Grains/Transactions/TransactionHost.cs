@@ -108,6 +108,10 @@ internal sealed class TransactionHost : IAsyncDisposable
     public void NotifyLeaderAvailable(Func<TransactionId, TransactionDescriptor?, bool> concerns) =>
         _executor.Post(() => Incarnation?.OnLeaderAvailable(concerns));
 
+    /// <summary>See <see cref="HostIncarnation.AskWhetherFinished"/>. Thread-safe.</summary>
+    public void AskWhetherFinished(TransactionRoleKey tree) =>
+        _executor.Post(() => Incarnation?.AskWhetherFinished(tree));
+
     /// <summary>Receives messages of other roles. Thread-safe.</summary>
     /// <returns>False if too many bytes are queued: the messages are lost.</returns>
     public bool TryDeliver(IReadOnlyList<TransactionDelivery> messages, int bytes)

@@ -82,9 +82,42 @@ internal sealed class TransactionSubmissionService(TransactionHost host)
             }
 
             var isEnded = role.Machine is CoordinatorStateMachine { IsEnded: true };
-            return known with { IsFinished = isEnded, IsFinishing = !isEnded };
+            var unfinished = (role.Machine as CoordinatorStateMachine)?.ListUnfinished() ?? [];
+            return known with { IsFinished = isEnded, IsFinishing = !isEnded, Unfinished = unfinished };
         });
-        return answer ?? await WaitAsync(id, caller, wait);
+        if (answer is not null)
+        {
+            return answer;
+        }
+
+        answer = await WaitAsync(id, caller, wait);
+        return answer.Status == TransactionStatus.Committed ? await GetOutcomeAsync(id, 0) : answer;
+    }
+
+    /// <summary>Waits for at most <paramref name="wait"/> ms until some participants have applied a commit.</summary>
+    /// <returns>All participants that have not applied it; null if this server no longer knows.</returns>
+    public async Task<string[]?> AwaitAsync(TransactionId id, string[] awaited, long wait)
+    {
+        var result = new TaskCompletionSource<string[]?>(TaskCreationOptions.RunContinuationsAsynchronously);
+        Action<string[]?> done = result.SetResult;
+        var coordinator = await host.InvokeAsync(() =>
+        {
+            var role = host.Incarnation?.Find(new TransactionRoleKey(id, TransactionRole.Coordinator));
+            role?.Await(awaited, done);
+            return role;
+        });
+        if (coordinator is null)
+        {
+            return null;
+        }
+
+        await ((Task)result.Task).WaitAsync(TimeSpan.FromMilliseconds(Math.Max(wait, 0)))
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return await (result.Task.IsCompleted ? result.Task : host.InvokeAsync(() =>
+        {
+            coordinator.EndWaits(done);
+            return result.Task;
+        }).Unwrap());
     }
 
     /// <summary>

@@ -23,6 +23,7 @@ public static class TransactionCallCodec
         writer.ManyBytes(answer.SpareSeals);
         writer.Bool(answer.IsFinished);
         writer.Bool(answer.IsFinishing);
+        writer.Texts(answer.Unfinished);
     }
 
     /// <summary>Reads the fields.</summary>
@@ -38,6 +39,7 @@ public static class TransactionCallCodec
             SpareSeals = reader.ManyBytes(),
             IsFinished = reader.Bool(),
             IsFinishing = reader.Bool(),
+            Unfinished = reader.Texts(),
         };
 
     /// <summary>Writes the fields.</summary>
@@ -54,6 +56,7 @@ public static class TransactionCallCodec
         writer.Int(submission.LockWait);
         writer.Int(submission.VoteTimeout);
         writer.Text(submission.TraceParent);
+        writer.Texts(submission.Awaited);
     }
 
     /// <summary>Reads the fields.</summary>
@@ -66,6 +69,7 @@ public static class TransactionCallCodec
             LockWait = reader.Int(),
             VoteTimeout = reader.Int(),
             TraceParent = reader.OptionalText(),
+            Awaited = reader.Texts(),
         };
 
     /// <summary>Writes the fields.</summary>

@@ -56,6 +56,12 @@ public sealed record TransactionAnswer(
     /// <summary>For a query: a participant may not have applied it yet. False from servers up to 0.4.0.</summary>
     public bool IsFinishing { get; init; }
 
+    /// <summary>
+    /// For a query, and a commit with <see cref="TransactionSubmission.Awaited"/>: the participants that may not have
+    /// applied it. Such a commit also has <see cref="IsFinished"/>. Empty from servers up to 0.5.0.
+    /// </summary>
+    public string[] Unfinished { get; init; } = [];
+
     /// <summary>Whether <see cref="Leader"/> means server 0.</summary>
     public bool IsLeaderZero { get; init; }
 

@@ -38,4 +38,7 @@ public sealed record TransactionSubmission(
 
     /// <summary>The caller's tracing span as a W3C <c>traceparent</c>, or null. 0.3.0 ignores it.</summary>
     public string? TraceParent { get; init; }
+
+    /// <summary>The participants that should apply a commit before the answer is sent. 0.5.0 ignores it.</summary>
+    public string[] Awaited { get; init; } = [];
 }

@@ -1,4 +1,5 @@
 using System.Transactions;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Contracts.Transactions;
@@ -13,6 +14,7 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
     : IClassFixture<ShopWorkers>
 {
     private static readonly TimeSpan Limit = TimeSpan.FromMinutes(2);
+    private static readonly TransactionSettings Impatient = new() { Timeout = TimeSpan.FromMilliseconds(200) };
     private static readonly string[] _ways = ["tree", "trees", "connection", "connection and trees", "scope"];
     private static readonly Dictionary<int, bool> _hasLost = [];
     private readonly int _order = shop.NextOrder();
@@ -103,7 +105,7 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
         await using var client = await ConnectAsync();
         var held = await AcquireAsync(kind, client);
         var next = AcquireAsync(kind == "writer" ? "reader" : kind, workers.Client);
-        await using var transaction = await client.Transactions.BeginAsync();
+        await using var transaction = await client.Transactions.BeginAsync(Impatient);
         transaction.Require(held).Enlist(new SlowDatabase(() => throw new IOException("it is down")));
         Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
         await client.DisposeAsync();
@@ -124,33 +126,6 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
         // A worker of 0.4.0 drops the list of barriers, so the contender has to delete this one.
         await store.WriteAsync(found.Id, found.Record with { Databases = [], Barriers = null });
         await using var acquired = await next.WaitAsync(Limit);
-    }
-
-    [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public async Task Transaction_aborts_if_it_began_before_a_commit_of_its_holding_was_visible(bool enlists)
-    {
-        var client = workers.Client;
-        await using var held = await AcquireAsync("lock", client);
-        await using var first = await client.Transactions.BeginAsync();
-        first.Require(held).Enlist(new SlowDatabase(() => throw new IOException("it is down")));
-        Assert.IsType<TransactionOutcome.Committed>(await first.CommitAsync());
-        var early = await client.Transactions.BeginAsync();
-        Assert.Matches("^Aborted.*old values", $"{await CommitAsync()}");
-
-        var found = await client.EnlistedTransactions.ListAsync().SingleAsync(t => t.Record.Transaction == first.Id);
-        await client.EnlistedTransactions.WriteAsync(found.Id, found.Record with { Databases = [] });
-        await Eventually.Is(async () => await CommitAsync() is TransactionOutcome.Committed, "a later commit");
-        Assert.Matches("^Aborted.*old values", $"{await CommitAsync(early)}");
-        Assert.IsType<TransactionOutcome.Committed>(await CommitAsync());
-
-        async Task<TransactionOutcome> CommitAsync(TransactionBuilder? begun = null)
-        {
-            await using var next = (begun ?? await client.Transactions.BeginAsync()).Require(held);
-            _ = enlists ? next.Enlist(new SlowDatabase(() => Task.CompletedTask)) : next.Tree("root");
-            return await next.CommitAsync();
-        }
     }
 
     [Fact]
@@ -178,27 +153,6 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
             await using var next = await AcquireAsync("lock", workers.Client).WaitAsync(Limit);
             prepared = await shop.CountPreparedAsync();
         }
-    }
-
-    [Fact]
-    public async Task Transaction_aborts_while_the_outcome_of_an_earlier_one_of_its_holding_is_unknown()
-    {
-        var client = workers.Client;
-        using var cancel = new CancellationTokenSource();
-        await using var held = await AcquireAsync("lock", client);
-        await using var first = await client.Transactions.BeginAsync();
-        var vote = new TaskCompletionSource();
-        first.Require(held).Enlist(new SlowDatabase(() => Task.CompletedTask, () => vote.Task));
-        var waiting = first.CommitAsync(cancel.Token);
-        await cancel.CancelAsync();
-        vote.SetResult();
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => waiting);
-        Assert.Matches("^Aborted.*old values", $"{await CommitAsync()}");
-        Assert.IsType<TransactionOutcome.Committed>(await first.CommitAsync());
-        Assert.IsType<TransactionOutcome.Committed>(await CommitAsync());
-
-        async Task<TransactionOutcome> CommitAsync() =>
-            await (await client.Transactions.BeginAsync()).Require(held).Tree("root").CommitAsync();
     }
 
     [Fact]
@@ -233,6 +187,123 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
         commit.SetResult();
         await disposing;
         Assert.False(await HasBarrierAsync(Queue));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Holding_is_lost_if_its_commit_ends_before_a_database_has_applied_it(bool enlists)
+    {
+        var client = workers.Client;
+        await using var held = await AcquireAsync("lock", client);
+        await using var first = await client.Transactions.BeginAsync(Impatient);
+        first.Require(held).Enlist(new SlowDatabase(() => throw new IOException("it is down")));
+        await first.CommitOrThrowAsync();
+        Assert.True(held.Lost.IsCancellationRequested);
+        await Eventually.Is(
+            async () => (await Gk.RunAsync(workers.Server, ["locks", Queue], string.Empty)).Output
+                .Contains("warning: it waits for a recovery worker", StringComparison.Ordinal),
+            "the warning of gk locks");
+
+        var found = await client.EnlistedTransactions.ListAsync().SingleAsync(t => t.Record.Transaction == first.Id);
+        await client.EnlistedTransactions.WriteAsync(found.Id, found.Record with { Databases = [], Barriers = null });
+        await Eventually.Is(async () => !await HasBarrierAsync(Queue), "the deletion of the barrier by the servers");
+        await using var next = (await client.Transactions.BeginAsync()).Require(held);
+        _ = enlists ? next.Enlist(new SlowDatabase(() => Task.CompletedTask)) : next.Tree("root");
+        var error = await Assert.ThrowsAsync<CommitAbortedException>(() => next.CommitOrThrowAsync());
+        Assert.IsType<LockLostException>(error.InnerException);
+    }
+
+    [Fact]
+    public async Task Leader_campaigns_again_after_a_commit_that_its_lost_leadership_has_aborted()
+    {
+        var terms = 0;
+        using var stop = new CancellationTokenSource();
+        var election = new LeaderElection(workers.Client, Queue);
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => election.RunAsync(default, Lead, stop.Token));
+        Assert.Equal(2, terms);
+
+        async Task Lead(Holding held, CancellationToken end)
+        {
+            await (++terms == 1 ? workers.Client.DeleteAsync(held.Path, -1, stop.Token) : Task.CompletedTask);
+            var transaction = await workers.Client.Transactions.BeginAsync(null, stop.Token);
+            await transaction.Require(held).Tree("root").CommitOrThrowAsync(stop.Token);
+            await stop.CancelAsync();
+        }
+    }
+
+    [Fact]
+    public async Task Holding_survives_a_short_outage_of_a_database_after_the_decision()
+    {
+        var attempts = 0;
+        await using var held = await AcquireAsync("lock", workers.Client);
+        await using var transaction = (await workers.Client.Transactions.BeginAsync()).Require(held);
+        transaction.Enlist(new SlowDatabase(() => ++attempts < 3 ? throw new IOException() : Task.CompletedTask));
+        await transaction.CommitOrThrowAsync();
+        Assert.Equal((3, false, false), (attempts, held.Lost.IsCancellationRequested, await HasBarrierAsync(Queue)));
+    }
+
+    [Fact]
+    public async Task Cancelled_wait_loses_the_holding_but_not_the_transaction()
+    {
+        using var cancel = new CancellationTokenSource();
+        await using var held = await AcquireAsync("lock", workers.Client);
+        await using var transaction = (await workers.Client.Transactions.BeginAsync()).Require(held);
+        transaction.Enlist(new SlowDatabase(
+            () => held.Lost.IsCancellationRequested ? Task.CompletedTask : throw new IOException("it is down"),
+            cancel.CancelAsync));
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => transaction.CommitAsync(cancel.Token));
+        Assert.True(held.Lost.IsCancellationRequested);
+        await transaction.CommitOrThrowAsync();
+        Assert.False(await HasBarrierAsync(Queue));
+    }
+
+    [Fact]
+    public async Task Aborted_transaction_passes_the_lock_on_without_a_worker_for_its_database()
+    {
+        await using var client = await ConnectAsync();
+        var transaction = (await client.Transactions.BeginAsync()).Require(await AcquireAsync("lock", client));
+        transaction.Enlist(new SlowDatabase(() => Task.CompletedTask, async () =>
+        {
+            await client.DisposeAsync();
+            Assert.True(await HasBarrierAsync(Queue));
+            await using var next = await AcquireAsync("lock", workers.Client).WaitAsync(Limit);
+            throw new IOException("overtaken");
+        }));
+        var error = await Assert.ThrowsAsync<CommitAbortedException>(() => transaction.CommitOrThrowAsync());
+        Assert.Equal("slow: overtaken", error.Outcome.Reason);
+    }
+
+    [Fact]
+    public async Task Commit_that_waits_for_participants_is_in_doubt_until_its_database_has_applied_it()
+    {
+        var isDown = true;
+        await using var transaction =
+            await workers.Client.Transactions.BeginAsync(Impatient with { WaitForParticipants = true });
+        transaction.Enlist(new SlowDatabase(() => isDown ? throw new IOException() : Task.CompletedTask));
+        var doubt = await Assert.ThrowsAsync<CommitInDoubtException>(() => transaction.CommitOrThrowAsync());
+        Assert.Equal((transaction.Id, true), (doubt.Outcome.Id, doubt.IsOutcomeUnknown));
+        isDown = false;
+        Assert.Equal(transaction.Id, (await transaction.CommitOrThrowAsync()).Id);
+    }
+
+    [Fact]
+    public async Task Conflict_at_the_commit_is_thrown_with_the_exception_of_the_database()
+    {
+        await using var one = await shop.Orders.OpenConnectionAsync();
+        await using var other = await shop.Orders.OpenConnectionAsync();
+        await using var first = await workers.Client.Transactions.BeginAsync();
+        await using var second = await workers.Client.Transactions.BeginAsync();
+        foreach (var (transaction, connection) in new[] { (first, one), (second, other) })
+        {
+            await transaction.EnlistAsync(connection, System.Data.IsolationLevel.Serializable);
+            await ShopDatabases.RunAsync(
+                connection, $"SELECT count(*) FROM orders; INSERT INTO orders VALUES ({shop.NextOrder()})");
+        }
+
+        await first.CommitOrThrowAsync();
+        var error = await Assert.ThrowsAsync<CommitAbortedException>(() => second.CommitOrThrowAsync());
+        Assert.Equal("40001", Assert.IsType<Npgsql.PostgresException>(error.InnerException).SqlState);
     }
 
     /// <summary>In a long run, three programs of each kind are killed or suspended 25 times in each round.</summary>
@@ -363,7 +434,7 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
             var children = await workers.Client.GetChildrenAsync(queue);
             return children.Names.Any(name => EnlistedTransactionRecord.IsBarrier(name));
         }
-        catch (Errors.NoNodeException)
+        catch (NoNodeException)
         {
             return false;
         }

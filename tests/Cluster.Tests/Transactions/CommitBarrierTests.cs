@@ -18,10 +18,7 @@ public sealed class CommitBarrierTests
         var account = (await bank.OpenAccountsAsync(1))[0];
         await using var program = await bank.Cluster.ConnectAsync(bank.Cluster.Ids);
         await using var next = await bank.Cluster.ConnectAsync(bank.Cluster.Ids);
-        var hosts = bank.Cluster.Running.Select(s => s.Services.GetRequiredService<TransactionHosts>()).ToList();
-        hosts.ForEach(h => h.StopsRoleBefore = (machine, effect) =>
-            machine.Self == TreeBankCluster.GetRole(TreeBankCluster.Right)
-            && effect is TransactionEffect.ForceLog { Entry.Record: TransactionRecord.Decided });
+        StopRight<TransactionRecord.Decided>(bank);
         var held = await new DistributedLock(program, "/lock").AcquireAsync();
         var transaction = await program.Transactions.BeginAsync();
         using var cancel = new CancellationTokenSource();
@@ -37,10 +34,114 @@ public sealed class CommitBarrierTests
         var acquiring = new DistributedLock(next, "/lock").AcquireAsync();
         Assert.False(await CommitBarrier.TryClearAsync(next, barrier, default));
         Assert.False(acquiring.IsCompleted);
-        hosts.ForEach(h => h.StopsRoleBefore = null);
-        await bank.MoveLeadershipAsync(TreeBankCluster.Right);
+        await ResumeRightAsync(bank);
 
         await using var acquired = await acquiring.WaitAsync(TimeSpan.FromMilliseconds(Ensemble.TimeoutMilliseconds));
         Assert.Equal(7, Assert.Single(await bank.BalancesAsync(TreeBankCluster.Right, [account])));
+    }
+
+    [Theory]
+    [InlineData("root")]
+    [InlineData(TreeBankCluster.Left)]
+    [Trait("Tier", "Full")]
+    public async Task Servers_delete_the_barrier_of_a_program_that_has_ended(string home)
+    {
+        await using var bank = await TreeBankCluster.OpenWithLongTimeoutsAsync();
+        await using var program = await bank.Cluster.ConnectAsync(bank.Cluster.Ids);
+        await using var observer = await bank.Cluster.ConnectAsync(bank.Cluster.Ids);
+        await observer.CreateAsync("/lock");
+        StopRight<TransactionRecord.Decided>(bank);
+        var held = await new DistributedLock(program, "/lock").AcquireAsync();
+        var transaction = await program.Transactions.BeginAsync(new() { Home = home });
+        using var cancel = new CancellationTokenSource();
+        var committing = transaction.Require(held)
+            .Tree(TreeBankCluster.Right, new TreeOperation.Create("/invoice", default)).CommitAsync(cancel.Token);
+        await Eventually.Is(async () => await CountAsync() == 2, "the barrier");
+        await cancel.CancelAsync();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => committing);
+        Assert.True(held.Lost.IsCancellationRequested);
+        await program.DisposeAsync();
+        await bank.MoveLeadershipAsync("root");
+        Assert.Equal(1, await CountAsync());
+
+        await ResumeRightAsync(bank);
+        await Eventually.Is(async () => await CountAsync() == 0, "the deletion of the barrier");
+
+        async Task<int> CountAsync() => (await observer.GetChildrenAsync("/lock")).Names.Count;
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Contender_learns_that_the_lock_is_busy_while_its_holder_is_prepared()
+    {
+        await using var bank = await TreeBankCluster.OpenWithLongTimeoutsAsync();
+        await using var program = await bank.Cluster.ConnectAsync(bank.Cluster.Ids);
+        await using var other = await bank.Cluster.ConnectAsync(bank.Cluster.Ids);
+        StopRight<TransactionRecord.Prepared>(bank);
+        await using var held = await new DistributedLock(program, "/lock").AcquireAsync();
+        var committing = (await program.Transactions.BeginAsync()).Require(held)
+            .Tree(TreeBankCluster.Right, new TreeOperation.Create("/invoice", default)).CommitAsync();
+        await Eventually.Is(
+            async () => (await other.Transactions.ListAsync()).Transactions.SelectMany(t => t.Parties)
+                .Any(p => p is { Party: "tree.root", InDoubt: true }),
+            "the vote of the lock's tree");
+
+        Assert.Null(await new DistributedLock(other, "/lock").TryAcquireAsync(TimeSpan.Zero));
+        Assert.False(committing.IsCompleted);
+        await ResumeRightAsync(bank);
+        await committing;
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Session_reads_its_own_transactions_through_each_server_and_with_each_protocol()
+    {
+        await using var bank = await TreeBankCluster.OpenWithLongTimeoutsAsync();
+        foreach (var server in bank.Cluster.Ids)
+        {
+            await using var client = await bank.Cluster.ConnectAsync([server]);
+            for (var i = 0; i < 45; i++)
+            {
+                var create = new TreeOperation.Create($"/{server}-{i}", default);
+                var transaction = await client.Transactions.BeginAsync(
+                    new() { Protocol = (CommitProtocol)((i % 3) + 1), Home = TreeBankCluster.Left });
+                await transaction.Tree("root", create).Tree(TreeBankCluster.Right, create).CommitOrThrowAsync();
+                Assert.NotNull(await client.ExistsAsync(create.Path));
+            }
+        }
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Commit_waits_for_another_tree_only_with_the_setting()
+    {
+        await using var bank = await TreeBankCluster.OpenWithLongTimeoutsAsync();
+        await using var client = await bank.Cluster.ConnectAsync(bank.Cluster.Ids);
+        var create = new TreeOperation.Create("/invoice", "7"u8.ToArray());
+        StopRight<TransactionRecord.Decided>(bank);
+        var first = await client.Transactions.BeginAsync();
+        await first.Tree("root", create).Tree(TreeBankCluster.Right, create).CommitOrThrowAsync();
+
+        var waiting = client.Transactions
+            .Continue(first.Ticket, new() { WaitForParticipants = true, Timeout = TimeSpan.FromSeconds(1) })
+            .Tree("root", create).Tree(TreeBankCluster.Right, create);
+        Assert.IsType<TransactionOutcome.InDoubt>(await waiting.CommitAsync());
+        await ResumeRightAsync(bank);
+        await Eventually.Is(async () => await waiting.CommitAsync() is TransactionOutcome.Committed, "the commit");
+        Assert.Equal(7, Assert.Single(await bank.BalancesAsync(TreeBankCluster.Right, [create.Path])));
+    }
+
+    private static List<TransactionHosts> HostsOf(TreeBankCluster bank) =>
+        [.. bank.Cluster.Running.Select(s => s.Services.GetRequiredService<TransactionHosts>())];
+
+    private static void StopRight<TRecord>(TreeBankCluster bank) =>
+        HostsOf(bank).ForEach(h => h.StopsRoleBefore = (machine, effect) =>
+            machine.Self == TreeBankCluster.GetRole(TreeBankCluster.Right)
+            && effect is TransactionEffect.ForceLog { Entry.Record: TRecord });
+
+    private static Task<int> ResumeRightAsync(TreeBankCluster bank)
+    {
+        HostsOf(bank).ForEach(h => h.StopsRoleBefore = null);
+        return bank.MoveLeadershipAsync(TreeBankCluster.Right);
     }
 }

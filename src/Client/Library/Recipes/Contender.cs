@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.Jute;
@@ -194,26 +195,28 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
         }
     }
 
-    // A crashed holder leaves its barriers behind. Their transactions are looked up on the program's side.
+    // Servers up to 0.5.0 do not delete the barriers of a crashed holder.
     private async Task ClearDuringAsync(Task wait, List<string> barriers)
     {
-        var end = new CancellationTokenSource();
+        var (end, scheduler) = (new CancellationTokenSource(), call.Session.Scheduler);
         try
         {
-            _ = Task.Run(() => CommitBarrier.ClearWhenFinishedAsync(call.Client, parent, barriers, end.Token));
+            _ = scheduler.RunOnPoolAsync(
+                () => CommitBarrier.ClearWhenFinishedAsync(call.Client, parent, barriers, end.Token));
             await wait;
         }
         finally
         {
-            _ = end.CancelAsync();
+            _ = scheduler.RunOnPoolAsync(() => ProgramContext.CancelAsync(end));
         }
     }
 
     private async Task<bool> TryClearAsync(string barrier)
     {
-        var clearing = Task.Run(() => CommitBarrier.TryClearAsync(call.Client, barrier, default));
-        await call.WaitAsync(clearing);
-        return await clearing;
+        var isCleared = false;
+        await call.WaitAsync(call.Session.Scheduler.RunOnPoolAsync(
+            async () => isCleared = await CommitBarrier.TryClearAsync(call.Client, barrier, default)));
+        return isCleared;
     }
 
     private async Task WaitForAsync(string predecessor)

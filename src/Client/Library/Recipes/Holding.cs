@@ -1,6 +1,5 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
-using GrainKeeper.Client.Transactions;
 
 namespace GrainKeeper.Client.Recipes;
 
@@ -26,6 +25,7 @@ public sealed class Holding : IAsyncDisposable
     {
         (_client, _entry, _lost) = (client, entry, _sources[0].Token);
         Session.Lease.Add(_sources[0]);
+        Session.FreshReads.MarkOtherTrees();
         _watch = Session.DeferredWatches.Add(() => _ = MonitorAsync());
     }
 
@@ -41,6 +41,7 @@ public sealed class Holding : IAsyncDisposable
     /// Cancelled when the holding may be lost: the session has ended, the client is being closed, another client has
     /// deleted the node, or the last answered request is older than two thirds of the session timeout. Stop all work on
     /// the resource then. Neither a busy thread pool nor slow callbacks delay it. A release does not cancel it.
+    /// It is also cancelled if a commit that requires the holding ends before its outcome is visible everywhere.
     /// </summary>
     public CancellationToken Lost
     {
@@ -56,13 +57,10 @@ public sealed class Holding : IAsyncDisposable
         }
     }
 
-    /// <summary>The commits under this holding whose changes may not be visible yet.</summary>
-    internal UnfinishedCommits Unfinished { get; } = new();
-
     /// <summary>Whether it was released or lost.</summary>
-    internal bool HasEnded => Volatile.Read(ref _isReleased) || _lost.IsCancellationRequested;
+    internal bool HasEnded => Volatile.Read(ref _isReleased) || Lost.IsCancellationRequested;
 
-    private ClientSession Session => _client.Session;
+    internal ClientSession Session => _client.Session;
 
     /// <summary>
     /// Releases the lock, permit or leadership. If no server answers, it returns within a second, and the client
@@ -77,6 +75,9 @@ public sealed class Holding : IAsyncDisposable
         _monitor?.Signal();
         return Session.WaitWhileAnsweredAsync(_entry.RemoveAsync());
     }));
+
+    /// <summary>Cancels <see cref="Lost"/>. The node remains until the release. Thread-safe.</summary>
+    internal void Revoke() => Session.Scheduler.Run(Lose);
 
     /// <summary>Runs work of the program with a token that is marked together with <see cref="Lost"/>.</summary>
     /// <returns>False if the loss has prevented or cancelled the work. Any other failure is thrown.</returns>

@@ -62,7 +62,8 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
                 hasFailed = false;
             }
             catch (Exception e) when (!client.IsSessionEnded && e is LockLostException or SessionExpiredException
-                or ThrottledException or GrainKeeperException { IsOutcomeUnknown: true })
+                or ThrottledException or GrainKeeperException { IsOutcomeUnknown: true }
+                or CommitAbortedException { IsOutageOrLostLock: true })
             {
                 hasFailed = true;
                 client.ReportCallbackFailure(e);

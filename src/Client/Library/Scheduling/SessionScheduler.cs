@@ -27,6 +27,9 @@ internal abstract class SessionScheduler : SynchronizationContext
     /// <summary>Queues work that calls the program, for the thread pool.</summary>
     internal abstract void RunProgram(Action work);
 
+    /// <summary>Starts work of the library on the program's side.</summary>
+    internal virtual Task RunOnPoolAsync(Func<Task> work) => Task.Run(work);
+
     /// <summary>Marks all tokens as cancelled. Their callbacks run afterwards, outside this scheduler.</summary>
     /// <param name="sources">The sources of tokens that the program has.</param>
     /// <param name="failed">Receives the exceptions of the callbacks.</param>

@@ -9,7 +9,9 @@ internal static class SharedTasks
     /// finished, as the end of a <c>TransactionScope</c> does.
     /// </summary>
     internal static Task<T> WaitSharedAsync<T>(this Task<T> task, CancellationToken cancellationToken) =>
-        task.IsCompleted ? task : YieldAfterAsync(task.WaitAsync(cancellationToken));
+        task.IsCompleted ? task
+        : ProgramContext.Active is not null ? task.WaitAsync(cancellationToken)
+        : YieldAfterAsync(task.WaitAsync(cancellationToken));
 
     private static async Task<T> YieldAfterAsync<T>(Task<T> wait)
     {

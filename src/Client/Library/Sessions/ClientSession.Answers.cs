@@ -83,6 +83,7 @@ internal sealed partial class ClientSession
             _watchedWithoutQuorum.Add(Chroot.Node(request.Path!));
         }
 
+        FreshReads.Answered(request, error);
         request.Complete(error, source, body);
     }
 

@@ -73,6 +73,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
     {
         _options = options;
         Scheduler = scheduler;
+        FreshReads = new FreshReads(options.ClusterId, options.Tree);
         DeferredWatches = new DeferredWatches(scheduler);
         _time = scheduler.Adopt(options.TimeProvider);
         _connector = new SessionConnector(options, dialer, random, _identities, scheduler, _time);
@@ -110,6 +111,8 @@ internal sealed partial class ClientSession : IAsyncDisposable
     internal int Outstanding => _requests.Count;
 
     internal bool HasCredentials => !_identities.IsEmpty || Options.Tls?.CertificateFile is not null;
+
+    internal FreshReads FreshReads { get; }
 
     internal Chroot Chroot { get; }
 
@@ -639,7 +642,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
             }
             else
             {
-                _requests.Collect(frames);
+                _requests.Collect(frames, sessionConnection.Connection.HasLinearizableReads ? FreshReads : null);
             }
 
             if (_mustPing || (frames.Length == 0 && clock.IsPingDue))

@@ -29,6 +29,9 @@ internal abstract class PendingRequest(OpCode type, ReadOnlyMemory<byte> body, s
     /// <summary>How many times it was sent.</summary>
     internal int Sends { get; set; }
 
+    /// <summary>The marks of <see cref="FreshReads"/> that its answer confirms.</summary>
+    internal long Marks { get; set; }
+
     internal long QueuedAt { get; set; }
 
     /// <summary>The timestamp before its last send.</summary>

@@ -118,7 +118,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
     internal void Wake() => _signal.Writer.TryWrite(true);
 
     /// <summary>Writes waiting requests to the frames, and moves them to those in flight.</summary>
-    internal void Collect(FrameWriter frames)
+    internal void Collect(FrameWriter frames, FreshReads? fresh = null)
     {
         lock (_lock)
         {
@@ -164,7 +164,8 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                 request.SentAt = now;
                 _reads.Add(request);
                 _sent.Enqueue(request);
-                var isLinearizable = request.Consistency == ReadConsistency.Linearizable;
+                var isLinearizable = fresh?.Send(request) == true
+                    || request.Consistency == ReadConsistency.Linearizable;
                 frames.Request(request.Xid, request.Type, request.Body.Span, isLinearizable, request.IsRestore);
             }
 

@@ -3,6 +3,7 @@ using System.Text;
 using System.Text.Json;
 using System.Text.Json.Serialization;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Contracts.Transactions;
 using Microsoft.Extensions.Logging;
 
@@ -21,7 +22,7 @@ internal sealed record CommitBarrier(string Path, string? Record, string? Transa
     // The length of "_c_" and a UUID, which precede the kind in the name of a holder's node.
     private const int HolderIdLength = 39;
     private static readonly TimeSpan Interval = TimeSpan.FromMilliseconds(500);
-    private const int RoundsBeforeWarning = 30;
+    private const int RoundsBeforeWarning = 10;
 
     /// <summary>Returns the barrier of a transaction beside a holder's node.</summary>
     public static CommitBarrier Beside(string holder, string? record, string? transaction)
@@ -44,20 +45,20 @@ internal sealed record CommitBarrier(string Path, string? Record, string? Transa
         for (var round = 1; left.Count > 0; round++)
         {
             // A running program deletes its barrier within milliseconds.
-            await ((IProgramSession)client).PauseAsync(Interval, token)
-                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await ((IProgramSession)client).PauseAsync(Interval, token).EndedOnPool();
             if (token.IsCancellationRequested || client.IsSessionEnded)
             {
                 return;
             }
 
-            var cleared = await Task.WhenAll(left.Select(p => TryClearAsync(client, p, token))).ConfigureAwait(false);
+            var cleared = await Task.WhenAll(left.Select(p => TryClearAsync(client, p, token))).OnPool();
             left = [.. left.Where((_, i) => !cleared[i])];
             if (round == RoundsBeforeWarning && left.Count > 0)
             {
                 client.Logger?.LogWarning(
                     "{Lock} waits for a transaction of an earlier holder, which {Barrier} names: check with "
-                        + "'gk tx list' that its databases run, and that a worker recovers them",
+                        + "'gk tx list' that its databases run, and that a worker recovers them "
+                        + "(AddGrainKeeperTransactions)",
                     parent,
                     left[0]);
             }
@@ -70,15 +71,15 @@ internal sealed record CommitBarrier(string Path, string? Record, string? Transa
     {
         try
         {
-            var node = await client.GetDataAsync(path, null, ReadConsistency.Linearizable, token).ConfigureAwait(false);
+            var node = await client.GetDataAsync(path, null, ReadConsistency.Linearizable, token).OnPool();
             if (JsonSerializer.Deserialize(node.Data.Span, CommitBarrierJson.Default.CommitBarrier) is not { } barrier
                 || !EnlistedTransactionRecord.IsBarrier(path)
-                || !await barrier.IsFinishedAsync(client, path, token).ConfigureAwait(false))
+                || !await barrier.IsFinishedAsync(client, path, token).OnPool())
             {
                 return false;
             }
 
-            await client.DeleteAsync(path, -1, token).ConfigureAwait(false);
+            await client.DeleteAsync(path, -1, token).OnPool();
             return true;
         }
         catch (Exception e) when (e is not OutOfMemoryException)
@@ -93,36 +94,20 @@ internal sealed record CommitBarrier(string Path, string? Record, string? Transa
     /// <summary>Returns the operation that replaces its data.</summary>
     public TreeOperation Update() => new TreeOperation.SetData(Path, Encode());
 
-    /// <summary>Waits until its committed transaction has finished, or the wait is needless. Never throws.</summary>
-    public async Task WaitUntilFinishedAsync(IProgramSession session, Func<bool> isNeedless)
-    {
-        while (!session.IsSessionEnded && !isNeedless())
-        {
-            await session.PauseAsync(Interval, CancellationToken.None)
-                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            var check = IsFinishedAsync(session.Client, Path, CancellationToken.None);
-            await ((Task)check).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (check is { IsCompletedSuccessfully: true, Result: true })
-            {
-                return;
-            }
-        }
-    }
-
     private byte[] Encode() => JsonSerializer.SerializeToUtf8Bytes(this, CommitBarrierJson.Default.CommitBarrier);
 
     private async Task<bool> IsFinishedAsync(IGrainKeeperClient client, string path, CancellationToken token)
     {
         // A client with another chroot would not find the record, although it exists.
         if (Record is not null && (path != Path
-            || await new EnlistedTransactionStore(client).ReadAsync(Record, token).ConfigureAwait(false)
+            || await new EnlistedTransactionStore(client).ReadAsync(Record, token).OnPool()
                 is { IsFinished: false }))
         {
             return false;
         }
 
         return Transaction is null || (client.Transactions is TransactionClient servers
-            && await servers.WaitUntilFinishedAsync(Transaction, Interval, token).ConfigureAwait(false));
+            && await servers.WaitUntilFinishedAsync(Transaction, Interval, token).OnPool());
     }
 }
 

@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;
@@ -48,7 +49,7 @@ internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyn
     {
         try
         {
-            await change(client.EnlistedTransactions, id, CancellationToken.None).ConfigureAwait(false);
+            await change(client.EnlistedTransactions, id, CancellationToken.None).OnPool();
         }
         catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
         {
@@ -85,7 +86,7 @@ internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyn
 
         try
         {
-            await finishing.ConfigureAwait(false);
+            await finishing.OnPool();
         }
         finally
         {
@@ -109,7 +110,7 @@ internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyn
         {
             using var limit = new CancellationTokenSource();
             client.CancelAfter(limit, FinishLimit);
-            await finishing.WaitAsync(limit.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await finishing.WaitAsync(limit.Token).EndedOnPool();
         }
 
         if (!finishing.IsCompleted)
@@ -120,7 +121,7 @@ internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyn
                 FinishLimit.TotalSeconds);
         }
 
-        await _disposing.CancelAsync().ConfigureAwait(false);
+        await ProgramContext.CancelAsync(_disposing).OnPool();
     }
 
     private async Task RepeatAsync()
@@ -134,14 +135,15 @@ internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyn
             {
                 if (other is null or { IsSessionEnded: true })
                 {
-                    await CloseAsync(other).ConfigureAwait(false);
+                    await CloseAsync(other).OnPool();
                     other = null;
-                    other = await client.ReopenAsync(_disposing.Token).ConfigureAwait(false);
+                    other = await client.ReopenAsync(_disposing.Token).OnPool();
                 }
 
                 foreach (var some in pending.Chunk(ChangeBatchSize))
                 {
-                    failure = (await Task.WhenAll(some.Select(p => ChangeAsync(other, p.Key, p.Value))).ConfigureAwait(false)).FirstOrDefault(f => f is not null) ?? failure;
+                    failure = (await Task.WhenAll(some.Select(p => ChangeAsync(other, p.Key, p.Value))).OnPool())
+                        .FirstOrDefault(f => f is not null) ?? failure;
                 }
             }
             catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException or OperationCanceledException)
@@ -157,12 +159,11 @@ internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyn
                     client.Logger?.LogWarning("Records of transactions cannot be changed at present, and these may hold locks in databases. Retrying: {Reason}", failure);
                 }
 
-                await client.PauseAsync(Pause, _disposing.Token)
-                    .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await client.PauseAsync(Pause, _disposing.Token).EndedOnPool();
             }
         }
 
-        await CloseAsync(other).ConfigureAwait(false);
+        await CloseAsync(other).OnPool();
     }
 
     private static ValueTask CloseAsync(IProgramSession? other) => other?.DisposeAsync() ?? ValueTask.CompletedTask;
@@ -187,7 +188,7 @@ internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyn
     {
         try
         {
-            await change(other.EnlistedTransactions, id, _disposing.Token).ConfigureAwait(false);
+            await change(other.EnlistedTransactions, id, _disposing.Token).OnPool();
         }
         catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException or OperationCanceledException)
         {

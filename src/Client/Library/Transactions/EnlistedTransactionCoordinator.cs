@@ -1,3 +1,4 @@
+using System.Data.Common;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
@@ -45,6 +46,9 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     private long _decidedAt;
     private Epoch _decidedIn;
 
+    // After a decision to commit: whether each connection has committed.
+    private bool[]? _committed;
+
     /// <summary>Whether the outcome can no longer be determined, because the record was deleted. In that case no database has the transaction prepared.</summary>
     public bool IsForgotten { get; private set; }
 
@@ -56,6 +60,15 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
 
     /// <summary>The holdings on which the commit depends.</summary>
     public RequiredHoldings Required { get; init; } = new();
+
+    /// <inheritdoc cref="TransactionSettings.WaitForParticipants"/>
+    public bool WaitsForParticipants { get; init; }
+
+    /// <summary>Returns whether the servers' participants apply the commit in time; null without any.</summary>
+    public Func<CancellationToken, Task<bool>>? WaitForServers { get; set; }
+
+    /// <summary>The exception that has caused an abort, preferably that of a database; null without one.</summary>
+    public Exception? Cause { get; private set; }
 
     /// <summary>Runs when all connections are prepared. Returns the reason for an abort, or null.</summary>
     public Func<CancellationToken, Task<string?>>? CheckPrepared { get; set; }
@@ -129,7 +142,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             _groups?.Flush();
         }
 
-        return BranchOf(await GetIdAsync().WaitSharedAsync(cancellationToken).ConfigureAwait(false), index);
+        return BranchOf(await GetIdAsync().WaitSharedAsync(cancellationToken).OnPool(), index);
     }
 
     /// <summary>Commits, or continues a commit whose outcome is in doubt.</summary>
@@ -153,8 +166,8 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     /// <returns>The reason for an abort, or null.</returns>
     public Task<TransactionNo?> StoreAsync() => _storing ??= StoreOnceAsync();
 
-    /// <inheritdoc cref="RequiredHoldings.NoteIfUnfinished"/>
-    public void NoteIfUnfinished() => Required.NoteIfUnfinished(client);
+    /// <inheritdoc cref="RequiredHoldings.NoteWaitEnded"/>
+    public void NoteIfUnfinished() => Required.NoteWaitEnded();
 
     /// <summary>Rolls back what is not committed.</summary>
     public async ValueTask DisposeAsync()
@@ -164,20 +177,20 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             return;
         }
 
-        await _disposing.CancelAsync().ConfigureAwait(false);
+        await ProgramContext.CancelAsync(_disposing).OnPool();
         _gate.Open();
         if (_committing is null)
         {
             // In a TransactionScope, Npgsql prepares the connections itself, so some may already be prepared when another connection fails.
-            await AbortAsync([], isPrepared: transaction is null).ConfigureAwait(false);
+            await AbortAsync([], isPrepared: transaction is null).OnPool();
             return;
         }
 
-        await ((Task)_committing).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await _committing.EndedOnPool();
         if (_committing is { IsCompletedSuccessfully: true, Result: TransactionOutcome.InDoubt })
         {
             // A worker finishes the databases as soon as the owner node is deleted. A server-coordinated transaction may still lock that node.
-            client.TransactionCleaner.Add(await _creating!.ConfigureAwait(false), EndAsync);
+            client.TransactionCleaner.Add(await _creating!.OnPool(), EndAsync);
         }
     }
 
@@ -188,12 +201,11 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         _gate.Open();
         try
         {
-            return await committing.WaitAsync(token).ConfigureAwait(false);
+            return await committing.WaitAsync(token).OnPool();
         }
         finally
         {
-            await _gate.CloseAsync().ConfigureAwait(false);
-            Required.NoteWaitEnded();
+            await _gate.CloseAsync().OnPool();
         }
     }
 
@@ -203,7 +215,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         _groups?.BeginCommit();
         try
         {
-            return await PrepareAndDecideAsync(operations, submit).ConfigureAwait(false);
+            return await PrepareAndDecideAsync(operations, submit).OnPool();
         }
         finally
         {
@@ -217,32 +229,32 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     private async Task<string> CreateAsync()
     {
         _creationGroup = JoinGroup();
-        await _creationGroup.ConfigureAwait(false);
+        await _creationGroup.OnPool();
         var record = _record;
         _storedDatabases = record.Databases.Count;
-        return await _store.CreateAsync(record, id => _sentId = id).ConfigureAwait(false);
+        return await _store.CreateAsync(record, id => _sentId = id).OnPool();
     }
 
     /// <summary>Adds the databases that the stored record lacks.</summary>
     private async Task WriteAsync(Task<string> creating, Task before)
     {
-        await before.ConfigureAwait(false);
+        await before.OnPool();
         if (!creating.IsCompleted && _sentId is { } sent)
         {
             // The session executes this after the creation. If that is repeated with another id, so is this write.
             var early = _record;
             var writing = _store.WriteAsync(sent, early, version: 0);
-            await writing.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            if (await creating.ConfigureAwait(false) == sent && writing.IsCompletedSuccessfully)
+            await writing.EndedOnPool();
+            if (await creating.OnPool() == sent && writing.IsCompletedSuccessfully)
             {
                 _storedDatabases = early.Databases.Count;
             }
         }
 
-        var id = await creating.ConfigureAwait(false);
+        var id = await creating.OnPool();
         if (_record is var record && record.Databases.Count > _storedDatabases)
         {
-            await _store.WriteAsync(id, record).ConfigureAwait(false);
+            await _store.WriteAsync(id, record).OnPool();
             _storedDatabases = record.Databases.Count;
         }
     }
@@ -252,9 +264,8 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         try
         {
             _ = _groups?.Block(_creationGroup);
-            var id = await _creating!.ConfigureAwait(false);
-            await _writing.ConfigureAwait(false);
-            _refusal ??= Required.Objection is { } stale ? new TransactionNo("tree." + client.Tree, stale) : null;
+            var id = await _creating!.OnPool();
+            await _writing.OnPool();
             if (_refusal is not null || Required.Paths.Count == 0)
             {
                 return _refusal;
@@ -263,11 +274,12 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             Required.UseBarriers(id, null);
             _record = _record with { Barriers = Required.Barriers };
             TreeOperation[] all = [.. EnlistedTransactionStore.Amend(id, _record), .. Required.Operations];
-            var result = await client.Client.MultiAsync(all).ConfigureAwait(false);
+            var result = await client.Client.MultiAsync(all).OnPool();
             return result.Succeeded ? null : Explain(result, all);
         }
         catch (Exception e) when (e is GrainKeeperException or FormatException or ObjectDisposedException)
         {
+            Cause = e;
             return new TransactionNo("tree." + client.Tree, e.Message);
         }
     }
@@ -276,33 +288,33 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         IReadOnlyList<TreeOperation> operations, Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>>? submit)
     {
         _trace?.Enter("Prepare");
-        if (await StoreAsync().ConfigureAwait(false) is { } refusal)
+        if (await StoreAsync().OnPool() is { } refusal)
         {
-            return await AbortAsync([refusal], isPrepared: transaction is null).ConfigureAwait(false);
+            return await AbortAsync([refusal], isPrepared: transaction is null).OnPool();
         }
 
-        var id = await _creating!.ConfigureAwait(false);
+        var id = await _creating!.OnPool();
         var votes = await _gate.RunAsync(async () =>
         {
             using var limit = CancellationTokenSource.CreateLinkedTokenSource(_disposing.Token);
             client.CancelAfter(limit, timeout);
             return await Task.WhenAll(_resources.Select((r, i) => PrepareAsync(r, BranchOf(id, i), limit.Token)))
-                .ConfigureAwait(false);
-        }).ConfigureAwait(false);
+                .OnPool();
+        }).OnPool();
         var refusals = votes.Where(v => v.No is not null).Select(v => v.No!).ToList();
-        if (refusals.Count == 0 && await FindObjectionAsync().ConfigureAwait(false) is { } objection)
+        if (refusals.Count == 0 && await FindObjectionAsync().OnPool() is { } objection)
         {
             refusals.Add(new TransactionNo("the scope", objection));
         }
 
         if (refusals.Count == 0 && submit is null && _groups is not null)
         {
-            await _groups.Block(_groups.Join()).ConfigureAwait(false);
+            await _groups.Block(_groups.Join()).OnPool();
         }
 
         if (refusals.Count > 0 || _disposing.IsCancellationRequested)
         {
-            return await AbortAsync(refusals, isPrepared: true).ConfigureAwait(false);
+            return await AbortAsync(refusals, isPrepared: true).OnPool();
         }
 
         _record = _record with
@@ -313,7 +325,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         _decidedAt = _time.GetTimestamp();
         _decidedIn = new Zxid(client.Client.LastZxid).Epoch;
         _trace?.Enter("Decide");
-        var outcome = await DecideAsync(id, operations, submit, isRepeated: false).ConfigureAwait(false);
+        var outcome = await DecideAsync(id, operations, submit, isRepeated: false).OnPool();
         if (outcome is TransactionOutcome.InDoubt)
         {
             EndTrace(nameof(TransactionOutcome.InDoubt));
@@ -333,7 +345,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         client.CancelAfter(limit, timeout);
         try
         {
-            return await CheckPrepared(limit.Token).ConfigureAwait(false);
+            return await CheckPrepared(limit.Token).OnPool();
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
@@ -345,7 +357,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     {
         try
         {
-            return (await resource.PrepareAsync(branch, cancellationToken).ConfigureAwait(false), null);
+            return (await resource.PrepareAsync(branch, cancellationToken).OnPool(), null);
         }
         catch (OperationCanceledException)
         {
@@ -353,6 +365,8 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
+            // The packages of the databases add the remedy in an outer exception.
+            Cause = Cause as DbException ?? e as DbException ?? e.InnerException as DbException ?? e;
             return (null, new TransactionNo(resource.Name, e.Message));
         }
     }
@@ -365,28 +379,31 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         {
             if (submit is null)
             {
-                var result = await client.Client.MultiAsync(all).ConfigureAwait(false);
-                return result.Succeeded ? await FinishAsync(id).ConfigureAwait(false) : await AbortAsync([Explain(result, all)], isPrepared: true).ConfigureAwait(false);
+                var result = await client.Client.MultiAsync(all).OnPool();
+                return result.Succeeded
+                    ? await FinishAsync(id).OnPool()
+                    : await AbortAsync([Explain(result, all)], isPrepared: true).OnPool();
             }
 
-            switch (await submit(all).ConfigureAwait(false))
+            switch (await submit(all).OnPool())
             {
                 case TransactionOutcome.Aborted aborted:
-                    await AbortAsync(aborted.Votes, isPrepared: true).ConfigureAwait(false);
+                    await AbortAsync(aborted.Votes, isPrepared: true).OnPool();
                     return aborted;
                 case TransactionOutcome.InDoubt doubt:
                     return doubt;
                 default:
                     // The record shows whether these operations were committed, or those of another process with the same ticket.
                     _reason = "another process has committed the transaction's ticket with other operations";
-                    return await ResolveAsync(id, mayBeLocked: false).ConfigureAwait(false);
+                    return await ResolveAsync(id, mayBeLocked: false).OnPool();
             }
         }
         catch (TransactionRefusedException e)
         {
             // An earlier submission, whose outcome was in doubt, may have committed, or may still run.
             _reason = e.Message;
-            if (await ResolveAsync(id, mayBeLocked: isRepeated).ConfigureAwait(false) is var outcome and not TransactionOutcome.Aborted)
+            if (await ResolveAsync(id, mayBeLocked: isRepeated).OnPool()
+                is var outcome and not TransactionOutcome.Aborted)
             {
                 return outcome;
             }
@@ -395,15 +412,17 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
-            _reason = e.Message;
-            return await ResolveAsync(id, mayBeLocked: submit is not null).ConfigureAwait(false);
+            (_reason, Cause) = (e.Message, e);
+            return await ResolveAsync(id, mayBeLocked: submit is not null).OnPool();
         }
     }
 
     private async Task<TransactionOutcome> DecideAgainAsync(IReadOnlyList<TreeOperation> operations, Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>>? submit)
     {
-        var id = await _creating!.ConfigureAwait(false);
-        return submit is null ? await ResolveAsync(id, mayBeLocked: false).ConfigureAwait(false) : await DecideAsync(id, operations, submit, isRepeated: true).ConfigureAwait(false);
+        var id = await _creating!.OnPool();
+        return _committed is not null ? await FinishAsync(id).OnPool()
+            : submit is null ? await ResolveAsync(id, mayBeLocked: false).OnPool()
+            : await DecideAsync(id, operations, submit, isRepeated: true).OnPool();
     }
 
     /// <summary>Determines whether a commit decision that was sent has been applied. If not, prevents it from being applied later.</summary>
@@ -413,14 +432,18 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     /// </param>
     private async Task<TransactionOutcome> ResolveAsync(string id, bool mayBeLocked)
     {
-        var (isKnown, state) = await EndAsync(id, mayBeLocked).ConfigureAwait(false);
+        var (isKnown, state) = await EndAsync(id, mayBeLocked).OnPool();
+
+        // Another session may have read the outcome.
+        (client as GrainKeeperClient)?.Session.FreshReads.Mark();
 
         // A missing record proves an abort only if the decision was sent recently, because a worker deletes the record
         // of a committed transaction some time after all databases have finished.
         var isAborted = state is EnlistedTransactionState.Aborted || (state is null && _time.GetElapsedTime(_decidedAt) < EnlistedTransactionRecovery.OutcomeLifetime / 2);
         IsForgotten = isKnown && state is null && !isAborted;
-        return state is EnlistedTransactionState.Committed ? await FinishAsync(id).ConfigureAwait(false)
-            : isKnown && isAborted ? await AbortAsync([new TransactionNo("tree." + client.Tree, _reason)], isPrepared: true).ConfigureAwait(false)
+        return state is EnlistedTransactionState.Committed ? await FinishAsync(id).OnPool()
+            : isKnown && isAborted
+                ? await AbortAsync([new TransactionNo("tree." + client.Tree, _reason)], isPrepared: true).OnPool()
             : new TransactionOutcome.InDoubt(Id, $"{_reason}: commit it again, or look at the node {EnlistedTransactionStore.PathOf(id)}");
     }
 
@@ -428,25 +451,78 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     private async Task<TransactionOutcome> FinishAsync(string id)
     {
         _trace?.Enter("Commit");
-        await UnlessScopeAsync(FinishAllAsync).ConfigureAwait(false);
-        if (transaction is not null)
+        if (transaction is null || !(WaitsForParticipants || Required.Paths.Count > 0))
         {
-            NoteIfUnfinished();
+            await UnlessScopeAsync(() => CommitAllAsync(id)).OnPool();
+        }
+        else if (!await FinishEverywhereAsync(id).OnPool() && WaitsForParticipants)
+        {
+            return TransactionOutcome.NotApplied(Id, "a participant");
         }
 
         return new TransactionOutcome.Committed(Id);
+    }
 
-        async Task FinishAllAsync()
+    /// <summary>Repeats failed commits of connections, and waits for the servers' participants.</summary>
+    /// <returns>False after the timeout or the disposal.</returns>
+    private async Task<bool> FinishEverywhereAsync(string id)
+    {
+        using var limit = CancellationTokenSource.CreateLinkedTokenSource(_disposing.Token);
+        client.CancelAfter(limit, timeout);
+        try
         {
-            using var limit = new CancellationTokenSource();
-            client.CancelAfter(limit, timeout);
-            if (await AllAsync((r, i) => r.CommitAsync(BranchOf(id, i), limit.Token), "committed").ConfigureAwait(false)
-                && await Required.ClearBarriersAsync(client, timeout, limit.Token).ConfigureAwait(false))
+            await UnlessScopeAsync(() => CommitAllAsync(id)).OnPool();
+            for (var pause = MinRetryDelay; _committed!.Contains(false); pause *= pause < MaxRetryDelay / 2 ? 2 : 1)
             {
-                _ = transaction is null ? DeleteLaterAsync(id) : DeleteInGroupAsync(id);
+                await client.PauseAsync(pause, limit.Token).OnPool();
+                await UnlessScopeAsync(() => CommitAllAsync(id, limit.Token)).OnPool();
             }
 
-            EndTrace(nameof(TransactionOutcome.Committed));
+            if (WaitForServers is not null)
+            {
+                if (!await WaitForServers(limit.Token).OnPool())
+                {
+                    return false;
+                }
+
+                Required.NoteFinished();
+                Required.DeleteBarriers(client);
+            }
+
+            return true;
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            return false;
+        }
+    }
+
+    private async Task CommitAllAsync(string id, CancellationToken token = default)
+    {
+        using var limit = CancellationTokenSource.CreateLinkedTokenSource(token);
+        client.CancelAfter(limit, timeout);
+        var isFirst = _committed is null;
+        var committed = _committed ??= new bool[_resources.Count];
+        if (await AllAsync(CommitOneAsync, isFirst ? "committed" : null).OnPool())
+        {
+            if (WaitForServers is null)
+            {
+                Required.NoteFinished();
+                Required.DeleteBarriers(client);
+            }
+
+            _ = transaction is null ? DeleteLaterAsync(id) : DeleteInGroupAsync(id);
+        }
+
+        EndTrace(nameof(TransactionOutcome.Committed));
+
+        async Task CommitOneAsync(ITransactionResource resource, int index)
+        {
+            if (!committed[index])
+            {
+                await resource.CommitAsync(BranchOf(id, index), limit.Token).OnPool();
+                committed[index] = true;
+            }
         }
     }
 
@@ -456,7 +532,13 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         var id = _creating is { IsCompletedSuccessfully: true } ? _creating.Result : null;
         _trace?.Enter("Rollback");
         Required.NoteFinished();
-        await UnlessScopeAsync(AbortAllAsync).ConfigureAwait(false);
+        if (isPrepared && _gate.IsClosed)
+        {
+            // The program no longer waits, so a worker may roll back.
+            _ = CleanAsync(_creating!, EndAsync);
+        }
+
+        await UnlessScopeAsync(AbortAllAsync).OnPool();
         return new TransactionOutcome.Aborted(
             Id, votes, votes.Count > 0 ? string.Join("; ", votes.Select(v => $"{v.Participant}: {v.Reason}")) : "the transaction was disposed of");
 
@@ -465,11 +547,11 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             using var limit = new CancellationTokenSource();
             client.CancelAfter(limit, timeout);
             var isLeft = 0;
-            var isFinished = await AllAsync(RollbackAsync, "rolled back").ConfigureAwait(false);
+            var isFinished = await AllAsync(RollbackAsync, "rolled back").OnPool();
             EndTrace(nameof(TransactionOutcome.Aborted));
             if (isFinished && _creating is not null)
             {
-                await (_storing ?? Task.CompletedTask).ConfigureAwait(false);
+                await (_storing ?? Task.CompletedTask).OnPool();
                 Required.DeleteBarriers(client);
                 _ = CleanAsync(_creating, (store, ended, token) => store.RemoveAsync(ended, token));
             }
@@ -478,7 +560,8 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             {
                 try
                 {
-                    await resource.RollbackAsync(isPrepared && id is not null ? BranchOf(id, index) : null, limit.Token).ConfigureAwait(false);
+                    await resource.RollbackAsync(
+                        isPrepared && id is not null ? BranchOf(id, index) : null, limit.Token).OnPool();
                 }
                 catch
                 {
@@ -500,28 +583,33 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     {
         Finishing = _gate.RunAsync(async () =>
         {
-            await client.TransactionCleaner.TrackAsync(finish()).ConfigureAwait(false);
+            await client.TransactionCleaner.TrackAsync(finish()).OnPool();
             return true;
         });
         return transaction is null ? Task.CompletedTask : Finishing;
     }
 
     /// <returns>Whether all succeeded.</returns>
-    private async Task<bool> AllAsync(Func<ITransactionResource, int, Task> finish, string what)
+    private async Task<bool> AllAsync(Func<ITransactionResource, int, Task> finish, string? what)
     {
         var results = await Task.WhenAll(_resources.Select(async (resource, i) =>
         {
             try
             {
-                await finish(resource, i).ConfigureAwait(false);
+                await finish(resource, i).OnPool();
                 return true;
+            }
+            catch (Exception e) when (e is not OutOfMemoryException && what is null)
+            {
+                // The first attempt has logged the failure.
+                return false;
             }
             catch (Exception e) when (e is not OutOfMemoryException)
             {
                 client.Logger?.LogWarning("Transaction {Id} could not be {Finished} in {Database}: {Reason}. A worker will repeat it", Id, what, resource.Name, e.Message);
                 return false;
             }
-        })).ConfigureAwait(false);
+        })).OnPool();
         return Array.TrueForAll(results, r => r);
     }
 
@@ -536,18 +624,19 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     {
         var finished = _record with { Decision = EnlistedTransactionRecord.Commit, Databases = [.. _record.Databases.Select(d => d with { IsFinished = true })] };
         finished = finished with { HasUnlistedDatabases = HasUnlistedDatabases };
-        await client.TransactionCleaner.RunAsync(id, (store, ended, token) => store.ReplaceAsync(ended, finished, token)).ConfigureAwait(false);
-        await client.DelayAsync(ScopeLifetime).ConfigureAwait(false);
+        await client.TransactionCleaner
+            .RunAsync(id, (store, ended, token) => store.ReplaceAsync(ended, finished, token)).OnPool();
+        await client.DelayAsync(ScopeLifetime).OnPool();
         if (!HasUnlistedDatabases)
         {
-            await client.TransactionCleaner.RunAsync(id, DeleteAsync).ConfigureAwait(false);
+            await client.TransactionCleaner.RunAsync(id, DeleteAsync).OnPool();
         }
     }
 
     private async Task DeleteInGroupAsync(string id)
     {
-        await JoinGroup().ConfigureAwait(false);
-        await client.TransactionCleaner.RunAsync(id, DeleteAsync).ConfigureAwait(false);
+        await JoinGroup().OnPool();
+        await client.TransactionCleaner.RunAsync(id, DeleteAsync).OnPool();
     }
 
     private static Task EndAsync(EnlistedTransactionStore store, string id, CancellationToken cancellationToken) => store.EndAsync(id, cancellationToken);
@@ -555,10 +644,10 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     /// <summary>Changes the record of an aborted transaction. Waits first if the record is still being created.</summary>
     private async Task CleanAsync(Task<string> creating, EnlistedTransactionCleaner.RecordChange change)
     {
-        await ((Task)creating).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await creating.EndedOnPool();
         if (creating.IsCompletedSuccessfully)
         {
-            await client.TransactionCleaner.RunAsync(await creating.ConfigureAwait(false), change).ConfigureAwait(false);
+            await client.TransactionCleaner.RunAsync(await creating.OnPool(), change).OnPool();
         }
     }
 
@@ -577,19 +666,19 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
                 {
                     if (other is null && (mayBeLocked || client.IsSessionEnded))
                     {
-                        other = await client.ReopenAsync(limit.Token).ConfigureAwait(false);
+                        other = await client.ReopenAsync(limit.Token).OnPool();
                     }
 
                     var store = other?.EnlistedTransactions ?? _store;
-                    var state = await store.EndAsync(id, limit.Token).ConfigureAwait(false);
+                    var state = await store.EndAsync(id, limit.Token).OnPool();
                     var mayBeLost = state is null or EnlistedTransactionState.Aborted
-                        && (await store.ReadLineageAsync(limit.Token).ConfigureAwait(false))
+                        && (await store.ReadLineageAsync(limit.Token).OnPool())
                             .MayHaveLost(_decidedIn.Value);
                     return (true, mayBeLost ? EnlistedTransactionState.InDoubt : state);
                 }
                 catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
                 {
-                    await client.PauseAsync(pause, limit.Token).ConfigureAwait(false);
+                    await client.PauseAsync(pause, limit.Token).OnPool();
                 }
             }
         }
@@ -601,7 +690,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         {
             if (other is not null)
             {
-                await other.DisposeAsync().ConfigureAwait(false);
+                await other.DisposeAsync().OnPool();
             }
         }
     }

@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using System.Globalization;
 using System.Runtime.ExceptionServices;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Contracts.Transactions;
@@ -64,7 +65,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     /// <summary>Finishes transactions in a database until the token is cancelled, and then disposes of the database.</summary>
     public async Task RunAsync(IRecoverableDatabase database, CancellationToken cancellationToken)
     {
-        await using var end = database.ConfigureAwait(false);
+        await using var end = database.OnPool();
         try
         {
             HashSet<string> ended = [];
@@ -73,7 +74,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
             {
                 try
                 {
-                    await RecoverAsync(database, ended, cancellationToken).ConfigureAwait(false);
+                    await RecoverAsync(database, ended, cancellationToken).OnPool();
                     if (problem is not null)
                     {
                         logger.LogInformation("Recovery of transactions in {Database} has resumed", database.Name);
@@ -89,7 +90,8 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
                     }
                 }
 
-                await Task.Delay(Interval * (0.75 + (Random.Shared.NextDouble() / 2)), time, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await Task.Delay(Interval * (0.75 + (ProgramContext.Random.NextDouble() / 2)), time, cancellationToken)
+                    .EndedOnPool();
             }
         }
         finally
@@ -112,7 +114,9 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     {
         // A stale read is safe, because the states Committed and Aborted are final. Read the records before querying the database. A transaction
         // is prepared before it is committed, so the database's list then includes every committed transaction that the database has not finished.
-        var all = await _store.ListAsync(ReadConsistency.Sequential, id => _finished.GetValueOrDefault(id).Transaction, cancellationToken).ToListAsync(cancellationToken).ConfigureAwait(false);
+        var all = await _store
+            .ListAsync(ReadConsistency.Sequential, id => _finished.GetValueOrDefault(id).Transaction, cancellationToken)
+            .ToListAsync(cancellationToken).OnPool();
         var ended = all.Where(t => t.State is not (EnlistedTransactionState.Open or EnlistedTransactionState.Unknown))
             .ToDictionary(t => t.Id, StringComparer.Ordinal);
         ClientTelemetry.RecordUnfinished(this, all);
@@ -120,7 +124,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         foreach (var transaction in ended.Values.Where(t => t.IsFinished && t.State == EnlistedTransactionState.Committed))
         {
             if (!_finished.ContainsKey(transaction.Id)
-                && await TryClearBarriersAsync(transaction, cancellationToken).ConfigureAwait(false))
+                && await TryClearBarriersAsync(transaction, cancellationToken).OnPool())
             {
                 _finished.TryAdd(transaction.Id, (transaction, _time.GetTimestamp()));
             }
@@ -134,15 +138,15 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
                 EnlistedTransactionStore.PathOf(transaction.Id));
         }
 
-        if (await _store.ReadPrefixAsync(cancellationToken).ConfigureAwait(false) is not { } prefix)
+        if (await _store.ReadPrefixAsync(cancellationToken).OnPool() is not { } prefix)
         {
             known.Clear();
             return;
         }
 
-        var lineage = await _store.ReadLineageAsync(cancellationToken).ConfigureAwait(false);
+        var lineage = await _store.ReadLineageAsync(cancellationToken).OnPool();
         var began = _time.GetTimestamp();
-        var prepared = await database.ListAsync(string.Empty, cancellationToken).ConfigureAwait(false);
+        var prepared = await database.ListAsync(string.Empty, cancellationToken).OnPool();
         if (!_inherited.TryGetValue(database, out var inherited) || inherited.Seen != lineage)
         {
             _inherited[database] = (lineage, lineage.MayHaveLost(0) ? [.. prepared.Branches.Select(b => b.Name)] : []);
@@ -154,25 +158,25 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         ReportForgotten(database, branches[false]);
         prepared = prepared with { Branches = [.. branches[true]] };
         var isUnique = IsUnique(database, prepared, began);
-        var remaining = await FinishAsync(database, prepared, ended, cancellationToken).ConfigureAwait(false);
+        var remaining = await FinishAsync(database, prepared, ended, cancellationToken).OnPool();
         var finished = ended.Values.Where(t => !remaining.Contains(t.Id) && (isUnique || t.State == EnlistedTransactionState.Aborted)).ToLookup(t => t.IsFinished);
         var changed = finished[false].Where(t => known.Contains(t.Id)).ToList();
         known.Clear();
         known.UnionWith(ended.Keys);
         try
         {
-            await UpdateAsync(database, prepared.DatabaseId, changed, cancellationToken).ConfigureAwait(false);
+            await UpdateAsync(database, prepared.DatabaseId, changed, cancellationToken).OnPool();
         }
         finally
         {
-            await DeleteOutdatedAsync(finished[true], all, cancellationToken).ConfigureAwait(false);
+            await DeleteOutdatedAsync(finished[true], all, cancellationToken).OnPool();
         }
     }
 
     private async Task<bool> TryClearBarriersAsync(EnlistedTransaction transaction, CancellationToken token) =>
         transaction.Record.Barriers is not { } barriers
         || !(await Task.WhenAll(barriers.Select(b => CommitBarrier.TryClearAsync(client, b, token)))
-            .ConfigureAwait(false)).Contains(false);
+            .OnPool()).Contains(false);
 
     /// <summary>Deletes the records of finished transactions that no program needs any longer.</summary>
     private async Task DeleteOutdatedAsync(IEnumerable<EnlistedTransaction> finished, List<EnlistedTransaction> all, CancellationToken cancellationToken)
@@ -184,7 +188,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         outdated = outdated.Where(t => !t.Record.HasUnlistedDatabases || latest - t.Changed > UnlistedLifetime);
         foreach (var some in outdated.Chunk(DeleteBatchSize))
         {
-            await Task.WhenAll(some.Select(t => _store.DeleteAsync(t.Id, t.Version, cancellationToken))).ConfigureAwait(false);
+            await Task.WhenAll(some.Select(t => _store.DeleteAsync(t.Id, t.Version, cancellationToken))).OnPool();
             foreach (var transaction in some)
             {
                 // If the record was changed and so was not deleted, the next round reads it again.
@@ -267,7 +271,9 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     {
         var remaining = new HashSet<string>(StringComparer.Ordinal);
         var others = await _store.ReadAsync(
-            prepared.Branches.Select(b => IdOf(b.Name)).Distinct().Where(id => !ended.ContainsKey(id)), ReadConsistency.Linearizable, cancellationToken).ConfigureAwait(false);
+            prepared.Branches.Select(b => IdOf(b.Name)).Distinct().Where(id => !ended.ContainsKey(id)),
+            ReadConsistency.Linearizable,
+            cancellationToken).OnPool();
 
         // A transaction without a record was aborted: the record is created before anything is prepared, and deleted after all databases have finished.
         // The exception is a record that a promotion may have lost.
@@ -287,22 +293,25 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
             var isCommitted = state == EnlistedTransactionState.Committed;
             try
             {
-                if (found is null && (await database.ListAsync(branch, cancellationToken).ConfigureAwait(false)).Branches.All(b => b.Name != branch))
+                if (found is null && (await database.ListAsync(branch, cancellationToken).OnPool())
+                    .Branches.All(b => b.Name != branch))
                 {
                     // Since the database was first queried, the program has finished the transaction and deleted its record.
                     continue;
                 }
 
                 if (state == EnlistedTransactionState.InDoubt || (found is null
-                    && await MayBeLostAsync(database, branch, cancellationToken).ConfigureAwait(false)))
+                    && await MayBeLostAsync(database, branch, cancellationToken).OnPool()))
                 {
                     remaining.Add(id);
                     var locked = new EnlistedDatabase(database.Name, prepared.DatabaseId);
-                    await ReportInDoubtAsync(id, found, locked, cancellationToken).ConfigureAwait(false);
+                    await ReportInDoubtAsync(id, found, locked, cancellationToken).OnPool();
                     continue;
                 }
 
-                await (isCommitted ? database.CommitAsync(branch, cancellationToken) : database.RollbackAsync(branch, cancellationToken)).ConfigureAwait(false);
+                await (isCommitted
+                    ? database.CommitAsync(branch, cancellationToken)
+                    : database.RollbackAsync(branch, cancellationToken)).OnPool();
                 if (found is null)
                 {
                     logger.LogWarning(
@@ -326,12 +335,12 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     /// <summary>Whether a promotion may have lost the record of a branch. Call it after the record was read.</summary>
     private async Task<bool> MayBeLostAsync(IRecoverableDatabase database, string branch, CancellationToken token) =>
         _inherited[database].Names.Contains(branch)
-            || _inherited[database].Seen != await _store.ReadLineageAsync(token).ConfigureAwait(false);
+            || _inherited[database].Seen != await _store.ReadLineageAsync(token).OnPool();
 
     private async Task ReportInDoubtAsync(
         string id, EnlistedTransaction? found, EnlistedDatabase database, CancellationToken token)
     {
-        if (await _store.MarkInDoubtAsync(id, found, database, token).ConfigureAwait(false))
+        if (await _store.MarkInDoubtAsync(id, found, database, token).OnPool())
         {
             logger.LogError(
                 "Transaction {Id} stays prepared in {Database}, because the promotion of a standby may have lost its "
@@ -355,7 +364,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
 
             try
             {
-                await UpdateAsync(database, databaseId, transaction, cancellationToken).ConfigureAwait(false);
+                await UpdateAsync(database, databaseId, transaction, cancellationToken).OnPool();
             }
             catch (Exception e) when (e is not OutOfMemoryException && !cancellationToken.IsCancellationRequested)
             {
@@ -377,7 +386,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
             return;
         }
 
-        if (isCommitted && await database.VerifyAsync(own.Xids, cancellationToken).ConfigureAwait(false) is { } contradiction)
+        if (isCommitted && await database.VerifyAsync(own.Xids, cancellationToken).OnPool() is { } contradiction)
         {
             _reported[(transaction.Id, databaseId)] = true;
             logger.LogError(
@@ -394,14 +403,14 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         var record = transaction.Record with { Databases = [.. transaction.Record.Databases.Select(d => d.Id == databaseId ? d with { IsFinished = true } : d)] };
         if (!isCommitted && record.Databases.All(d => d.IsFinished))
         {
-            await _store.DeleteAsync(transaction.Id, transaction.Version, cancellationToken).ConfigureAwait(false);
-            await TryClearBarriersAsync(transaction, cancellationToken).ConfigureAwait(false);
+            await _store.DeleteAsync(transaction.Id, transaction.Version, cancellationToken).OnPool();
+            await TryClearBarriersAsync(transaction, cancellationToken).OnPool();
             return;
         }
 
         try
         {
-            await _store.WriteAsync(transaction.Id, record, transaction.Version, cancellationToken).ConfigureAwait(false);
+            await _store.WriteAsync(transaction.Id, record, transaction.Version, cancellationToken).OnPool();
         }
         catch (Exception e) when (e is NoNodeException or BadVersionException)
         {

@@ -4,6 +4,7 @@ using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
 using System.Text;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
@@ -36,7 +37,8 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     private RecordRoot? _root;
 
     /// <summary>Fills a buffer with the random bytes of ids.</summary>
-    public Action<Span<byte>> FillRandom { get; init; } = RandomNumberGenerator.Fill;
+    public Action<Span<byte>> FillRandom { get; init; } =
+        ProgramContext.Active is { } context ? context.Numbers.NextBytes : RandomNumberGenerator.Fill;
 
     /// <summary>Returns the path of a record.</summary>
     public static string PathOf(string id) => $"{Root}/{id}";
@@ -56,7 +58,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
 
         for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
-            var root = _root ??= await ReadRootAsync().ConfigureAwait(false);
+            var root = _root ??= await ReadRootAsync().OnPool();
             var id = root.NewId(NextRandom());
             var creating = client.MultiAsync(
                 [new TreeOperation.Create(PathOf(id), record.Encode(), CreateMode.Persistent, root.Acl), new TreeOperation.Create($"{PathOf(id)}/{Owner}", default, CreateMode.Ephemeral, root.Acl)]);
@@ -70,7 +72,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
             Stat? stat;
             try
             {
-                (created, stat) = (await creating.ConfigureAwait(false), await checking.ConfigureAwait(false));
+                (created, stat) = (await creating.OnPool(), await checking.OnPool());
             }
             catch (GrainKeeperException)
             {
@@ -87,7 +89,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
             _root = null;
             if (created.Succeeded)
             {
-                await RemoveAsync(id).ConfigureAwait(false);
+                await RemoveAsync(id).OnPool();
             }
             else if (created.Results[created.FailedAt].Error is not (ErrorCode.NoNode or ErrorCode.NodeExists) and var error)
             {
@@ -107,7 +109,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     {
         try
         {
-            await WriteAsync(id, record, -1, cancellationToken).ConfigureAwait(false);
+            await WriteAsync(id, record, -1, cancellationToken).OnPool();
         }
         catch (NoNodeException)
         {
@@ -129,29 +131,31 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     {
         try
         {
-            await client.DeleteAsync($"{PathOf(id)}/{Owner}", -1, cancellationToken).ConfigureAwait(false);
+            await client.DeleteAsync($"{PathOf(id)}/{Owner}", -1, cancellationToken).OnPool();
             return EnlistedTransactionState.Aborted;
         }
         catch (NoNodeException)
         {
-            return (await ReadAsync(id, cancellationToken).ConfigureAwait(false))?.State;
+            return (await ReadAsync(id, cancellationToken).OnPool())?.State;
         }
     }
 
     /// <summary>Deletes the record of a transaction that has finished in all databases.</summary>
     public async Task RemoveAsync(string id, CancellationToken cancellationToken = default)
     {
-        var result = await client.MultiAsync([new TreeOperation.Delete($"{PathOf(id)}/{Owner}"), new TreeOperation.Delete(PathOf(id))], cancellationToken).ConfigureAwait(false);
+        var result = await client.MultiAsync(
+            [new TreeOperation.Delete($"{PathOf(id)}/{Owner}"), new TreeOperation.Delete(PathOf(id))],
+            cancellationToken).OnPool();
         switch (result.Succeeded ? ErrorCode.Ok : result.Results[result.FailedAt].Error)
         {
             case ErrorCode.Ok:
                 return;
             case ErrorCode.NoNode:
-                await DeleteAsync(id, -1, cancellationToken).ConfigureAwait(false);
+                await DeleteAsync(id, -1, cancellationToken).OnPool();
                 return;
             case ErrorCode.NotEmpty:
                 // Another program has created a child. Without an owner a worker can finish the transaction.
-                await EndAsync(id, cancellationToken).ConfigureAwait(false);
+                await EndAsync(id, cancellationToken).OnPool();
                 return;
             case var error:
                 throw Failure(error, "delete a record in");
@@ -167,7 +171,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     {
         try
         {
-            await client.DeleteAsync(path, version, cancellationToken).ConfigureAwait(false);
+            await client.DeleteAsync(path, version, cancellationToken).OnPool();
         }
         catch (Exception e) when (e is NoNodeException or BadVersionException or NotEmptyException)
         {
@@ -177,7 +181,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
 
     /// <summary>Reads the latest state of a transaction; null if it has no record.</summary>
     public async Task<EnlistedTransaction?> ReadAsync(string id, CancellationToken cancellationToken) =>
-        (await ReadAsync([id], ReadConsistency.Linearizable, cancellationToken).ConfigureAwait(false)).GetValueOrDefault(id);
+        (await ReadAsync([id], ReadConsistency.Linearizable, cancellationToken).OnPool()).GetValueOrDefault(id);
 
     /// <summary>Reads the states of transactions. The result omits transactions without a record. If this session may not read a record, its state is <see cref="EnlistedTransactionState.Unknown"/>.</summary>
     /// <param name="ids">Their ids.</param>
@@ -188,7 +192,8 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         var found = new Dictionary<string, EnlistedTransaction>(StringComparer.Ordinal);
         foreach (var some in ids.Chunk(ReadBatchSize))
         {
-            var read = await client.ReadManyAsync([.. some.SelectMany(id => new[] { new TreeRead.Data(PathOf(id)), new TreeRead.Data($"{PathOf(id)}/{Owner}") })], consistency, cancellationToken).ConfigureAwait(false);
+            var nodes = some.SelectMany(id => new TreeRead.Data[] { new(PathOf(id)), new($"{PathOf(id)}/{Owner}") });
+            var read = await client.ReadManyAsync([.. nodes], consistency, cancellationToken).OnPool();
             for (var i = 0; i < some.Length; i++)
             {
                 ErrorCode[] errors = [read[2 * i].Error, read[(2 * i) + 1].Error];
@@ -200,7 +205,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
                 if (errors.Contains(ErrorCode.NoAuth))
                 {
                     // Report an unreadable record as Unknown. It must not look like a missing record, because that means that the transaction was aborted.
-                    var stat = await client.ExistsAsync(PathOf(some[i]), null, consistency, cancellationToken).ConfigureAwait(false);
+                    var stat = await client.ExistsAsync(PathOf(some[i]), null, consistency, cancellationToken).OnPool();
                     found[some[i]] = new EnlistedTransaction(
                         some[i], EnlistedTransactionState.Unknown, new EnlistedTransactionRecord(), stat is { } known ? DateTimeOffset.FromUnixTimeMilliseconds(known.Ctime) : DateTimeOffset.UtcNow, stat?.Version ?? 0);
                 }
@@ -214,7 +219,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         if (found.Values.Where(t => t is { State: EnlistedTransactionState.Aborted, Record.Decision: null }).ToList()
             is { Count: > 0 } undecided)
         {
-            var lineage = await ReadLineageAsync(cancellationToken).ConfigureAwait(false);
+            var lineage = await ReadLineageAsync(cancellationToken).OnPool();
             foreach (var transaction in undecided.Where(t => lineage.MayHaveLost(t.Epoch)))
             {
                 found[transaction.Id] = transaction with { State = EnlistedTransactionState.InDoubt };
@@ -228,8 +233,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     public async Task<Lineage> ReadLineageAsync(CancellationToken cancellationToken)
     {
         var read = await client
-            .ReadManyAsync([new TreeRead.Data(Lineage.Path)], ReadConsistency.Sequential, cancellationToken)
-            .ConfigureAwait(false);
+            .ReadManyAsync([new TreeRead.Data(Lineage.Path)], ReadConsistency.Sequential, cancellationToken).OnPool();
         return read[0].Node is { } node ? Lineage.Decode(node.Data.Span) ?? default
             : read[0].Error == ErrorCode.NoNode ? default
             : throw Failure(read[0].Error, $"read {Lineage.Path} for");
@@ -252,13 +256,13 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
 
         EnlistedDatabase[] databases = [.. record.Databases.Where(d => d.Id != database.Id), database];
         var data = (record with { Decision = EnlistedTransactionRecord.Lost, Databases = databases }).Encode();
-        var root = await ReadRootAsync().ConfigureAwait(false);
+        var root = await ReadRootAsync().OnPool();
         TreeOperation change = found is null
             ? new TreeOperation.Create(PathOf(id), data, CreateMode.Persistent, root.Acl)
             : new TreeOperation.SetData(PathOf(id), data, found.Version);
 
         // After a conflict with another worker, the next round repeats the change.
-        var result = await client.MultiAsync([change], token).ConfigureAwait(false);
+        var result = await client.MultiAsync([change], token).OnPool();
         var error = result.Results[0].Error;
         return error is ErrorCode.Ok or ErrorCode.NodeExists or ErrorCode.NoNode or ErrorCode.BadVersion
             ? result.Succeeded
@@ -278,7 +282,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
             ChildrenPage page;
             try
             {
-                page = await client.GetChildrenPageAsync(Root, after, ReadBatchSize, null, cancellationToken).ConfigureAwait(false);
+                page = await client.GetChildrenPageAsync(Root, after, ReadBatchSize, null, cancellationToken).OnPool();
             }
             catch (NoNodeException)
             {
@@ -287,7 +291,8 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
 
             var ids = page.Names.Where(n => Guid.TryParseExact(n, "D", out _)).ToList();
             var known = ids.Select(id => findKnown?.Invoke(id)).OfType<EnlistedTransaction>().ToDictionary(t => t.Id, StringComparer.Ordinal);
-            var read = await ReadAsync(ids.Where(id => !known.ContainsKey(id)), consistency, cancellationToken).ConfigureAwait(false);
+            var read = await ReadAsync(ids.Where(id => !known.ContainsKey(id)), consistency, cancellationToken)
+                .OnPool();
             foreach (var transaction in known.Values.Concat(read.Values).OrderBy(t => t.Id, StringComparer.Ordinal))
             {
                 yield return transaction;
@@ -307,8 +312,8 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     {
         try
         {
-            var node = await client.GetDataAsync(Root, null, ReadConsistency.Linearizable, cancellationToken).ConfigureAwait(false);
-            return node.Data.IsEmpty ? null : await PrefixOfAsync(node.Data, cancellationToken).ConfigureAwait(false);
+            var node = await client.GetDataAsync(Root, null, ReadConsistency.Linearizable, cancellationToken).OnPool();
+            return node.Data.IsEmpty ? null : await PrefixOfAsync(node.Data, cancellationToken).OnPool();
         }
         catch (NoNodeException)
         {
@@ -319,7 +324,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     /// <summary>A detached standby has the same node as its original, but needs another prefix.</summary>
     private async Task<string> PrefixOfAsync(ReadOnlyMemory<byte> data, CancellationToken cancellationToken)
     {
-        var lineage = await ReadLineageAsync(cancellationToken).ConfigureAwait(false);
+        var lineage = await ReadLineageAsync(cancellationToken).OnPool();
         return RecordRoot.PrefixOf(data.Span, unchecked((ulong)lineage.Copy));
     }
 
@@ -363,20 +368,19 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         {
             try
             {
-                var node = await client.GetNodeAsync(Root, ReadConsistency.Linearizable).ConfigureAwait(false);
+                var node = await client.GetNodeAsync(Root, ReadConsistency.Linearizable).OnPool();
                 if (!node.Data.IsEmpty)
                 {
-                    var prefix = await PrefixOfAsync(node.Data, CancellationToken.None).ConfigureAwait(false);
+                    var prefix = await PrefixOfAsync(node.Data, CancellationToken.None).OnPool();
                     return new RecordRoot(prefix, WholeOf(node.Acl, Root), node.Stat);
                 }
 
                 // The node exists without data: an administrator has created it in advance to choose its ACL. Assign the prefix of the ids now.
-                await client.SetDataAsync(Root, RecordRoot.NewData(NextRandom()), node.Stat.Version)
-                    .ConfigureAwait(false);
+                await client.SetDataAsync(Root, RecordRoot.NewData(NextRandom()), node.Stat.Version).OnPool();
             }
             catch (NoNodeException)
             {
-                await CreateRootAsync(Root, RecordRoot.NewData(NextRandom())).ConfigureAwait(false);
+                await CreateRootAsync(Root, RecordRoot.NewData(NextRandom())).OnPool();
             }
             catch (BadVersionException)
             {
@@ -396,8 +400,8 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         var parent = path.LastIndexOf('/') is > 0 and var slash ? path[..slash] : "/";
         try
         {
-            var acl = WholeOf((await client.GetNodeAsync(parent, ReadConsistency.Linearizable).ConfigureAwait(false)).Acl, parent);
-            await client.CreateAsync(path, data, CreateMode.Persistent, acl).ConfigureAwait(false);
+            var acl = WholeOf((await client.GetNodeAsync(parent, ReadConsistency.Linearizable).OnPool()).Acl, parent);
+            await client.CreateAsync(path, data, CreateMode.Persistent, acl).OnPool();
         }
         catch (NodeExistsException)
         {
@@ -405,7 +409,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         }
         catch (NoNodeException) when (parent != "/")
         {
-            await CreateRootAsync(parent, default).ConfigureAwait(false);
+            await CreateRootAsync(parent, default).OnPool();
         }
     }
 

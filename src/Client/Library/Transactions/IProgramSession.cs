@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Contracts.Transactions;
 using Microsoft.Extensions.Logging;
 
@@ -45,14 +46,15 @@ internal interface IProgramSession : IAsyncDisposable
     };
 
     /// <summary>Cancels a source after a time.</summary>
-    void CancelAfter(CancellationTokenSource source, TimeSpan delay) => source.CancelAfter(delay);
+    void CancelAfter(CancellationTokenSource source, TimeSpan delay) => ProgramContext.CancelAfter(source, delay);
 
     /// <summary>Waits before a retry.</summary>
-    Task PauseAsync(TimeSpan delay, CancellationToken cancellationToken) => Task.Delay(delay, cancellationToken);
+    Task PauseAsync(TimeSpan delay, CancellationToken cancellationToken) =>
+        Task.Delay(delay, ProgramContext.Time, cancellationToken);
 
     /// <summary>Waits by <see cref="Time"/>.</summary>
     Task DelayAsync(TimeSpan delay) => Task.Delay(delay, Time);
 
     /// <summary>Starts work in the background.</summary>
-    void Run(Func<Task> work) => _ = Task.Run(work);
+    void Run(Func<Task> work);
 }

@@ -12,7 +12,7 @@ namespace GrainKeeper.Client.Transactions;
 /// <code>
 /// var transaction = await client.Transactions.BeginAsync();
 /// transaction.Tree("root", new TreeOperation.SetData("/a", "1"u8.ToArray())).Tree("orders", new TreeOperation.Check("/open", 4));
-/// if (await transaction.CommitAsync() is TransactionOutcome.Committed) { … }
+/// await transaction.CommitOrThrowAsync();
 /// </code>
 /// </example>
 public interface ITransactions

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using GrainKeeper.Client.Connections;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Client.Transactions;
@@ -13,7 +14,7 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="servers">The servers.</param>
 /// <param name="leaders">The last known leader of each tree.</param>
 /// <param name="tree">The tree.</param>
-/// <param name="until">When to stop, as a value of <see cref="Environment.TickCount64"/>.</param>
+/// <param name="until">When to stop, as a value of <see cref="ProgramContext.Ticks"/>.</param>
 internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictionary<string, int> leaders, string tree, long until) : IAsyncDisposable
 {
     private static readonly TimeSpan MinConnectTimeout = TimeSpan.FromMilliseconds(750);
@@ -47,7 +48,7 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
     public string LastError { get; private set; } = "no server was tried";
 
     /// <summary>The remaining time.</summary>
-    public TimeSpan TimeRemaining => TimeSpan.FromMilliseconds(Math.Max(0, until - Environment.TickCount64));
+    public TimeSpan TimeRemaining => TimeSpan.FromMilliseconds(Math.Max(0, until - ProgramContext.Ticks));
 
     /// <summary>Repeats a call until the answer is neither <see cref="TransactionStatus.NotLeader"/> nor <see cref="TransactionStatus.Overloaded"/>.</summary>
     /// <param name="call">The call; its second argument is how long it may wait on the server.</param>
@@ -59,7 +60,7 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
         while (TimeRemaining > TimeSpan.Zero)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            if (await TryAsync(call, wait, cancellationToken).ConfigureAwait(false) is { } answer)
+            if (await TryAsync(call, wait, cancellationToken).OnPool() is { } answer)
             {
                 (_failingSince, _isSent) = (null, false);
                 return answer;
@@ -75,14 +76,14 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
     {
         try
         {
-            _access ??= await servers.ConnectAsync(Min(_connectTimeout, TimeRemaining), cancellationToken).ConfigureAwait(false);
+            _access ??= await servers.ConnectAsync(Min(_connectTimeout, TimeRemaining), cancellationToken).OnPool();
         }
         catch (Exception e) when (e is ServerConnectionException or TimeoutException)
         {
             // The next attempt gives a slow server more time.
             _connectTimeout = Min(_connectTimeout * 2, MaxConnectTimeout);
             LastError = e.Message;
-            await PauseAsync(cancellationToken).ConfigureAwait(false);
+            await PauseAsync(cancellationToken).OnPool();
             return null;
         }
 
@@ -91,13 +92,13 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
         try
         {
             var called = _access.CallCoordinatorAsync(server, tree, g => call(g, waits), Min(TimeSpan.FromMilliseconds(waits) + IServerRpcClient.Deadline, TimeRemaining + TimeSpan.FromMilliseconds(200)), cancellationToken);
-            if (await HasLeaderChangedAsync(_access, called, server, cancellationToken).ConfigureAwait(false))
+            if (await HasLeaderChangedAsync(_access, called, server, cancellationToken).OnPool())
             {
                 // The result no longer matters, even if the call fails.
                 _ = called.ContinueWith(static t => t.Exception, CancellationToken.None, TaskContinuationOptions.OnlyOnFaulted | TaskContinuationOptions.ExecuteSynchronously, TaskScheduler.Default);
                 HasUnknownOutcome = true;
             }
-            else if (await AcceptAnswerAsync(await called.ConfigureAwait(false), server).ConfigureAwait(false))
+            else if (await AcceptAnswerAsync(await called.OnPool(), server).OnPool())
             {
                 return called.Result;
             }
@@ -108,7 +109,7 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
             LastError = $"server {server}: {e.Message}";
             if (server == _access.Info.Server)
             {
-                await DisconnectAsync().ConfigureAwait(false);
+                await DisconnectAsync().OnPool();
             }
             else
             {
@@ -117,7 +118,7 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
             }
         }
 
-        await PauseAsync(cancellationToken).ConfigureAwait(false);
+        await PauseAsync(cancellationToken).OnPool();
         return null;
     }
 
@@ -142,10 +143,10 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
         else if (answer.Status == TransactionStatus.NotLeader)
         {
             ForgetLeader();
-            _leaderlessSince ??= Environment.TickCount64;
-            if (Environment.TickCount64 - _leaderlessSince >= LeaderlessTimeout)
+            _leaderlessSince ??= ProgramContext.Ticks;
+            if (ProgramContext.Ticks - _leaderlessSince >= LeaderlessTimeout)
             {
-                await DisconnectAsync().ConfigureAwait(false);
+                await DisconnectAsync().OnPool();
             }
         }
 
@@ -155,13 +156,13 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
     /// <summary>Waits for the end of a call, or until the connected server follows another leader than the called server, or no longer answers.</summary>
     private async Task<bool> HasLeaderChangedAsync(IRpcClientLease access, Task called, int server, CancellationToken cancellationToken)
     {
-        var begun = Environment.TickCount64;
+        var begun = ProgramContext.Ticks;
         while (true)
         {
             // Many calls may wait for a long time, for example for locks, so the interval grows.
-            var pause = Math.Clamp((Environment.TickCount64 - begun) / 4, MinLeaderPollInterval, MaxLeaderPollInterval);
-            await called.WaitAsync(TimeSpan.FromMilliseconds(pause), cancellationToken)
-                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            var pause = Math.Clamp((ProgramContext.Ticks - begun) / 4, MinLeaderPollInterval, MaxLeaderPollInterval);
+            await called.WaitAsync(TimeSpan.FromMilliseconds(pause), ProgramContext.Time, cancellationToken)
+                .EndedOnPool();
             if (called.IsCompleted)
             {
                 return false;
@@ -172,12 +173,14 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
             try
             {
                 // A server that does not lead the tree names the leader, whichever transaction the query is for.
-                seen = await access.CallCoordinatorAsync(access.Info.Server, tree, g => g.QueryTransaction(TransactionQuery.Of($"{tree}:1:1"), 0), LeaderQueryTimeout, cancellationToken).ConfigureAwait(false);
+                seen = await access.CallCoordinatorAsync(
+                    access.Info.Server, tree, g => g.QueryTransaction(TransactionQuery.Of($"{tree}:1:1"), 0),
+                    LeaderQueryTimeout, cancellationToken).OnPool();
             }
             catch (Exception e) when (e is ServerConnectionException or TimeoutException)
             {
                 LastError = $"server {access.Info.Server}: {e.Message}";
-                await DisconnectAsync().ConfigureAwait(false);
+                await DisconnectAsync().OnPool();
                 return true;
             }
 
@@ -209,7 +212,7 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
         {
             _access = null;
             access.Discard();
-            await access.DisposeAsync().ConfigureAwait(false);
+            await access.DisposeAsync().OnPool();
         }
     }
 
@@ -223,9 +226,10 @@ internal sealed class LeaderRpcClient(IRpcClientPool servers, ConcurrentDictiona
             return;
         }
 
-        _failingSince ??= Environment.TickCount64;
-        var pause = Math.Clamp((Environment.TickCount64 - _failingSince.Value) / 10, MinRetryDelay, MaxRetryDelay);
-        await Task.Delay(Min(TimeSpan.FromMilliseconds(pause), TimeRemaining), cancellationToken).ConfigureAwait(false);
+        _failingSince ??= ProgramContext.Ticks;
+        var pause = Math.Clamp((ProgramContext.Ticks - _failingSince.Value) / 10, MinRetryDelay, MaxRetryDelay);
+        var time = Min(TimeSpan.FromMilliseconds(pause), TimeRemaining);
+        await Task.Delay(time, ProgramContext.Time, cancellationToken).OnPool();
     }
 
     private static TimeSpan Min(TimeSpan a, TimeSpan b) => a < b ? a : b;

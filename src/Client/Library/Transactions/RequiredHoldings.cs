@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Recipes;
+using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -10,28 +11,14 @@ internal sealed class RequiredHoldings
     // Makes a check fail. The servers must abort, because an earlier submission may have committed.
     private const int ImpossibleVersion = int.MaxValue;
     private readonly Dictionary<string, Holding> _held = new(StringComparer.Ordinal);
-    private readonly long _began = UnfinishedCommits.Now;
-    private readonly Lock _lock = new();
     private CommitBarrier[] _barriers = [];
     private volatile bool _isFinished;
-    private bool _isCounted;
-    private string? _objection;
-    private Task? _watching;
 
-    /// <summary>Why the transaction must abort even if all are held; otherwise null.</summary>
-    public string? Objection
-    {
-        get
-        {
-            lock (_lock)
-            {
-                return !_isCounted && _held.Values.FirstOrDefault(h => h.Unfinished.AnySince(_began)) is { } held
-                    ? $"an earlier commit under {held.Path} was in doubt or had not reached all participants, so this "
-                        + "transaction may have read old values: repeat it, and acquire the lock again if this persists"
-                    : _objection;
-            }
-        }
-    }
+    // The holdings that were lost before this transaction revoked them. Its own commit may continue after that.
+    private volatile Holding[]? _lostBefore;
+
+    /// <summary>The holdings.</summary>
+    public IReadOnlyCollection<Holding> All => _held.Values;
 
     /// <summary>The nodes of the holders.</summary>
     public IReadOnlyCollection<string> Paths => _held.Keys;
@@ -42,8 +29,8 @@ internal sealed class RequiredHoldings
     /// <summary>The operations that check the holdings and create the barriers.</summary>
     public IEnumerable<TreeOperation> Operations => [.. Checks, .. _barriers.Select(b => b.Create())];
 
-    private IEnumerable<TreeOperation> Checks => _held.Select(h => new TreeOperation.Check(
-        h.Key, Objection is not null || h.Value.Lost.IsCancellationRequested ? ImpossibleVersion : -1));
+    private IEnumerable<TreeOperation> Checks => _held.Values.Select(
+        h => new TreeOperation.Check(h.Path, h.HasEnded && _lostBefore?.Contains(h) != false ? ImpossibleVersion : -1));
 
     /// <summary>Returns the operations of a decision whose barriers exist already.</summary>
     /// <param name="transaction">The servers' transaction, for which the barriers must also wait, or null.</param>
@@ -62,24 +49,6 @@ internal sealed class RequiredHoldings
     public void UseBarriers(string? record, string? transaction) =>
         _barriers = [.. Paths.Select(p => CommitBarrier.Beside(p, record, transaction))];
 
-    /// <summary>
-    /// Waits for the servers' participants, and begins to delete the barriers. Call it when the program's own
-    /// connections have committed. Contenders and workers delete the barriers that this leaves.
-    /// </summary>
-    /// <returns>False if the participants have not finished in time.</returns>
-    public async Task<bool> ClearBarriersAsync(IProgramSession session, TimeSpan timeout, CancellationToken token)
-    {
-        if (_barriers is [{ Transaction: { } id }, ..] && !(session.Client.Transactions is TransactionClient servers
-            && await servers.WaitUntilFinishedAsync(id, timeout, token).ConfigureAwait(false)))
-        {
-            return false;
-        }
-
-        NoteFinished();
-        DeleteBarriers(session);
-        return true;
-    }
-
     /// <summary>Begins to delete the barriers, because all changes are visible or rolled back.</summary>
     public void DeleteBarriers(IProgramSession session)
     {
@@ -90,58 +59,28 @@ internal sealed class RequiredHoldings
         }
     }
 
+    /// <summary>Notes whether the changes are visible everywhere or will never be. Thread-safe.</summary>
+    public void NoteFinished(bool isFinished = true) => _isFinished = isFinished;
+
     /// <summary>
-    /// Makes later transactions of the same holdings abort until <see cref="NoteFinished"/>. Call it before the program
-    /// stops waiting for a commit. Thread-safe.
+    /// Revokes the holdings unless the transaction has finished, because the holder could read old values. Call it
+    /// before the program stops waiting for a commit. Thread-safe.
     /// </summary>
     public void NoteWaitEnded()
     {
-        lock (_lock)
+        if (_isFinished)
         {
-            if (!_isFinished && !_isCounted)
-            {
-                (_objection, _isCounted) = (Objection, true);
-                _held.Values.ToList().ForEach(h => h.Unfinished.Add());
-            }
+            return;
         }
-    }
 
-    /// <summary>Notes that the changes are visible everywhere, or will never be. Thread-safe.</summary>
-    public void NoteFinished()
-    {
-        lock (_lock)
+        _lostBefore ??= [.. All.Where(h => h.HasEnded)];
+        foreach (var held in All.Where(h => !h.HasEnded))
         {
-            if (!_isFinished && _isCounted)
-            {
-                _held.Values.ToList().ForEach(h => h.Unfinished.Remove());
-            }
-
-            _isFinished = true;
-        }
-    }
-
-    /// <summary>
-    /// Makes later transactions of the same holdings abort until this one has finished. Call it before the program
-    /// learns of the commit.
-    /// </summary>
-    public void NoteIfUnfinished(IProgramSession session)
-    {
-        if (!_isFinished && _barriers.Length > 0)
-        {
-            _watching ??= WatchAsync(session, [.. _held.Values]);
-        }
-    }
-
-    private async Task WatchAsync(IProgramSession session, List<Holding> holdings)
-    {
-        NoteWaitEnded();
-        await _barriers[0].WaitUntilFinishedAsync(session, () => _isFinished || holdings.TrueForAll(h => h.HasEnded))
-            .ConfigureAwait(false);
-
-        // A holding may belong to another session, which has not ended.
-        if (!session.IsSessionEnded)
-        {
-            NoteFinished();
+            held.Revoke();
+            held.Session.Options.Logger?.LogWarning(
+                "{Holding} is lost, because a commit ended before its outcome was visible at all participants: "
+                    + "release it, and acquire it again",
+                held.Path);
         }
     }
 }

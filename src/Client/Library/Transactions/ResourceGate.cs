@@ -1,3 +1,5 @@
+using GrainKeeper.Client.Scheduling;
+
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
@@ -10,6 +12,9 @@ internal sealed class ResourceGate
     private TaskCompletionSource? _opening;
     private Task _using = Task.CompletedTask;
     private int _waiters;
+
+    /// <summary>Whether the last caller has stopped waiting.</summary>
+    public bool IsClosed => Volatile.Read(ref _opening) is not null;
 
     /// <summary>Registers a caller that waits for the commit.</summary>
     public void Open()
@@ -43,12 +48,12 @@ internal sealed class ResourceGate
         var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         while (TryEnter(done.Task) is { } opening)
         {
-            await opening.Task.ConfigureAwait(false);
+            await opening.Task.OnPool();
         }
 
         try
         {
-            return await phase().ConfigureAwait(false);
+            return await phase().OnPool();
         }
         finally
         {

@@ -1,5 +1,6 @@
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Connections;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Contracts.Servers;
 
 namespace GrainKeeper.Client.Transactions;
@@ -10,7 +11,7 @@ namespace GrainKeeper.Client.Transactions;
 /// </summary>
 internal sealed class RpcClientPool(ConnectString servers, IServerDialer dialer) : IRpcClientPool
 {
-    private readonly EndpointRotation _rotation = new(servers.Servers, Random.Shared);
+    private readonly EndpointRotation _rotation = new(servers.Servers, ProgramContext.Random);
     private readonly Lock _lock = new();
     private SharedRpcClient? _current;
     private bool _closed;
@@ -32,7 +33,7 @@ internal sealed class RpcClientPool(ConnectString servers, IServerDialer dialer)
             endpoint = _rotation.Next();
         }
 
-        var link = await OpenAsync(endpoint, timeout, cancellationToken).ConfigureAwait(false);
+        var link = await OpenAsync(endpoint, timeout, cancellationToken).OnPool();
 
         // A connection through Orleans is a whole client of the cluster, so it gets no second one.
         var shared = new SharedRpcClient(link is TcpRpcClient && Count > 1 ? WithDirectCalls(link, endpoint) : link);
@@ -47,7 +48,7 @@ internal sealed class RpcClientPool(ConnectString servers, IServerDialer dialer)
             shared.Users++;
         }
 
-        await CloseUnusedAsync(lost).ConfigureAwait(false);
+        await CloseUnusedAsync(lost).OnPool();
         return new RpcClientLease(this, shared);
     }
 
@@ -67,16 +68,16 @@ internal sealed class RpcClientPool(ConnectString servers, IServerDialer dialer)
         link,
         [.. servers.Servers.Where(other => other != endpoint)],
         (other, token) => OpenAsync(other, IServerRpcClient.Deadline, token),
-        TimeProvider.System);
+        ProgramContext.Time);
 
     private async Task<IServerRpcClient> OpenAsync(
         ServerEndpoint endpoint, TimeSpan timeout, CancellationToken cancellationToken)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
-        limit.CancelAfter(timeout);
+        ProgramContext.CancelAfter(limit, timeout);
         try
         {
-            return await dialer.OpenRpcClientAsync(endpoint, limit.Token).ConfigureAwait(false);
+            return await dialer.OpenRpcClientAsync(endpoint, limit.Token).OnPool();
         }
         catch (Exception e) when (e is OperationCanceledException or TimeoutException && !cancellationToken.IsCancellationRequested)
         {
@@ -119,7 +120,7 @@ internal sealed class RpcClientPool(ConnectString servers, IServerDialer dialer)
             }
         }
 
-        await shared.Link.DisposeAsync().ConfigureAwait(false);
+        await shared.Link.DisposeAsync().OnPool();
     }
 
     private sealed class SharedRpcClient(IServerRpcClient link)

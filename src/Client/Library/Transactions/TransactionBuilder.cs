@@ -1,3 +1,4 @@
+using System.Data.Common;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Scheduling;
@@ -16,6 +17,9 @@ public sealed class TransactionBuilder : IAsyncDisposable
     private const int MaxOperations = TransactionRequest.MaxPayload - (64 * 1024);
 
     private const string Databases = "postgres.";
+
+    // Most commits finish within this time after a cancellation, and their holders keep their locks.
+    private static readonly TimeSpan CancellationGrace = TimeSpan.FromMilliseconds(250);
     private readonly TransactionClient _client;
     private readonly TransactionSettings _settings;
     private readonly SortedDictionary<string, byte[]> _participants = new(StringComparer.Ordinal);
@@ -23,6 +27,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
     private readonly bool _isContinued;
     private IReadOnlyList<TreeOperation> _ownOperations = [];
     private EnlistedTransactionCoordinator? _enlisted;
+    private Task<TransactionOutcome>? _underLocks;
     private bool _submitted;
     private bool _mayRun;
 
@@ -41,7 +46,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// <summary>See <see cref="TransactionSettings.LockWait"/>.</summary>
     internal TimeSpan? LockWait => _settings.LockWait;
 
-    private string OwnTree => "tree." + _client.Tree;
+    private string OwnTree => _client.OwnTree;
 
     private bool HasOtherParticipants => _participants.Keys.Any(p => p != OwnTree);
 
@@ -54,7 +59,10 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// commit, the next holder acquires it only when the changes are visible at all participants, even if this program
     /// dies. So a holder may read and then write, without a fencing token. Acquire the lock before the first read.
     /// </summary>
-    /// <remarks>With participants outside of the client's tree, the transaction uses 2PC.</remarks>
+    /// <remarks>
+    /// When the commit ends, in any way, its outcome is visible at all participants, or <see cref="Holding.Lost"/> is
+    /// cancelled. With participants outside of the client's tree, the transaction uses 2PC.
+    /// </remarks>
     /// <param name="held">The holding, in the tree and chroot of this transaction's client.</param>
     /// <exception cref="ArgumentException">The transaction requires more than 64 holdings.</exception>
     /// <exception cref="InvalidOperationException">
@@ -157,7 +165,9 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// Cancels the wait, not the transaction. A statement on an enlisted connection ends first, and no further one runs
     /// until this method or <see cref="DisposeAsync"/> is called. A token that is already cancelled starts no commit.
     /// </param>
-    /// <returns>Committed, aborted or in doubt. An unknown outcome does not throw.</returns>
+    /// <returns>
+    /// Committed, aborted or in doubt. An unknown outcome does not throw. After a commit, the session's reads show it.
+    /// </returns>
     /// <exception cref="TransactionRefusedException">The servers reject the transaction because something is invalid or not permitted. It has not started, unless it was continued from a ticket:
     /// then another process may have started it, so query its outcome.</exception>
     /// <exception cref="InvalidOperationException">The transaction has no participants.</exception>
@@ -176,34 +186,36 @@ public sealed class TransactionBuilder : IAsyncDisposable
         _submitted = true;
         Flow.End();
         _client.NoteCommit(_settings.Home, needsCoordinator: _enlisted is null || HasOtherParticipants);
-        if (_enlisted is null)
-        {
-            return _required.Paths.Count == 0
-                ? CommitOnServersAsync(cancellationToken)
-                : CommitUnderLocksAsync(cancellationToken);
-        }
-
-        // If the session's tree is the only other participant, no server-coordinated transaction is needed: a single multi is faster.
-        var commit = _enlisted.CommitAsync(
-            _ownOperations, HasOtherParticipants ? SubmitAsync : null, cancellationToken);
-
-        // It may end on the thread of another transaction, which has released their group of writes.
-        return commit.WaitSharedAsync(CancellationToken.None);
-
-        Task<TransactionOutcome> SubmitAsync(IReadOnlyList<TreeOperation> operations)
-        {
-            _participants[OwnTree] = Encode(_client.Tree, operations);
-            return _client.CommitAsync(
-                Ticket, Settings, [.. _participants.Keys], [.. _participants.Values], mayRun: false,
-                CancellationToken.None);
-        }
+        return _required.Paths.Count > 0 ? _underLocks = CommitUnderLocksAsync(cancellationToken)
+            : _enlisted is null ? CommitOnServersAsync(cancellationToken)
+            : CommitEnlistedAsync(_enlisted, cancellationToken);
     }
 
-    /// <summary>Rolls back the enlisted connections unless <see cref="CommitAsync"/> has committed them. If it is still running, this waits for it. Has no effect on transactions without enlisted connections.</summary>
-    public ValueTask DisposeAsync()
+    /// <summary>Commits like <see cref="CommitAsync"/>, but throws unless the transaction has committed.</summary>
+    /// <param name="cancellationToken">Cancels the wait, not the transaction.</param>
+    /// <exception cref="CommitAbortedException">
+    /// Nothing has changed. If an enlisted connection has failed, the inner exception is that of its database.
+    /// </exception>
+    /// <exception cref="CommitInDoubtException">The transaction may have committed.</exception>
+    /// <exception cref="TransactionRefusedException">Something is invalid or not permitted.</exception>
+    /// <exception cref="InvalidOperationException">The transaction has no participants.</exception>
+    public async Task<TransactionOutcome.Committed> CommitOrThrowAsync(CancellationToken cancellationToken = default) =>
+        await CommitAsync(cancellationToken).OnPool() switch
+        {
+            TransactionOutcome.Aborted aborted => throw new CommitAbortedException(aborted, FindCause(aborted)),
+            TransactionOutcome.InDoubt doubt => throw new CommitInDoubtException(doubt),
+            var outcome => (TransactionOutcome.Committed)outcome,
+        };
+
+    /// <summary>
+    /// Rolls back the enlisted connections unless <see cref="CommitAsync"/> has committed them. Waits for a commit that
+    /// is still running, if it has enlisted connections or requires a lock.
+    /// </summary>
+    public async ValueTask DisposeAsync()
     {
         Flow.End();
-        return _enlisted?.DisposeAsync() ?? ValueTask.CompletedTask;
+        await (_enlisted?.DisposeAsync() ?? ValueTask.CompletedTask).OnPool();
+        await (_underLocks ?? Task.CompletedTask).EndedOnPool();
     }
 
     /// <summary>Begins to record a database while its connection is still being enlisted.</summary>
@@ -220,7 +232,40 @@ public sealed class TransactionBuilder : IAsyncDisposable
     internal Task<string> EnlistNamedAsync(ITransactionResource resource, CancellationToken cancellationToken) =>
         Enlist(resource)._enlisted!.GetLastBranchAsync(cancellationToken);
 
+    private Exception? FindCause(TransactionOutcome.Aborted aborted) =>
+        _enlisted?.Cause is not DbException
+        && _required.All.FirstOrDefault(h => h.HasEnded || IsMissing(h, aborted)) is { } lost
+            ? new LockLostException($"the required lock {lost.Path} is not held: acquire it again")
+            : _enlisted?.Cause;
+
+    // The servers may notice the loss before the holder.
+    private static bool IsMissing(Holding held, TransactionOutcome.Aborted aborted) =>
+        aborted.Reason.Contains(held.Path, StringComparison.Ordinal);
+
     private async Task<TransactionOutcome> CommitUnderLocksAsync(CancellationToken token)
+    {
+        using var grace = new CancellationTokenSource(Timeout.InfiniteTimeSpan, ProgramContext.Time);
+        using var registration = token.UnsafeRegister(_ => grace.CancelAfter(CancellationGrace), null);
+        try
+        {
+            var commit = _enlisted is null
+                ? CommitWithChecksAsync(grace.Token)
+                : CommitEnlistedAsync(_enlisted, grace.Token);
+            await commit.EndedOnPool();
+            token.ThrowIfCancellationRequested();
+            return await commit.OnPool();
+        }
+        finally
+        {
+            _required.NoteWaitEnded();
+            foreach (var held in _required.All.Where(h => h.Session != _client.Session!.Session))
+            {
+                held.Session.FreshReads.Mark();
+            }
+        }
+    }
+
+    private Task<TransactionOutcome> CommitWithChecksAsync(CancellationToken token)
     {
         // The tree locks the holders' nodes only until it has applied its own operations.
         if (HasOtherParticipants)
@@ -229,29 +274,28 @@ public sealed class TransactionBuilder : IAsyncDisposable
         }
 
         _participants[OwnTree] = Encode(_client.Tree, [.. _required.Operations, .. _ownOperations]);
-        try
-        {
-            var outcome = await CommitOnServersAsync(token).ConfigureAwait(false);
-            if (outcome is TransactionOutcome.Committed)
-            {
-                await _required.ClearBarriersAsync(_client.Session!, _settings.Timeout, token).ConfigureAwait(false);
-                _required.NoteIfUnfinished(_client.Session!);
-            }
-            else if (outcome is TransactionOutcome.Aborted aborted)
-            {
-                _required.NoteFinished();
-                return new TransactionOutcome.Aborted(Id, aborted.Votes, _required.Objection ?? aborted.Reason);
-            }
+        return CommitOnServersAsync(token);
+    }
 
-            return outcome;
-        }
-        finally
+    private Task<TransactionOutcome> CommitEnlistedAsync(
+        EnlistedTransactionCoordinator coordinator, CancellationToken token)
+    {
+        // If the session's tree is the only other participant, a single multi is faster than the servers' coordinator.
+        coordinator.WaitForServers = HasOtherParticipants ? WaitAsync : null;
+        var commit = coordinator.CommitAsync(_ownOperations, HasOtherParticipants ? DecideAsync : null, token);
+
+        // It may end on the thread of another transaction, which has released their group of writes.
+        return commit.WaitSharedAsync(CancellationToken.None);
+
+        async Task<TransactionOutcome> DecideAsync(IReadOnlyList<TreeOperation> operations)
         {
-            if (_mayRun)
-            {
-                _required.NoteWaitEnded();
-            }
+            _participants[OwnTree] = Encode(_client.Tree, operations);
+            return (await SubmitAsync([], mayRun: false, CancellationToken.None).OnPool()).Outcome;
         }
+
+        async Task<bool> WaitAsync(CancellationToken limit) =>
+            await SubmitAsync([.. _participants.Keys], mayRun: true, limit).OnPool()
+                is (TransactionOutcome.Committed, []);
     }
 
     private async Task<TransactionOutcome> CommitOnServersAsync(CancellationToken cancellationToken)
@@ -259,19 +303,47 @@ public sealed class TransactionBuilder : IAsyncDisposable
         // The servers reject an expired ticket, because they may have forgotten its outcome. That rejection does not
         // prove that the transaction never ran: the process that began it may have committed it.
         var mayRun = _mayRun || (_isContinued && Ticket.Until <= DateTimeOffset.UtcNow);
+        if (!_mayRun)
+        {
+            _required.NoteFinished(false);
+        }
+
         _mayRun = true;
+        string[] promised = _settings.WaitForParticipants ? [.. _participants.Keys]
+            : _client.Session is not null && _participants.ContainsKey(OwnTree) ? [OwnTree]
+            : [];
         try
         {
-            return await _client.CommitAsync(
-                Ticket, Settings, [.. _participants.Keys], [.. _participants.Values], mayRun, cancellationToken)
-                .ConfigureAwait(false);
+            string[] awaited = _required.Paths.Count > 0 ? [.. _participants.Keys] : promised;
+            var (outcome, unfinished) = await SubmitAsync(awaited, mayRun, cancellationToken).OnPool();
+            if (outcome is TransactionOutcome.Aborted)
+            {
+                _required.NoteFinished();
+            }
+            else if (outcome is TransactionOutcome.Committed && unfinished is [])
+            {
+                _required.NoteFinished();
+                _required.DeleteBarriers(_client.Session!);
+            }
+            else if (outcome is TransactionOutcome.Committed && promised.Length > 0
+                && (unfinished ?? (_settings.WaitForParticipants ? promised : [])).Intersect(promised).ToList()
+                    is [_, ..] late)
+            {
+                return TransactionOutcome.NotApplied(Id, string.Join(", ", late));
+            }
+
+            return outcome;
         }
         catch (TransactionRefusedException)
         {
             _mayRun = false;
+            _required.NoteFinished(!_isContinued);
             throw;
         }
     }
+
+    private Task<CommitResult> SubmitAsync(string[] awaited, bool mayRun, CancellationToken token) =>
+        _client.CommitAsync(Ticket, Settings, _participants, awaited, mayRun, token);
 
     private byte[] Encode(string tree, IReadOnlyList<TreeOperation> operations) => RequestBodies.Multi(operations, _client.ChrootOf(tree)).ToArray();
 

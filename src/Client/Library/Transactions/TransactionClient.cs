@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Contracts.Transactions;
@@ -66,18 +67,23 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         while (await calls.CallAsync((grain, wait) => grain.QueryTransaction(query, wait), TransactionSettings.MaxPollDuration, cancellationToken).ConfigureAwait(false) is { } answer)
         {
             last = answer;
-            if (answer.Status is TransactionStatus.Running or TransactionStatus.InDoubt)
+            if (answer.Status is TransactionStatus.Running or TransactionStatus.InDoubt || IsNotApplied(answer))
             {
                 await Task.Delay(20, cancellationToken).ConfigureAwait(false);
                 continue;
             }
 
+            _session?.Session.FreshReads.Mark();
             return answer.Status == TransactionStatus.Unknown ? null : OutcomeOf(query.Transaction, answer) ?? throw new TransactionRefusedException(answer.Reason);
         }
 
         return last is null
             ? throw NotReached(TransactionId.Parse(query.Transaction).Home, limit, calls)
+            : IsNotApplied(last) ? TransactionOutcome.NotApplied(query.Transaction, OwnTree)
             : new TransactionOutcome.InDoubt(query.Transaction, last.Status == TransactionStatus.Running ? "it is still running" : last.Reason);
+
+        bool IsNotApplied(TransactionAnswer answer) =>
+            _session is not null && answer.Status == TransactionStatus.Committed && answer.Unfinished.Contains(OwnTree);
     }
 
     /// <inheritdoc/>
@@ -153,8 +159,11 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     /// <summary>The client's tree.</summary>
     internal string Tree => _options.Tree;
 
+    /// <summary>The name of that tree as a participant.</summary>
+    internal string OwnTree => field ??= "tree." + Tree;
+
     /// <summary>The client's session; null if it has none.</summary>
-    internal IProgramSession? Session => _session;
+    internal GrainKeeperClient? Session => _session;
 
     /// <summary>Returns the coordinator for a program's own connections.</summary>
     /// <param name="ticket">The transaction; null for a <c>TransactionScope</c>.</param>
@@ -164,7 +173,11 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     internal EnlistedTransactionCoordinator Coordinate(
         TransactionTicket? ticket, TransactionSettings settings, RequiredHoldings? required = null) =>
         _session is { } session
-        ? new EnlistedTransactionCoordinator(session, ticket?.Id, settings.Timeout) { Required = required ?? new() }
+        ? new EnlistedTransactionCoordinator(session, ticket?.Id, settings.Timeout)
+        {
+            Required = required ?? new(),
+            WaitsForParticipants = settings.WaitForParticipants,
+        }
         : throw new InvalidOperationException("enlisting a connection requires a session, which is used to detect a crash of the program: begin the transaction with GrainKeeperClient.Transactions");
 
     internal Chroot ChrootOf(string tree) => new(tree == _options.Tree ? _options.Servers.Chroot : string.Empty);
@@ -172,15 +185,22 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     /// <summary>Submits a transaction until its outcome is known, or its timeout has elapsed.</summary>
     /// <param name="ticket">The transaction.</param>
     /// <param name="settings">Its settings.</param>
-    /// <param name="participants">The names of its participants.</param>
-    /// <param name="operations">The operations of each participant.</param>
+    /// <param name="participants">The operations of each participant.</param>
+    /// <param name="awaited">The participants that should apply a commit before this returns.</param>
     /// <param name="mayRun">Whether an earlier submission may have started the transaction. A rejection then proves nothing, and the outcome is in doubt.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    internal async Task<TransactionOutcome> CommitAsync(TransactionTicket ticket, TransactionSettings settings, string[] participants, byte[][] operations, bool mayRun, CancellationToken cancellationToken)
+    internal async Task<CommitResult> CommitAsync(
+        TransactionTicket ticket,
+        TransactionSettings settings,
+        SortedDictionary<string, byte[]> participants,
+        string[] awaited,
+        bool mayRun,
+        CancellationToken cancellationToken)
     {
         var trace = TransactionTrace.Start();
         int[] sites = settings.Protocol == CommitProtocol.PaxosCommit ? [.. ticket.Sites] : [];
-        var submission = new TransactionSubmission(ticket.Id, (int)settings.Protocol, participants, operations, sites)
+        var submission = new TransactionSubmission(
+            ticket.Id, (int)settings.Protocol, [.. participants.Keys], [.. participants.Values], sites)
         {
             Proofs = _proofs(),
             Until = ticket.Until.ToUnixTimeMilliseconds(),
@@ -188,17 +208,22 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
             LockWait = TransactionSettings.Milliseconds(settings.LockWait),
             VoteTimeout = TransactionSettings.Milliseconds(settings.VoteTimeout),
             TraceParent = trace?.Parent,
+            Awaited = awaited,
         };
         try
         {
-            var outcome = await SubmitAsync(ticket, settings, submission, mayRun, cancellationToken)
-                .ConfigureAwait(false);
-            trace?.End(ticket.Id, participants.Length, outcome.GetType().Name);
-            return outcome;
+            var result = await SubmitAsync(ticket, settings, submission, mayRun, cancellationToken).OnPool();
+            trace?.End(ticket.Id, participants.Count, result.Outcome.GetType().Name);
+            if (result.Outcome is TransactionOutcome.Committed && awaited.Length > 0)
+            {
+                MarkReads(awaited);
+            }
+
+            return result;
         }
         catch (Exception e) when (trace is not null)
         {
-            trace.End(ticket.Id, participants.Length, e.GetType().Name);
+            trace.End(ticket.Id, participants.Count, e.GetType().Name);
             throw;
         }
     }
@@ -207,27 +232,27 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     /// <returns>False after the timeout, a cancellation or an error.</returns>
     internal async Task<bool> WaitUntilFinishedAsync(string id, TimeSpan timeout, CancellationToken token)
     {
-        var (query, until) = (QueryOf(id), Environment.TickCount64 + (long)timeout.TotalMilliseconds);
+        var (query, until) = (QueryOf(id), ProgramContext.Ticks + (long)timeout.TotalMilliseconds);
         try
         {
-            for (var pause = 1; Environment.TickCount64 < until; pause = Math.Min(2 * pause, 250))
+            for (var pause = 1; ProgramContext.Ticks < until; pause = Math.Min(2 * pause, 250))
             {
-                var limit = Environment.TickCount64 + (long)ServerTimeout.TotalMilliseconds;
+                var limit = ProgramContext.Ticks + (long)ServerTimeout.TotalMilliseconds;
                 var calls = new LeaderRpcClient(_servers, _leaders, TransactionId.Parse(id).Home, limit);
-                await using var callsEnd = calls.ConfigureAwait(false);
+                await using var callsEnd = calls.OnPool();
                 var answer = await calls.CallAsync((grain, _) => grain.QueryTransaction(query, 0), TimeSpan.Zero, token)
-                    .ConfigureAwait(false);
+                    .OnPool();
 
                 // A coordinator forgets only finished commits. Servers up to 0.4.0 show the end only in the timeline.
                 if (answer is { IsFinished: true } or { Status: TransactionStatus.Unknown, IsFinishing: false }
                     || (answer is { Status: TransactionStatus.Committed, IsFinishing: false }
-                        && (await ShowAsync(id, token).ConfigureAwait(false)).Lines
+                        && (await ShowAsync(id, token).OnPool()).Lines
                             .Any(l => l.Party == "coordinator" && l.What.StartsWith("done", StringComparison.Ordinal))))
                 {
                     return true;
                 }
 
-                await Task.Delay(pause, token).ConfigureAwait(false);
+                await ProgramContext.DelayAsync(pause, token).OnPool();
             }
 
             return false;
@@ -247,7 +272,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     {
         settings ??= new TransactionSettings();
         settings.Validate();
-        var answer = await AllocateAsync(settings, cancellationToken).ConfigureAwait(false);
+        var answer = await AllocateAsync(settings, cancellationToken).OnPool();
         if (answer is not { Status: TransactionStatus.Allotted, Transaction: { } id })
         {
             throw new TransactionRefusedException(
@@ -259,57 +284,92 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         return new TransactionBuilder(this, AdaptTo(ticket, settings), ticket) { Flow = flow };
     }
 
-    private async Task<TransactionOutcome> SubmitAsync(
+    private void MarkReads(string[] applied)
+    {
+        var reads = _session?.Session.FreshReads ?? new FreshReads(_options.ClusterId, string.Empty);
+        reads.Mark();
+        if (_session is null || applied is not [var only] || only != OwnTree)
+        {
+            reads.MarkOtherTrees();
+        }
+    }
+
+    private async Task<CommitResult> SubmitAsync(
         TransactionTicket ticket,
         TransactionSettings settings,
         TransactionSubmission submission,
         bool mayRun,
         CancellationToken cancellationToken)
     {
-        var reason = "";
-        var calls = new LeaderRpcClient(_servers, _leaders, settings.Home, Environment.TickCount64 + (long)settings.Timeout.TotalMilliseconds);
-        await using var callsEnd = calls.ConfigureAwait(false);
-        while (await calls.CallAsync((grain, wait) => grain.SubmitTransaction(submission, wait), TransactionSettings.MaxPollDuration, cancellationToken).ConfigureAwait(false) is { } answer)
+        var (reason, committed) = ("", default(CommitResult?));
+        var until = ProgramContext.Ticks + (long)settings.Timeout.TotalMilliseconds;
+        var calls = new LeaderRpcClient(_servers, _leaders, settings.Home, until);
+        await using var callsEnd = calls.OnPool();
+        while (await calls.CallAsync(Call, TransactionSettings.MaxPollDuration, cancellationToken).OnPool()
+            is { } answer)
         {
             if (OutcomeOf(ticket.Id, answer) is { } outcome and not TransactionOutcome.InDoubt)
             {
-                return outcome;
+                if (outcome is TransactionOutcome.Aborted || submission.Awaited is [])
+                {
+                    return committed ?? new(outcome);
+                }
+
+                if (answer is { IsFinished: false, Unfinished: [] })
+                {
+                    // Servers up to 0.5.0 do not wait, and report only whether all participants have finished.
+                    var waiting = WaitUntilFinishedAsync(ticket.Id, calls.TimeRemaining, cancellationToken);
+                    return new(outcome, await waiting.OnPool() ? [] : null);
+                }
+
+                committed = new(outcome, answer.Unfinished);
+                if (!answer.Unfinished.Intersect(submission.Awaited).Any())
+                {
+                    break;
+                }
             }
 
             reason = answer.Reason;
             if (answer.Status is TransactionStatus.Refused)
             {
                 // An earlier call may have started the transaction at a server that had newer information.
-                return mayRun || calls.HasUnknownOutcome ? new TransactionOutcome.InDoubt(ticket.Id, answer.Reason) : throw new TransactionRefusedException($"transaction {ticket.Id} was rejected: {answer.Reason}");
+                return mayRun || calls.HasUnknownOutcome
+                    ? committed ?? new(new TransactionOutcome.InDoubt(ticket.Id, reason))
+                    : throw new TransactionRefusedException($"transaction {ticket.Id} was rejected: {reason}");
             }
 
             mayRun = true;
             if (answer.Status != TransactionStatus.Running)
             {
-                await Task.Delay(50, cancellationToken).ConfigureAwait(false);
+                await ProgramContext.DelayAsync(50, cancellationToken).OnPool();
             }
         }
 
-        return new TransactionOutcome.InDoubt(ticket.Id, reason.Length > 0 ? reason : $"no outcome within {settings.Timeout.TotalSeconds:0.###} s ({calls.LastError}): commit it again with the same ticket, or query it by its id");
+        return committed ?? new(new TransactionOutcome.InDoubt(ticket.Id, reason.Length > 0 ? reason
+            : $"no outcome within {settings.Timeout.TotalSeconds:0.###} s ({calls.LastError}): "
+                + "commit it again with the same ticket, or query it by its id"));
+
+        Task<TransactionAnswer> Call(ITransactionCoordinator grain, int wait) =>
+            grain.SubmitTransaction(submission, wait);
     }
 
     private async Task<TransactionAnswer> AllocateAsync(TransactionSettings settings, CancellationToken token)
     {
         token.ThrowIfCancellationRequested();
-        var supply = _supplies.GetOrAdd(settings.Home, static _ => new TicketSupply(TimeProvider.System));
+        var supply = _supplies.GetOrAdd(settings.Home, static _ => new TicketSupply(ProgramContext.Time));
         if (supply.Take(out var spare) is { } known)
         {
             return known;
         }
 
-        var until = Environment.TickCount64 + (long)settings.BeginTimeout.TotalMilliseconds;
+        var until = ProgramContext.Ticks + (long)settings.BeginTimeout.TotalMilliseconds;
         var calls = new LeaderRpcClient(_servers, _leaders, settings.Home, until);
-        await using var callsEnd = calls.ConfigureAwait(false);
-        var (askedAt, answer) = (TimeProvider.System.GetTimestamp(), default(TransactionAnswer));
+        await using var callsEnd = calls.OnPool();
+        var (askedAt, answer) = (ProgramContext.Time.GetTimestamp(), default(TransactionAnswer));
         try
         {
             answer = await calls.CallAsync((grain, _) => grain.AllocateTransactionIds(spare), TimeSpan.Zero, token)
-                .ConfigureAwait(false);
+                .OnPool();
             return answer ?? throw NotReached(settings.Home, settings.BeginTimeout, calls);
         }
         finally
@@ -438,6 +498,13 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
             : throw new TransactionRefusedException(refusal);
     }
 }
+
+/// <summary>The result of a submission.</summary>
+/// <param name="Outcome">The outcome.</param>
+/// <param name="Unfinished">
+/// After a commit with awaited participants: all that may not have applied it. Null if they are unknown.
+/// </param>
+internal readonly record struct CommitResult(TransactionOutcome Outcome, string[]? Unfinished = null);
 
 /// <summary>A server's operations for transactions that a given tree coordinates: the client's view of <c>ITransactionGrain</c>, over any transport.</summary>
 internal interface ITransactionCoordinator

@@ -32,4 +32,8 @@ public abstract record TransactionOutcome(string Id)
     /// <param name="Id">Its id.</param>
     /// <param name="Reason">An explanation for users.</param>
     public sealed record InDoubt(string Id, string Reason) : TransactionOutcome(Id);
+
+    /// <summary>The outcome of a commit that is decided, but not visible where the caller expects it.</summary>
+    internal static InDoubt NotApplied(string id, string participants) => new(
+        id, $"the decision is to commit, but {participants} did not apply it in time: commit it again to wait longer");
 }

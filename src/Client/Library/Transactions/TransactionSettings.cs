@@ -16,6 +16,12 @@ public sealed record TransactionSettings
     /// <summary>How long to wait for an outcome; after that the outcome is in doubt. 100 ms to 1 h; default 30 s.</summary>
     public TimeSpan Timeout { get; init; } = TimeSpan.FromSeconds(30);
 
+    /// <summary>
+    /// Whether a commit returns only when all participants have applied it. If <see cref="Timeout"/> passes first, the
+    /// outcome is in doubt. Default false: it waits for the session's own tree, and under a lock for all.
+    /// </summary>
+    public bool WaitForParticipants { get; init; }
+
     /// <summary>How long to try to allocate an id. 100 ms to 1 h; default 10 s.</summary>
     public TimeSpan BeginTimeout { get; init; } = TimeSpan.FromSeconds(10);
 

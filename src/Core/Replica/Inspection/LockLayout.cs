@@ -71,7 +71,7 @@ internal readonly record struct LockLayout(int Top, int Queue, int Leases = Node
         name.Length == 32 && !name.ContainsAnyExcept(Hexadecimal);
 
     /// <summary>Whether a name is that of a commit barrier, which keeps the place of a holder.</summary>
-    public static bool IsBarrier(ReadOnlySpan<byte> name) => name.StartsWith("_tx_"u8);
+    public static bool IsBarrier(ReadOnlySpan<byte> name) => NodeStore.IsBarrierName(name);
 
     /// <summary>Parses the name of an entry; null if it is another name.</summary>
     public static LockEntryMode? ModeOf(ReadOnlySpan<byte> name, out int sequence)

@@ -1,6 +1,7 @@
 using System.Collections;
 using System.Text.Json.Serialization;
 using System.Text.Unicode;
+using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 
@@ -20,6 +21,10 @@ public sealed class LockScan : TreeScan
 
     private const int MaxReportedEntries = 5_000;
 
+    /// <summary>A running program finishes its commit within this many milliseconds.</summary>
+    private const int CommitTime = 1_000;
+
+    private readonly DataTree _tree;
     private readonly byte[] _path;
     private readonly int _limit;
     private readonly long _wall;
@@ -28,7 +33,7 @@ public sealed class LockScan : TreeScan
     private int _entries;
 
     internal LockScan(DataTree tree, Credentials caller, byte[] path, int limit, long wall)
-        : base(tree, caller) => (_path, _limit, _wall, _largest) = (path, limit, wall, new(limit));
+        : base(tree, caller) => (_tree, _path, _limit, _wall, _largest) = (tree, path, limit, wall, new(limit));
 
     /// <summary>Selects the locks that this session holds or waits for; 0 for all.</summary>
     internal long Session { get; init; }
@@ -194,7 +199,8 @@ public sealed class LockScan : TreeScan
         if (entries.Length > 0)
         {
             var waiters = entries.Count(e => !e.Holds) + (entries[^1].Holds ? 0 : queue.Omitted);
-            _locks.Add((new LockReport(path, entries.Length + omitted - waiters, waiters, entries), isSelected));
+            var report = new LockReport(path, entries.Length + omitted - waiters, waiters, entries);
+            _locks.Add((report with { Warning = leases.Warning ?? queue.Warning }, isSelected));
             _entries += entries.Length;
             MayMissCycles |= omitted > 0;
         }
@@ -246,6 +252,12 @@ public sealed class LockScan : TreeScan
                     Data = hasText ? TextOf(node.Data, 100) : null,
                 };
                 listing.Entries.Add(new(entry, sequence, created));
+                if (hasText && age >= CommitTime && listing.Warning is null && LockLayout.IsBarrier(node.Name)
+                    && BarrierWait.Read(_tree, node) is { HasDatabases: true, IsOpen: false } wait)
+                {
+                    listing.Warning = $"it waits for a recovery worker to finish transaction {wait.Record}: run a "
+                        + "program with AddGrainKeeperTransactions, and check the databases that 'gk tx list' names";
+                }
             }
         }
     }
@@ -277,6 +289,8 @@ public sealed class LockScan : TreeScan
         public List<Place> Entries { get; } = [];
 
         public int Omitted { get; set; }
+
+        public string? Warning { get; set; }
     }
 }
 
@@ -288,7 +302,7 @@ public sealed class LockScan : TreeScan
 /// <param name="Cycle">The number of the cycle in which sessions wait for each other, from 1; or null.</param>
 public sealed record LockReport(string Path, int Holders, int Waiters, LockEntry[] Entries, int? Cycle = null)
 {
-    /// <summary>Why the lock may not exclude other holders, with the remedy; or null.</summary>
+    /// <summary>Why the lock may not exclude other holders, or is not passed on, with the remedy; or null.</summary>
     public string? Warning { get; init; }
 }
 

@@ -47,6 +47,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     private readonly LogSpaceWait _logSpace;
     private readonly SessionExpiry _expiry;
     private readonly ExpiredNodeCollector _collector;
+    private readonly BarrierCollector _barriers;
     private readonly LeaderRequestQueue _queue;
     private readonly NodePrefetcher _prefetcher = new();
     private readonly long _since;
@@ -102,7 +103,8 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         _logSpace = new LogSpaceWait(host.DataCapacity, state);
         _expiry = new SessionExpiry(_sessions, options.TickTime, this, _since);
         _collector = new ExpiredNodeCollector(options, state, this, now.Monotonic);
-        TransactionLogWriter = new TransactionLogWriter(options, state, _proposals, _resourceManager, _votes, effects);
+        _barriers = new BarrierCollector(_resourceManager.Self, state, this, effects, _since);
+        TransactionLogWriter = new(options, state, _proposals, _resourceManager, _barriers, _votes, effects);
 
         // Clients had no leader until now, so each session gets its whole timeout to reach the new leader.
         foreach (var (session, timeout) in state.Sessions.ToSortedArray())
@@ -127,7 +129,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     /// <summary>Monotonic ms at which <see cref="Tick"/> is due.</summary>
     public long NextDeadline => Math.Min(
         Math.Min(
-            Math.Min(_collector.NextDeadline, _expiry.NextDeadline),
+            Math.Min(Math.Min(_collector.NextDeadline, _barriers.NextDeadline), _expiry.NextDeadline),
             Math.Min(_serverChanges.NextDeadline, _votes.NextDeadline)),
         Math.Min(_proposals.NextDeadline, Math.Min(_waiters.NextDeadline, _resourceManager.NextDeadline)));
 
@@ -162,6 +164,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     public void Begin(Now now, bool moreFollows)
     {
         _proposals.Begin(now, moreFollows);
+        _barriers.Begin(now.Monotonic);
         if (_proposals.Pause.IsOn && now.Monotonic >= _proposals.Pause.Until)
         {
             EndPause();
@@ -178,6 +181,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     {
         _resourceManager.Tick();
         _waiters.Tick();
+        _barriers.Tick(_proposals.Now.Monotonic);
         _expiry.Tick(_proposals.Now.Monotonic);
         if (_proposals.Now.Monotonic >= _collector.NextDeadline)
         {

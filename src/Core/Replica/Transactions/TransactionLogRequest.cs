@@ -61,6 +61,11 @@ public abstract record TransactionLogRequest(Epoch Epoch, long Ticket)
     /// <param name="Id">The transaction.</param>
     /// <param name="Commit">Whether to apply the operations.</param>
     public sealed record Finish(Epoch Epoch, long Ticket, TransactionId Id, bool Commit) : TransactionLogRequest(Epoch, Ticket);
+
+    /// <summary>Answers <see cref="TransactionLogEvent.CoordinatorAwaited"/>: all participants have finished.</summary>
+    /// <param name="Epoch">The leadership.</param>
+    /// <param name="Id">The transaction.</param>
+    public sealed record ReleaseBarriers(Epoch Epoch, TransactionId Id) : TransactionLogRequest(Epoch, 0);
 }
 
 /// <summary>The result of a <see cref="TransactionLogRequest"/>.</summary>
@@ -121,6 +126,15 @@ public abstract record TransactionLogEvent
         /// <summary>The pair to which the ensemble belongs, or null.</summary>
         public StandbyRecord? Pair { get; init; }
     }
+
+    /// <summary>A commit barrier waits for a transaction. Repeated until its coordinator reports the end.</summary>
+    /// <param name="Key">The tree's role in that transaction.</param>
+    public sealed record CoordinatorAwaited(TransactionRoleKey Key) : TransactionLogEvent;
+
+    /// <summary>A commit barrier has waited for a program's databases for longer than a worker needs.</summary>
+    /// <param name="Lock">The lock's node.</param>
+    /// <param name="Record">The id of the program's transaction.</param>
+    public sealed record WorkerAwaited(string Lock, Guid Record) : TransactionLogEvent;
 
     /// <summary>The leadership has ended: state machines stop without sending anything. All pending requests have been answered before.</summary>
     /// <param name="Epoch">The epoch.</param>

@@ -17,6 +17,7 @@ internal sealed class TransactionLogWriter(
     ReplicaState state,
     ITxnProposer leader,
     TreeResourceManager part,
+    BarrierCollector barriers,
     PaxosVoteGate votes,
     List<Effect> notifications)
 {
@@ -130,6 +131,9 @@ internal sealed class TransactionLogWriter(
                 break;
             case TransactionLogRequest.Prepare prepare:
                 part.Prepare(prepare);
+                break;
+            case TransactionLogRequest.ReleaseBarriers release:
+                barriers.OnFinished(release.Id);
                 break;
             case TransactionLogRequest.Finish finish:
                 Finish(finish);

@@ -1,4 +1,5 @@
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Requests.Locks;
 
@@ -8,6 +9,8 @@ namespace GrainKeeper.Core.Requests.Locks;
 /// </summary>
 internal static class LockRequestCollector
 {
+    private const LockMode Deletion = LockMode.NodeExclusive | LockMode.ChildrenExclusive | LockMode.BarriersExclusive;
+
     private static readonly ReadOnlyMemory<byte> _root = "/"u8.ToArray();
 
     /// <summary>Collects the locks that a write request needs. A malformed request needs none, because it will be refused.</summary>
@@ -43,7 +46,7 @@ internal static class LockRequestCollector
     /// <summary>Adds the locks that the deletion of a node needs.</summary>
     public static void Delete(ReadOnlyMemory<byte> path, int part, List<LockRequest> needs)
     {
-        needs.Add(new LockRequest(path, LockMode.NodeExclusive | LockMode.ChildrenExclusive, part));
+        needs.Add(new LockRequest(path, Deletion, part));
         AddParent(path, LockMode.AclShared, part, needs);
     }
 
@@ -61,7 +64,7 @@ internal static class LockRequestCollector
                 break;
             case OpCode.RemoveRecursive:
                 var top = Slice(body, start, PathLimitRequest.Read(ref reader).Path.Length);
-                needs.Add(new LockRequest(top, LockMode.NodeExclusive | LockMode.ChildrenExclusive | LockMode.WithDescendants, part));
+                needs.Add(new LockRequest(top, Deletion | LockMode.WithDescendants, part));
                 AddParent(top, LockMode.AclShared, part, needs);
                 break;
             case OpCode.CheckStat:
@@ -86,15 +89,19 @@ internal static class LockRequestCollector
 
     private static void Create(ReadOnlyMemory<byte> path, CreateMode mode, int part, List<LockRequest> needs)
     {
+        var isBarrier = NodeStore.IsBarrierName(path.Span[(path.Span.LastIndexOf((byte)'/') + 1)..]);
         if (mode is CreateMode.PersistentSequential or CreateMode.EphemeralSequential or CreateMode.PersistentSequentialTtl)
         {
             // The name of a sequential node depends on every earlier create under the same parent, and may equal a name that another request uses.
-            AddParent(path, LockMode.ChildrenExclusive | LockMode.AclShared, part, needs);
+            // A contender's node is never prepared, and cannot get the name of a barrier.
+            var barriers = mode == CreateMode.EphemeralSequential && !isBarrier ? 0 : LockMode.BarriersExclusive;
+            AddParent(path, LockMode.ChildrenExclusive | LockMode.AclShared | barriers, part, needs);
             return;
         }
 
         needs.Add(new LockRequest(path, LockMode.NodeExclusive | LockMode.ChildrenExclusive, part));
-        AddParent(path, LockMode.ChildrenShared | LockMode.AclShared, part, needs);
+        var children = isBarrier ? LockMode.BarriersShared : LockMode.ChildrenShared;
+        AddParent(path, children | LockMode.AclShared, part, needs);
     }
 
     private static void AddParent(ReadOnlyMemory<byte> path, LockMode mode, int part, List<LockRequest> needs)

@@ -113,7 +113,8 @@ internal sealed class PathLockTable<T>(ulong seed)
 
     private static bool Excludes(LockMode held, LockMode needed)
     {
-        const LockMode shared = LockMode.NodeShared | LockMode.ChildrenShared | LockMode.AclShared;
+        const LockMode shared = LockMode.NodeShared | LockMode.ChildrenShared | LockMode.AclShared
+            | LockMode.BarriersShared;
 
         // An exclusive mode conflicts with itself, and with the shared mode, which is one bit below it.
         var against = (LockMode)((int)(held & ~shared) | ((int)(held & ~shared) >> 1) | ((int)(held & shared) << 1));
@@ -154,6 +155,12 @@ internal enum LockMode
 
     /// <summary>The other modes apply to all descendants too. Only for requests that need locks, not for holders.</summary>
     WithDescendants = 64,
+
+    /// <summary>The node remains, and gets a commit barrier. Contenders may still enter the lock's queue.</summary>
+    BarriersShared = 128,
+
+    /// <summary>No other holder adds a commit barrier.</summary>
+    BarriersExclusive = 256,
 }
 
 /// <summary>A path that an operation uses, and how.</summary>

@@ -107,6 +107,12 @@ public sealed class HostIncarnation
     {
         var (id, message) = (delivery.Envelope.Id, delivery.Envelope.Message);
         var key = new TransactionRoleKey(id, delivery.Envelope.To);
+        if (delivery.Protocol == CommitProtocol.TwoPhase && message is TransactionMessage.Done)
+        {
+            OnDone(key, delivery);
+            return;
+        }
+
         if (Find(key) is { } known)
         {
             known.Deliver(delivery);
@@ -153,6 +159,17 @@ public sealed class HostIncarnation
         }
 
         role.Deliver(delivery);
+    }
+
+    /// <summary>Asks a coordinator of 2PC whether all participants have applied its commit.</summary>
+    /// <param name="tree">The role of this tree, which has a commit barrier.</param>
+    /// <remarks>Question and answer are Done, which servers up to 0.5.0 can decode, and ignore in 2PC.</remarks>
+    public void AskWhetherFinished(TransactionRoleKey tree)
+    {
+        var done = new TransactionMessage.Done(
+            Decision.Commit, new TransactionDescriptor(CommitProtocol.TwoPhase, [tree.Role.Participant], 0));
+        var envelope = new TransactionEnvelope(tree.Id, tree.Role, TransactionRole.Coordinator, done);
+        Environment.Send(new TransactionDelivery(CommitProtocol.TwoPhase, envelope), null);
     }
 
     /// <summary>Makes the roles that wait for a tree repeat their requests, because it has a new leader.</summary>
@@ -300,6 +317,20 @@ public sealed class HostIncarnation
     /// milliseconds for an acceptor's host. The low bits count the Paxos Commit leaders of this incarnation.
     /// </remarks>
     public long NextLeaderNumber() => (Number << (Admission is null ? 20 : 32)) + ++_leaders;
+
+    private void OnDone(TransactionRoleKey key, TransactionDelivery delivery)
+    {
+        if (key.Role != TransactionRole.Coordinator)
+        {
+            Environment.ReleaseBarriers(key.Id);
+        }
+        else if (Environment.Owns(delivery) && key.Id.Incarnation <= Number && Find(key) is null or { Finished: true })
+        {
+            // The decision precedes its barrier, and is forgotten only after the end. An earlier leader may lack it.
+            var answer = delivery.Envelope with { From = key.Role, To = delivery.Envelope.From };
+            Environment.Send(delivery with { Envelope = answer }, null);
+        }
+    }
 
     /// <summary>The next deadline, or null.</summary>
     private long? FindNextDeadline()

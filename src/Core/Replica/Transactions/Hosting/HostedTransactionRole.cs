@@ -37,6 +37,7 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
     private readonly long _createdAt = incarnation.Environment.Time;
     private IReadOnlyList<TransactionRecord> _records = [];
     private TransactionRequest? _submitted;
+    private List<(IReadOnlyList<string> Awaited, Action<string[]?> Done)>? _waits;
     private int _payloadBytes;
     private bool _isAppending;
     private bool _isReading;
@@ -298,6 +299,7 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
             Span = null;
         }
 
+        EndWaits(null);
         Schedule();
     }
 
@@ -307,6 +309,36 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
     /// <summary>Removes a caller that no longer waits.</summary>
     public void RemoveCaller(ITransactionCaller caller) => _callers.Remove(caller);
 
+    /// <summary>Waits until some participants have carried out a coordinator's decision.</summary>
+    /// <param name="awaited">Their names.</param>
+    /// <param name="done">Receives all participants that have not done so; null if these are unknown.</param>
+    public void Await(IReadOnlyList<string> awaited, Action<string[]?> done)
+    {
+        (_waits ??= []).Add((awaited, done));
+        EndWaits(null);
+    }
+
+    /// <summary>Answers the calls of <see cref="Await"/> that need not wait any longer.</summary>
+    /// <param name="overdue">The callback of a call whose time is over, or null.</param>
+    public void EndWaits(Action<string[]?>? overdue)
+    {
+        if (_waits is not { Count: > 0 })
+        {
+            return;
+        }
+
+        var unfinished = Machine is CoordinatorStateMachine { Decision: not null } c ? c.ListUnfinished() : null;
+        for (var i = _waits.Count - 1; i >= 0; i--)
+        {
+            var (awaited, done) = _waits[i];
+            if (IsRemoved || done == overdue || unfinished?.Intersect(awaited).Any() != true)
+            {
+                _waits.RemoveAt(i);
+                done(unfinished);
+            }
+        }
+    }
+
     /// <summary>Ends the role on this server, without a message to other roles.</summary>
     public void End()
     {
@@ -314,6 +346,7 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
         Span?.Close(Machine?.Decision);
         Span = null;
         NotifyCallers(null);
+        EndWaits(null);
     }
 
     /// <summary>Schedules the next tick, and counts the role's memory.</summary>

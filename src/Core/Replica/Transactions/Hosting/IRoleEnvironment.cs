@@ -82,6 +82,11 @@ public interface IRoleEnvironment
     /// <param name="done">Receives whether the resource holds no locks now.</param>
     void Release(HostedTransactionRole role, Action<bool>? done);
 
+    /// <summary>Lets the tree delete the commit barriers of a transaction that has finished.</summary>
+    void ReleaseBarriers(TransactionId id)
+    {
+    }
+
     /// <summary>Checks whether a participant was deleted.</summary>
     /// <param name="role">The role that asks.</param>
     /// <param name="participant">The participant.</param>
