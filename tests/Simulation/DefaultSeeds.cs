@@ -25,6 +25,9 @@ public static class DefaultSeeds
     /// <summary>The .NET client with its recipes.</summary>
     public const int Client = 160;
 
+    /// <summary>Applications with locks and transactions.</summary>
+    public const int Applications = 400;
+
     /// <summary>Migrations from ZooKeeper.</summary>
     public const int Migration = 80;
 

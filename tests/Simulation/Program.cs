@@ -36,9 +36,9 @@ if (options.Combined is { } required)
     return PairSimulationCommand.Run(required, options);
 }
 
-if (options.Client)
+if (options.Client || options.Applications)
 {
-    return SeedCommand.Client.Run(options);
+    return (options.Client ? SeedCommand.Client : SeedCommand.Applications).Run(options);
 }
 
 if (options.Commit is { } protocol)

@@ -28,12 +28,14 @@ public sealed record RunnerOptions
           --with F,G     the same, but each seed includes these features, for example Witness,PaxosCommit
           --pairs        the same as --with Pair
           --client       the .NET client with all recipes, in programs whose threads and links stall
+          --applications counters, invoices and leaders that commit under locks with the .NET client
           --keep-going   do not stop at the first failure
         """;
 
     /// <summary>The number of seeds to run.</summary>
     public long Seeds => Wanted ?? this switch
     {
+        { Applications: true } => DefaultSeeds.Applications,
         { Client: true } => DefaultSeeds.Client,
         { Migration: true } => DefaultSeeds.Migration,
         { Liveness: true } => DefaultSeeds.Liveness,
@@ -94,6 +96,9 @@ public sealed record RunnerOptions
     /// <summary>For runs of all features together: those that each seed includes. Otherwise null.</summary>
     public Features? Combined { get; private init; }
 
+    /// <summary>Whether to run applications with locks and transactions.</summary>
+    public bool Applications { get; private init; }
+
     /// <summary>Whether to run the .NET client.</summary>
     public bool Client { get; private init; }
 
@@ -123,6 +128,7 @@ public sealed record RunnerOptions
                 "--combined" => options with { Combined = Features.None },
                 "--with" => options with { Combined = Required() },
                 "--pairs" => options with { Combined = Features.Pair },
+                "--applications" => options with { Applications = true },
                 "--client" => options with { Client = true },
                 "--keep-going" => options with { KeepGoing = true },
                 "--seeds" => options with { Wanted = Number(1) },

@@ -16,6 +16,10 @@ public sealed class SeedCommand(string option, Action<long, Action<string>?> run
     /// <summary>The .NET client with its recipes.</summary>
     public static SeedCommand Client { get; } = new("--client", (seed, to) => LibrarySimulation.Run(seed, to));
 
+    /// <summary>Applications with locks and transactions.</summary>
+    public static SeedCommand Applications { get; } =
+        new("--applications", (seed, to) => ApplicationSimulation.Run(seed, to));
+
     /// <summary>A migration from ZooKeeper.</summary>
     public static SeedCommand Migration { get; } = new("--migration", (seed, to) => MigrationSimulation.Run(seed, to));
 

@@ -37,6 +37,8 @@ internal sealed class LibraryChecker(EventLoop loop)
     /// <summary>How often each kind of call has succeeded.</summary>
     public SortedDictionary<string, int> Successes { get; } = new(StringComparer.Ordinal);
 
+    public IEnumerable<string> Paths => _tree.Keys;
+
     public IEnumerable<string> Ephemerals => _tree.Where(n => n.Value.Owner != 0).Select(n => n.Key);
 
     /// <summary>Removed items that no consumer has received, although their remover could have put them back.</summary>
@@ -147,7 +149,10 @@ internal sealed class LibraryChecker(EventLoop loop)
         if (change.Type == OpCode.Delete)
         {
             _tree.Remove(path);
-            Require(old.Owner == 0 || old.Owner == change.SessionId, "only its owner deletes a node", path);
+
+            // The decision of a transaction deletes the owner of its record, also through the servers.
+            var isFree = old.Owner == 0 || path.StartsWith("/grainkeeper/transactions/", StringComparison.Ordinal);
+            Require(isFree || old.Owner == change.SessionId, "only its owner deletes a node", path);
         }
         else
         {

@@ -36,7 +36,9 @@ internal sealed class LibraryProgram : ILogger
             StateChanged = _ => RequireProgramThread(),
         };
         Network = new VirtualDialer(world, random.Fork(), options.MaxWritesInFlight);
-        Client = GrainKeeperClient.Start(options, Network, new Random(random.Below(int.MaxValue)), Threads);
+        var seed = random.Below(int.MaxValue);
+        Threads.Pool.Context = new VirtualProgramContext(Threads, new Random(seed));
+        Client = Connect(options, Network, seed);
         Client.Session.Observers.Add(() =>
         {
             if (Client.State == ClientState.Expired || Client.IsSessionEnded || options.MaxWritesInFlight == 0)
@@ -63,6 +65,15 @@ internal sealed class LibraryProgram : ILogger
     public bool IsUsable => !IsClosing && !IsDead && !Client.IsSessionEnded;
 
     public long Now => _world.Loop.Now;
+
+    /// <summary>Opens a session of this process.</summary>
+    public GrainKeeperClient Connect(GrainKeeperClientOptions options, VirtualDialer network, int seed)
+    {
+        GrainKeeperClient? client = null;
+        VirtualThread.RunIn(
+            Threads.Pool.Context, () => client = GrainKeeperClient.Start(options, network, new Random(seed), Threads));
+        return client!;
+    }
 
     /// <summary>Returns the calls that have not returned.</summary>
     public IEnumerable<string> Pending(CallKind upTo) =>

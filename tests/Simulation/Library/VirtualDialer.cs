@@ -43,7 +43,16 @@ internal sealed class VirtualDialer(SimEnsemble world, SimRandom random, int kep
     }
 
     public Task<IServerRpcClient> OpenRpcClientAsync(ServerEndpoint endpoint, CancellationToken cancellationToken) =>
-        throw new NotSupportedException("recipes use only the session");
+        world.Servers[endpoint.Port - 1] is TransactionServer { Running: true } server && Now >= RefusesUntil
+            ? Task.FromResult<IServerRpcClient>(new VirtualRpcClient(this, server, world.Loop))
+            : throw new ServerConnectionException("refused");
+
+    /// <summary>Carries a message that other messages may overtake.</summary>
+    public void Carry(VirtualThread direction, Action arrive)
+    {
+        var last = 0L;
+        Carry(direction, ref last, arrive);
+    }
 
     /// <summary>Breaks the connection. Answers in transit are lost, and requests may still arrive.</summary>
     public void Reset() => _break?.Invoke("reset");

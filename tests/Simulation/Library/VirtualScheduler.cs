@@ -31,6 +31,14 @@ internal sealed class VirtualScheduler(EventLoop loop, SimRandom random) : Sessi
 
     internal override void RunProgram(Action work) => Callbacks.Post(work);
 
+    internal override Task RunOnPoolAsync(Func<Task> work)
+    {
+        var started = new TaskCompletionSource<Task>();
+        var result = started.Task.Unwrap();
+        Pool.Post(() => started.SetResult(work()));
+        return result;
+    }
+
     internal override void Cancel(IReadOnlyList<CancellationTokenSource> sources, Action<Exception> failed)
     {
         // The callbacks of simulated programs only queue continuations.
@@ -85,11 +93,41 @@ internal sealed class VirtualScheduler(EventLoop loop, SimRandom random) : Sessi
     }
 }
 
+/// <summary>Keeps the library's code on the program's side in the virtual thread pool.</summary>
+internal sealed class VirtualProgramContext(VirtualScheduler threads, Random random) : ProgramContext
+{
+    internal override SessionScheduler Scheduler => threads;
+
+    internal override TimeProvider Clock => threads.Clock;
+
+    internal override Random Numbers => random;
+
+    public override void Post(SendOrPostCallback d, object? state) => threads.Pool.Post(d, state);
+
+    protected override void Schedule(CancellationTokenSource source, TimeSpan delay) =>
+        Clock.CreateTimer(_ => threads.Pool.Post(() => TryCancel(source)), null, delay, Timeout.InfiniteTimeSpan);
+
+    private static void TryCancel(CancellationTokenSource source)
+    {
+        try
+        {
+            source.Cancel();
+        }
+        catch (ObjectDisposedException)
+        {
+            // The operation has ended in time.
+        }
+    }
+}
+
 /// <summary>Runs work in order, after small random delays, unless it is stalled.</summary>
 internal sealed class VirtualThread(EventLoop loop, SimRandom random, int maxDelay) : SynchronizationContext
 {
     private readonly int _owner = Environment.CurrentManagedThreadId;
     private readonly Queue<Action> _queue = new();
+
+    /// <summary>The context of its work, if that is not the thread itself.</summary>
+    public SynchronizationContext? Context { get; set; }
 
     public long StalledUntil { get; private set; }
 
@@ -133,7 +171,7 @@ internal sealed class VirtualThread(EventLoop loop, SimRandom random, int maxDel
     {
         if (StalledUntil <= loop.Now)
         {
-            RunIn(this, _queue.Peek());
+            RunIn(Context ?? this, _queue.Peek());
             _queue.Dequeue();
         }
 

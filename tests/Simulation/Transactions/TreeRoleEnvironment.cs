@@ -33,6 +33,10 @@ public abstract class TreeRoleEnvironment(EventLoop loop, VirtualClock clock, Tr
         answer => done(IsDone(answer)));
 
     /// <inheritdoc/>
+    public override void ReleaseBarriers(TransactionId id) =>
+        log.Server.Post(new ReplicaInput.TransactionLogCall(new TransactionLogRequest.ReleaseBarriers(epoch, id)));
+
+    /// <inheritdoc/>
     protected override void Write(KeyedTransactionRecord entry, Action<bool> done) =>
         log.Ask(ticket => new TransactionLogRequest.Write(epoch, ticket, entry), answer => done(IsDone(answer)));
 

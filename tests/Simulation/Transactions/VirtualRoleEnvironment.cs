@@ -112,6 +112,11 @@ public abstract class VirtualRoleEnvironment : IRoleEnvironment
         Finish(role, Decision.Abort, default, done ?? (_ => { }));
 
     /// <inheritdoc/>
+    public virtual void ReleaseBarriers(TransactionId id)
+    {
+    }
+
+    /// <inheritdoc/>
     public void FindRemovalReason(HostedTransactionRole role, ParticipantId participant, Action<string?> done) =>
         Later(0, () => done(null));
 

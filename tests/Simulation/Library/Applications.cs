@@ -1,0 +1,203 @@
+using System.Globalization;
+using System.Text;
+using GrainKeeper.Client;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Recipes;
+using GrainKeeper.Client.Transactions;
+
+namespace GrainKeeper.Simulation.Library;
+
+/// <summary>
+/// What users write with locks and transactions. Each application keeps a number in several places, and increments it
+/// by a plain read and write.
+/// </summary>
+internal sealed class Applications
+{
+    public const string Counter = "counter";
+    public const string Invoices = "invoices";
+    public const string Leader = "leader";
+    public const string WithoutLock = "notes";
+
+    private const long Millisecond = EventLoop.Millisecond;
+    private readonly ApplicationSimulation _world;
+    private readonly SimRandom _random;
+
+    public Applications(LibraryProgram program, ApplicationSimulation world, SimRandom random)
+    {
+        (Program, _world, _random) = (program, world, random);
+        var options = program.Client.Session.Options with { RenewSession = true };
+        Sessions = world.Cluster.Trees.ToDictionary(t => t.Key, t => t.Key == "root" ? program.Client : program.Connect(
+            options with { Tree = t.Key },
+            new VirtualDialer(t.Value, random.Fork(), options.MaxWritesInFlight),
+            random.Below(int.MaxValue)));
+    }
+
+    public LibraryProgram Program { get; }
+
+    /// <summary>The program's session with each tree.</summary>
+    public Dictionary<string, GrainKeeperClient> Sessions { get; }
+
+    private GrainKeeperClient Client => Program.Client;
+
+    /// <summary>Repeats an application until the token is cancelled, or the client has ended.</summary>
+    public void Start(string name, CancellationToken stop) => Program.Start(
+        name,
+        CallKind.Finite,
+        async _ =>
+        {
+            while (!stop.IsCancellationRequested && Program.IsUsable)
+            {
+                await TryAsync(() => name switch
+                {
+                    Counter => CountAsync(stop),
+                    Invoices => IssueInvoiceAsync(stop),
+                    Leader => new LeaderElection(Client, $"/locks/{Leader}").RunAsync(default, LeadAsync, stop),
+                    _ => ReadOwnChangeAsync(stop),
+                });
+                await Program.SleepAsync(_random.Between(10, 1_500) * Millisecond, stop);
+            }
+        },
+        mayCancel: false);
+
+    /// <summary>Reads a number, and how often it was written.</summary>
+    public async Task<(int Value, int Writes)> ReadAsync(string place, string key, ReadConsistency? consistency = null)
+    {
+        if (!Sessions.TryGetValue(place, out var session))
+        {
+            return _world.Databases[place].Read(key);
+        }
+
+        var node = await session.GetDataAsync($"/{key}", consistency: consistency);
+        return (int.Parse(node.Data.Span, CultureInfo.InvariantCulture), node.Stat.Version);
+    }
+
+    private async Task TryAsync(Func<Task> work)
+    {
+        try
+        {
+            await work();
+        }
+        catch (Exception e) when (e is OperationCanceledException or SessionExpiredException or SessionMovedException
+            or GrainKeeperException { IsOutcomeUnknown: true } || (e is ObjectDisposedException && Program.IsClosing))
+        {
+            _world.Trace.Write(Program.Name, $"fails: {e.Message}");
+        }
+    }
+
+    /// <summary>Increments several times in one holding, and never looks at <see cref="Holding.Lost"/>.</summary>
+    private async Task CountAsync(CancellationToken stop)
+    {
+        await using var held = await new DistributedLock(Client, $"/locks/{Counter}").AcquireAsync(stop);
+        for (var left = _random.Between(2, 4); left > 0; left--)
+        {
+            await TryAsync(() => IncrementAsync(Counter, held, stop));
+        }
+    }
+
+    private async Task IssueInvoiceAsync(CancellationToken stop)
+    {
+        var wait = TimeSpan.FromSeconds(_random.Pick([0, 2]));
+        await using var held = await new DistributedLock(Client, $"/locks/{Invoices}").TryAcquireAsync(wait, stop);
+        await (held is null ? Task.CompletedTask : IncrementAsync(Invoices, held, stop));
+    }
+
+    /// <summary>Continues after missed deadlines and aborts, for as long as it leads.</summary>
+    private async Task LeadAsync(Holding leadership, CancellationToken end)
+    {
+        while (!end.IsCancellationRequested)
+        {
+            await TryAsync(() => IncrementAsync(Leader, leadership, end));
+            await Program.SleepAsync(_random.Pick([1, 400]) * Millisecond, end);
+        }
+    }
+
+    private async Task IncrementAsync(string key, Holding held, CancellationToken stop)
+    {
+        var places = _world.Places[key];
+        var early = _random.Chance(0.5) ? await ReadAllAsync() : null;
+        await using var transaction = (await Client.Transactions.BeginAsync(AnySettings(), stop)).Require(held);
+        var values = early ?? await ReadAllAsync();
+        foreach (var (place, value) in places.Zip(values))
+        {
+            _ = Sessions.ContainsKey(place)
+                ? transaction.Tree(place, new TreeOperation.SetData($"/{key}", Encoding.ASCII.GetBytes($"{value + 1}")))
+                : Write(transaction, place, key, value + 1);
+        }
+
+        using var deadline = new CancellationTokenSource(
+            _world.HasDeadlines && _random.Chance(0.3)
+                ? TimeSpan.FromMilliseconds(_random.Between(1, 60))
+                : Timeout.InfiniteTimeSpan,
+            Program.Threads.Clock);
+        using var registration = stop.Register(deadline.Cancel);
+        TransactionOutcome? outcome = null;
+        await TryAsync(async () => outcome = await transaction.CommitAsync(deadline.Token));
+        if (outcome is null or TransactionOutcome.InDoubt && _random.Chance(0.3))
+        {
+            await TryAsync(async () => outcome = await transaction.CommitAsync(stop));
+        }
+
+        _world.Trace.Write(Program.Name, $"has read {key} = {string.Join(' ', values)}: {outcome}");
+        if (outcome is TransactionOutcome.Committed)
+        {
+            _world.Issued(key, values[0] + 1);
+        }
+
+        async Task<List<int>> ReadAllAsync()
+        {
+            var read = new List<int>();
+            foreach (var place in places)
+            {
+                read.Add((await ReadAsync(place, key)).Value);
+            }
+
+            return read;
+        }
+    }
+
+    private async Task ReadOwnChangeAsync(CancellationToken stop)
+    {
+        var settings = AnySettings() with { WaitForParticipants = _random.Chance(0.5) };
+        await using var transaction = await Client.Transactions.BeginAsync(settings, stop);
+        var (key, places) = (transaction.Id, _world.Places[WithoutLock]);
+        foreach (var place in places)
+        {
+            _ = Sessions.ContainsKey(place)
+                ? transaction.Tree(place, new TreeOperation.Create($"/{key}", default))
+                : Write(transaction, place, key, 1);
+        }
+
+        if (await transaction.CommitAsync(stop) is TransactionOutcome.Committed)
+        {
+            foreach (var place in places.Where(p => p == "root" || settings.WaitForParticipants))
+            {
+                var isVisible = Sessions.TryGetValue(place, out var session)
+                    ? await session.ExistsAsync($"/{key}") is not null
+                    : _world.Databases[place].Read(key).Value == 1;
+                _world.Checker.Require(isVisible, "a session reads its own transactions", $"{key} in {place}");
+            }
+
+            _world.Issued(WithoutLock, null);
+        }
+    }
+
+    private TransactionSettings AnySettings() => new()
+    {
+        Home = _random.Pick(Sessions.Keys.ToList()),
+        Timeout = TimeSpan.FromSeconds(_random.Pick([0.3, 2, 30])),
+    };
+
+    private TransactionBuilder Write(TransactionBuilder transaction, string place, string key, int value) =>
+        place == _world.Cluster.Ledger.Name
+            ? transaction.Grain(place, "main", Encoding.ASCII.GetBytes($"{key} {value}"))
+            : transaction.Enlist(_world.Databases[place].Write(key, value, TravelAsync));
+
+    private async Task TravelAsync()
+    {
+        await Program.SleepAsync(_world.Cluster.NextDelay(), default);
+        if (_world.Cluster.IsFaulty && _random.Chance(0.02))
+        {
+            throw new IOException("the connection broke");
+        }
+    }
+}
