@@ -8,6 +8,7 @@ apiRules:
 - include: { uidRegex: '^GrainKeeper\.Grains\.Placement\.(PlacedAtLeaderAttribute|NullGrainDirectory)\b' }
 - include: { uidRegex: '^GrainKeeper\.Contracts\.(TreeName|Servers\.Server(Description|Phase|Role|Status))\b' }
 - include: { uidRegex: '^GrainKeeper\.Contracts\.Transactions\.(ITransactionParticipant|PreparedInDatabase)\b' }
+- include: { uidRegex: '^GrainKeeper\.Contracts\.Transactions\.(IParticipantGrain|ParticipantKindAttribute)\b' }
 - include: { uidRegex: '^GrainKeeper\.Contracts\.Transactions\.(Transaction(Line|No|Summary)|TreeStanding)\b' }
 - include: { uidRegex: '^GrainKeeper\.Core\.AtomicCommit\.(CommitProtocol|Decision)\b' }
 - include: { uidRegex: '^GrainKeeper\.Core\.AtomicCommit\.Sql\.Sql(Isolation|Statement|Value)\b' }

@@ -179,19 +179,8 @@ internal sealed class TransactionGrain(
             return ParticipantClaimResult.Of(TransactionStatus.Refused, "the claim does not prove that it comes from a silo of this ensemble, or is too long");
         }
 
-        var held = new List<TransactionId>(claim.HeldTransactions.Length);
-        foreach (var text in claim.HeldTransactions)
-        {
-            if (!TransactionId.TryParse(text, out var id))
-            {
-                return ParticipantClaimResult.Of(TransactionStatus.Refused, $"'{text}' is not a transaction id");
-            }
-
-            held.Add(id);
-        }
-
         return Host is { } host
-            ? await host.Participants.ClaimAsync(new ParticipantId(claim.Call.Participant), claim.Activation, claim.IsNewActivation, held)
+            ? (await host.Participants.ClaimAsync(new(claim.Call.Participant), claim.ToRequest())).ToMessage()
             : ParticipantClaimResult.Of(TransactionStatus.NotLeader, "the tree does not run on this server");
     }
 

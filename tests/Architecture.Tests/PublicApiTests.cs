@@ -33,6 +33,7 @@ public sealed class PublicApiTests
         PublicApi.AssertCompatible(package, package != "GrainKeeper.Server" ? [] :
         [
             typeof(TransactionParticipantGrain<>),
+            typeof(ParticipantGrain<,>),
             typeof(TransactionParticipantExtensions),
             typeof(Grains.Transactions.Postgres.PostgresParticipantExtensions),
             typeof(Grains.Hosting.IServerFailureHandler),

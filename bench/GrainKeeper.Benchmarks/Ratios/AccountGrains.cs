@@ -38,7 +38,7 @@ internal sealed class AccountGrain : TransactionParticipantGrain<Account>, IAcco
     public const string Name = "account";
     public const string NewPrefix = "new";
 
-    /// <summary>Such accounts store as many transaction ids as one that has been used for a long time.</summary>
+    /// <summary>Such accounts begin with the transaction ids of one that version 0.5.0 has used for long.</summary>
     public const string OldPrefix = "old";
 
     private const int StoredIds = 1_000;
@@ -55,11 +55,11 @@ internal sealed class AccountGrain : TransactionParticipantGrain<Account>, IAcco
     protected override void Apply(Account state, ReadOnlyMemory<byte> redo)
     {
         state.Balance += BitConverter.ToInt32(redo.Span);
-        if (_storage.State.Finished.Count == 0
+        if (_storage.State.Finished.Count == 1
             && this.GetPrimaryKeyString().StartsWith(OldPrefix, StringComparison.Ordinal))
         {
             var ids = Enumerable.Range(0, StoredIds).Select(i => $"past:1:{100_000 + (i * 251)}");
-            _storage.State.Finished.AddRange(ids);
+            _storage.State.Finished.InsertRange(0, ids);
         }
     }
 }

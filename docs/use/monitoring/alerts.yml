@@ -207,6 +207,15 @@ groups:
           description: "a transaction over a program's own databases still holds locks"
           remedy: "run `gk tx list`"
           manual: "docs/use/transactions-in-doubt.md#locks-in-a-programs-own-databases"
+      - alert: GrainKeeperNotApplied
+        expr: grainkeeper_tree_participants_failing > 0
+        for: 1m
+        labels: { severity: warn }
+        annotations:
+          summary: "{{ $value }} participants with the log tree {{ $labels.tree }} cannot carry out a decision"
+          description: "a grain or database fails to apply a decided transaction"
+          remedy: "run `gk tx list`, and `gk tx show` for the exception"
+          manual: "docs/use/transactions-grains.md#when-a-commit-cannot-be-applied"
       - alert: GrainKeeperContradiction
         expr: increase(grainkeeper_transactions_contradictions_total[1h]) > 0
         labels: { severity: page }

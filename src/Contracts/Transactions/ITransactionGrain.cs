@@ -77,6 +77,14 @@ public sealed record ParticipantClaim(
 {
     /// <summary>The maximum number of transactions in one claim.</summary>
     public const int MaxHeld = 10_000;
+
+    /// <summary>Whether the leader must also refuse the claim if it knows no claim of the participant.</summary>
+    [Id(4)]
+    public bool IsRenewal { get; init; }
+
+    /// <summary>Whether a quorum must confirm the leader before it answers.</summary>
+    [Id(5)]
+    public bool NeedsBarrier { get; init; }
 }
 
 /// <summary>The transactions that a participant's grain must hold.</summary>

@@ -320,7 +320,12 @@ public abstract record TransactionInput
     /// <param name="Vote">The vote.</param>
     /// <param name="Redo">With Yes: the data for <see cref="TransactionEffect.Apply"/>; at most <see cref="TransactionRequest.MaxPayload"/> bytes.</param>
     /// <param name="Undo">With Yes: the data for <see cref="TransactionEffect.Undo"/>; at most <see cref="TransactionRequest.MaxPayload"/> bytes.</param>
-    public sealed record ResourcePrepared(TransactionVote Vote, ReadOnlyMemory<byte> Redo, ReadOnlyMemory<byte> Undo) : TransactionInput;
+    public sealed record ResourcePrepared(TransactionVote Vote, ReadOnlyMemory<byte> Redo, ReadOnlyMemory<byte> Undo)
+        : TransactionInput
+    {
+        /// <summary>The claim under which a grain has voted; null for other resources.</summary>
+        internal Guid? Claim { get; init; }
+    }
 
     /// <summary>The resource has durably carried out <see cref="TransactionEffect.Apply"/> or <see cref="TransactionEffect.Undo"/>, and has released its locks.</summary>
     public sealed record ResourceFinished : TransactionInput;

@@ -21,8 +21,11 @@ public enum PeerFeature
     /// <summary>Since 0.5.0: answers queries about its clients, stores their names, and revokes sessions.</summary>
     Inspection = 8,
 
+    /// <summary>Since 0.6.0: its participant grains understand watermarks in their stored states.</summary>
+    GrainWatermarks = 16,
+
     /// <summary>The features of this version.</summary>
-    All = Extensions | LoggedAttaches | PackedRoles | Inspection,
+    All = Extensions | LoggedAttaches | PackedRoles | Inspection | GrainWatermarks,
 }
 
 /// <summary>The other servers' features at one moment, and which servers prevent the use of each. Immutable.</summary>
@@ -68,6 +71,9 @@ public sealed class PeerFeatures
 
         // Only these servers are asked.
         PeerFeature.Inspection => peer is { HasTrees: true, IsUp: true },
+
+        // A server that is down runs grains when it returns.
+        PeerFeature.GrainWatermarks => peer.HasTrees,
         _ => throw new ArgumentOutOfRangeException(nameof(feature)),
     };
 

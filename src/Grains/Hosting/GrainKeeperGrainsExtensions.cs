@@ -85,6 +85,7 @@ public static class GrainKeeperGrainsExtensions
         services.AddSingleton<WritePauser>();
         services.AddSingleton<ConsistentCutFinder>();
         services.AddSingleton<TreeLeadershipTransfer>();
+        services.AddSingleton<LeaderLocator>();
         services.AddPlacementDirector<LeaderPlacement, LeaderPlacementDirector>();
         services.AddSingleton(s => s.GetServices<PostgresOptions>().Any() ? IPostgresPackage.Find()!.Open(s) : new NoDatabases());
         services.AddSingleton<ParticipantRegistry>();

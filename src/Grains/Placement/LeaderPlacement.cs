@@ -1,3 +1,4 @@
+using System.Collections.Frozen;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Grains.Trees;
@@ -14,24 +15,64 @@ namespace GrainKeeper.Grains.Placement;
 [Alias("GrainKeeper.LeaderPlacement")]
 public sealed class LeaderPlacement : PlacementStrategy
 {
+    /// <summary>The grain property with the tree. Orleans passes a director only a default strategy.</summary>
+    internal const string TreeProperty = "grainkeeper-leader-tree";
+
     /// <summary>The tree.</summary>
     [Id(0)]
     public string Tree { get; init; } = TreeName.Root;
 
     /// <inheritdoc/>
     public override bool IsUsingGrainDirectory => false;
+
+    /// <inheritdoc/>
+    public override void PopulateGrainProperties(
+        IServiceProvider services, Type grainClass, GrainType grainType, Dictionary<string, string> properties)
+    {
+        base.PopulateGrainProperties(services, grainClass, grainType, properties);
+        properties[TreeProperty] = Tree;
+    }
 }
 
-/// <summary>Finds the silo of a tree's leader, as known to this server.</summary>
-internal sealed class LeaderPlacementDirector(TreeHosts trees, ServerSiloMap map) : IPlacementDirector
+/// <summary>Finds the silo of a tree's leader, as known to this server. Thread-safe.</summary>
+internal sealed class LeaderLocator(TreeHosts trees, ServerSiloMap map, IClusterManifestProvider manifests)
 {
+    /// <summary>The pause in milliseconds between two looks for a leader.</summary>
+    public const int PollInterval = 20;
+
+    private readonly FrozenDictionary<GrainType, string> _trees = manifests.LocalGrainManifest.Grains
+        .Where(grain => grain.Value.Properties.ContainsKey(LeaderPlacement.TreeProperty))
+        .ToFrozenDictionary(grain => grain.Key, grain => grain.Value.Properties[LeaderPlacement.TreeProperty]);
+
+    /// <summary>Returns the tree at whose leader a type of grains is placed; null for other placements.</summary>
+    public string? TreeOf(GrainType type) => _trees.GetValueOrDefault(
+        GenericGrainType.TryParse(type, out var generic) ? generic.GetUnconstructedGrainType().GrainType : type);
+
+    /// <summary>Returns the silo of a tree's leader, or null.</summary>
+    public SiloAddress? Find(string tree) => trees.Find(tree)?.Replica?.Leader is { } leader ? map.Find(leader) : null;
+}
+
+/// <summary>Places a grain at its tree's leader, and waits for an election.</summary>
+internal sealed class LeaderPlacementDirector(LeaderLocator leaders) : IPlacementDirector
+{
+    private const int MaxWait = 5_000;
+
     /// <inheritdoc/>
-    public Task<SiloAddress> OnAddActivation(PlacementStrategy strategy, PlacementTarget target, IPlacementContext context)
+    public async Task<SiloAddress> OnAddActivation(
+        PlacementStrategy strategy, PlacementTarget target, IPlacementContext context)
     {
-        var tree = ((LeaderPlacement)strategy).Tree;
-        return trees.Find(tree)?.Replica?.Leader is { } leader && map.Find(leader) is { } silo
-            ? Task.FromResult(silo)
-            : Task.FromException<SiloAddress>(new ServerUnavailableException($"tree '{tree}' has no leader that this server knows: try again"));
+        var tree = leaders.TreeOf(target.GrainIdentity.Type) ?? ((LeaderPlacement)strategy).Tree;
+        for (var until = Environment.TickCount64 + MaxWait; Environment.TickCount64 < until;)
+        {
+            if (leaders.Find(tree) is { } silo)
+            {
+                return silo;
+            }
+
+            await Task.Delay(LeaderLocator.PollInterval);
+        }
+
+        throw new ServerUnavailableException($"tree '{tree}' has no leader that this server knows: try again");
     }
 }
 

@@ -23,6 +23,7 @@ internal sealed class IncarnationEnvironment(TransactionHost host, ITransactionR
 
     /// <summary>The maximum number of nested exceptions that the reason of a No vote describes.</summary>
     private const int MaxCauses = 4;
+    private const int MaxProblemLength = 1_000;
 
     private readonly TransactionMemory.Account _memory = host.Context.Memory.Open();
     private readonly TransactionMemory.Account _paxosMemory = host.Context.Memory.OpenPaxos();
@@ -196,7 +197,7 @@ internal sealed class IncarnationEnvironment(TransactionHost host, ITransactionR
     }
 
     /// <summary>Describes an exception with its causes: Orleans names a missing storage only in an inner one.</summary>
-    private static string Describe(Exception error)
+    public static string Describe(Exception error)
     {
         var causes = new List<string>();
         for (var cause = error; cause is not null && causes.Count < MaxCauses; cause = cause.InnerException)
@@ -331,9 +332,11 @@ internal sealed class IncarnationEnvironment(TransactionHost host, ITransactionR
                 id,
                 participant,
                 Context.Server);
+            TraceFailure(role, $"its kind is not registered on server {Context.Server}");
         }
         catch (Exception e)
         {
+            TraceFailure(role, Describe(e));
             Logger.LogWarning(
                 "Transaction {Id} is decided, but {Participant} has not carried it out, and is called again: {Problem}",
                 id,
@@ -342,6 +345,14 @@ internal sealed class IncarnationEnvironment(TransactionHost host, ITransactionR
         }
 
         return false;
+    }
+
+    // Each attempt adds a line, because the timelines lose their oldest lines.
+    private void TraceFailure(HostedTransactionRole role, string problem)
+    {
+        const string Failure = "cannot carry out the decision";
+        var note = $"{Failure}: {problem[..Math.Min(problem.Length, MaxProblemLength)]}";
+        Trace(role.Key.Id, new(Now.Wall, role.Key.Role, TimelineKind.Noted, Note: note) { NoteForOthers = Failure });
     }
 
     private async Task<string?> FindRemovalReasonAsync(TransactionId id, ParticipantId participant)

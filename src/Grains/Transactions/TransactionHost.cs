@@ -20,6 +20,7 @@ internal sealed class TransactionHost : IAsyncDisposable
     private readonly SerialExecutor _executor;
     private readonly InputBudget _budget;
     private readonly CancellationTokenSource _stopping = new();
+    private volatile TaskCompletionSource? _leadership;
     private long _skipped;
 
     public TransactionHost(TransactionHostContext context)
@@ -51,6 +52,12 @@ internal sealed class TransactionHost : IAsyncDisposable
 
     /// <summary>The present incarnation; null while the log belongs to another server. Only in the executor.</summary>
     public HostIncarnation? Incarnation { get; private set; }
+
+    /// <summary>Completes when the present incarnation ends; null without one. Thread-safe.</summary>
+    public Task? Leadership => _leadership?.Task;
+
+    /// <summary>The number of participants that fail to carry out a decision. Thread-safe.</summary>
+    public int FailingParticipants => Incarnation?.FailingRoles ?? 0;
 
     /// <summary>The timelines of the roles, for people. Only in the executor.</summary>
     public TransactionTimelineStore Timeline { get; }
@@ -147,7 +154,9 @@ internal sealed class TransactionHost : IAsyncDisposable
             Context.Server,
             r.Key.Role.ToString(),
             (int)r.Protocol,
-            r is { Machine: null, Finished: true } ? "Aborted" : TransactionRoleInfo.StateOf(r.Machine),
+            r is { Machine: null, Finished: true } ? "Aborted"
+                : r.IsFailing ? TransactionSummary.Failing
+                : TransactionRoleInfo.StateOf(r.Machine),
             r.Machine is ParticipantStateMachine { IsInDoubt: true },
             r.Finished,
             r.Since,
@@ -202,6 +211,7 @@ internal sealed class TransactionHost : IAsyncDisposable
     private void Start(HostIncarnation incarnation, IReadOnlyList<StoredTransactionRole> stored)
     {
         Incarnation = incarnation;
+        _leadership = new(TaskCreationOptions.RunContinuationsAsynchronously);
         Context.LeadershipStarted?.Invoke(this, incarnation.Number);
         var count = stored.Count + incarnation.Remembered.Count;
         incarnation.Start(stored);
@@ -234,6 +244,7 @@ internal sealed class TransactionHost : IAsyncDisposable
 
         Incarnation = null;
         incarnation.End();
+        Interlocked.Exchange(ref _leadership, null)?.SetResult();
         Context.LeadershipEnded?.Invoke(incarnation.Number);
     }
 

@@ -92,6 +92,9 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     /// <summary>Returns the server that leads a tree, as far as this one knows; null if it knows no leader.</summary>
     public ServerId? LeaderOf(string tree) => _trees.Find(tree)?.Replica?.Leader;
 
+    /// <summary>Whether this server is the elected leader of a tree, as far as it knows.</summary>
+    public bool Leads(string tree) => LeaderOf(tree) == _options.Self;
+
     /// <summary>Returns the servers that can host acceptors, running ones first.</summary>
     public int[] SelectAcceptors() => [.. _ensemble.Quorum.Participants.OrderByDescending(s => s == _options.Self || _liveness.IsUp(s)).ThenBy(s => s.Value).Take(TransactionDescriptor.MaxAcceptors).Select(s => s.Value)];
 

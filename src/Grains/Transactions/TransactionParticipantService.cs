@@ -1,5 +1,6 @@
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Grains;
 using GrainKeeper.Core.AtomicCommit.ThreePhase;
 using GrainKeeper.Core.Replica.Transactions.Hosting;
 using Microsoft.Extensions.Logging;
@@ -14,60 +15,24 @@ internal sealed class TransactionParticipantService(TransactionHost host)
     private const int ResolvePause = 20;
 
     /// <summary>Claims a participant for a grain's activation, and returns the transactions for which it must hold locks.</summary>
-    /// <param name="participant">The participant.</param>
-    /// <param name="activation">The claiming activation.</param>
-    /// <param name="fresh">Whether this is its first claim. It replaces the claim of any other activation.</param>
-    /// <param name="held">The transactions that the activation has prepared.</param>
-    public Task<ParticipantClaimResult> ClaimAsync(ParticipantId participant, Guid activation, bool fresh, IReadOnlyList<TransactionId> held) => host.InvokeAsync(() =>
+    public Task<ClaimAnswer> ClaimAsync(ParticipantId participant, ClaimRequest request) => host.InvokeAsync(() =>
     {
         if (host.Incarnation is not { } incarnation)
         {
-            return ParticipantClaimResult.Of(TransactionStatus.NotLeader, "this server does not lead the tree that keeps the participant's records");
-        }
-
-        var isKnown = incarnation.Claims.TryGetValue(participant, out var claimed);
-        if (!fresh && isKnown && claimed != activation)
-        {
-            return ParticipantClaimResult.Of(TransactionStatus.Refused, "another activation of the grain has claimed the participant in the meantime");
-        }
-
-        if (incarnation.RolesOf(participant).FirstOrDefault(r => r.IsRestarting) is { } restarting)
-        {
-            return ParticipantClaimResult.Of(TransactionStatus.NotLeader, $"this server is still reading its records of {restarting.Key.Id}, which may have locked {participant}: try again");
+            return Task.FromResult(new ClaimAnswer(
+                ClaimStatus.Unavailable, "this server does not lead the tree that keeps the participant's records"));
         }
 
         var limit = Math.Min(
             host.Context.Options.MaxParties, host.Context.Memory.Limit / 16 / HostIncarnation.ClaimBytes);
-        if (incarnation.Claims.Count >= limit && !isKnown && !incarnation.RemoveIdleClaims())
-        {
-            return ParticipantClaimResult.Of(
-                TransactionStatus.Overloaded,
-                $"{limit} participants have claimed their role on this server, which is the maximum: add memory, or "
-                    + "raise transactions.maxParties");
-        }
+        var answer = new TaskCompletionSource<ClaimAnswer>(TaskCreationOptions.RunContinuationsAsynchronously);
+        incarnation.Claim(participant, request, limit, answer.SetResult);
+        return answer.Task;
+    }).Unwrap();
 
-        incarnation.Claims[participant] = activation;
-        incarnation.CountMemory();
-        var mine = TransactionRole.Of(participant);
-        var prepared = new List<PreparedTransaction>();
-        foreach (var role in incarnation.RolesOf(participant))
-        {
-            if (role.Machine is ParticipantStateMachine { MayHoldLocks: true } machine)
-            {
-                prepared.Add(new PreparedTransaction(role.Key.Id.ToString(), machine.Redo.ToArray(), machine.Undo.ToArray()));
-            }
-            else if (isKnown && claimed != activation && role.Machine is ParticipantStateMachine { State: ParticipantState.Preparing })
-            {
-                role.IsClaimSuperseded = true;
-            }
-        }
-
-        var over = held.Where(id => incarnation.Find(new TransactionRoleKey(id, mine)) is null or { Finished: true }).Select(id => id.ToString());
-        return new ParticipantClaimResult(TransactionStatus.Done, string.Empty, [.. over], [.. prepared]) { LeaderEpoch = incarnation.Number };
-    });
-
-    /// <summary>Returns the activation of a participant's grain that claimed its role last; empty when none has.</summary>
-    public Task<Guid> ClaimOfAsync(ParticipantId participant) => host.InvokeAsync(() => host.Incarnation?.Claims.GetValueOrDefault(participant) ?? Guid.Empty);
+    /// <summary>For tests: returns a participant's last claim; empty if there is none.</summary>
+    public Task<Guid> ClaimOfAsync(ParticipantId participant) =>
+        host.InvokeAsync(() => host.Incarnation?.Claims.GetValueOrDefault(participant) ?? Guid.Empty);
 
     /// <summary>Returns the state of transactions at a participant.</summary>
     /// <returns>The state of each transaction, or null if the participant has no role in it; null as a whole if the incarnation has ended.</returns>

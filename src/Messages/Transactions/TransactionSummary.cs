@@ -22,6 +22,9 @@ public sealed record TransactionSummary(
     long Since,
     string[] Participants)
 {
+    /// <summary>The <see cref="State"/> of a participant that fails to carry out the decision.</summary>
+    internal const string Failing = "Failing";
+
     /// <summary>The tree with the party's records in its log; empty for the server's acceptor.</summary>
     public string Host { get; init; } = string.Empty;
 

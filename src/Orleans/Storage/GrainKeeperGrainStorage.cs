@@ -1,3 +1,4 @@
+using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Orleans.Nodes;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;
@@ -33,6 +34,12 @@ internal sealed class GrainKeeperGrainStorage(
 
     public async Task ReadStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState)
     {
+        if (ParticipantOf<T>(grainId) is { } participant)
+        {
+            var writer = WriterOf<T>(stateName, grainId);
+            participant.Verify = state => Serialize(stateName, grainId, state, writer);
+        }
+
         var entry = await _table.ReadAsync(EntryKey.Of(grainId, stateName));
         grainState.State = entry?.Data is { } data ? options.GrainStorageSerializer.Deserialize<T>(new BinaryData(data)) ?? New<T>() : New<T>();
         grainState.RecordExists = entry?.Data is not null;
@@ -42,14 +49,7 @@ internal sealed class GrainKeeperGrainStorage(
     public async Task WriteStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState)
     {
         var writer = WriterOf<T>(stateName, grainId);
-        var data = options.GrainStorageSerializer.Serialize(grainState.State).ToMemory();
-        var max = nodes.MaxRequestSize - (writer is null ? RequestOverhead : 2 * RequestOverhead);
-        if (data.Length > max)
-        {
-            throw new OrleansException(
-                $"The state {stateName} of grain {grainId} has {data.Length} bytes, but GrainKeeper stores at most {max} in one node: reduce the state, or raise jute.maxbuffer on all servers, then MaxFrame in the settings that contain the client's Servers");
-        }
-
+        var data = Serialize(stateName, grainId, grainState.State, writer);
         var key = EntryKey.Of(grainId, stateName);
         var written = grainState.ETag is null
             ? await _table.CreateAsync(key, data, writer)
@@ -88,6 +88,23 @@ internal sealed class GrainKeeperGrainStorage(
         grainState.RecordExists = false;
     }
 
+    private ReadOnlyMemory<byte> Serialize<T>(string stateName, GrainId grainId, T state, GrainRegistration? writer)
+    {
+        var data = options.GrainStorageSerializer.Serialize(state).ToMemory();
+        var max = nodes.MaxRequestSize - (writer is null ? RequestOverhead : 2 * RequestOverhead);
+        if (data.Length > max)
+        {
+            throw new OrleansException(
+                $"The state {stateName} of grain {grainId} has {data.Length} bytes, but GrainKeeper stores at most {max} in one node: reduce the state, or raise jute.maxbuffer on all servers, then MaxFrame in the settings that contain the client's Servers");
+        }
+
+        return data;
+    }
+
+    /// <summary>Returns null unless the caller is a participant of transactions, and this is its state.</summary>
+    private ParticipantStorageCheck<T>? ParticipantOf<T>(GrainId grainId) =>
+        context() is { } caller && caller.GrainId == grainId ? caller.GetComponent<ParticipantStorageCheck<T>>() : null;
+
     /// <summary>
     /// Returns the grain directory registration that a write must check; null if it needs no check. Writes of Orleans' transactional states
     /// always check the registration if the grain has one. The reason is that Orleans lets a new activation treat a transaction as aborted
@@ -104,6 +121,12 @@ internal sealed class GrainKeeperGrainStorage(
         if (registration?.Client == nodes.Client)
         {
             return registration;
+        }
+
+        if (ParticipantOf<T>(grainId) is not null)
+        {
+            // Its claim at the leader and the ETag exclude other activations, so it needs no directory.
+            return null;
         }
 
         if (options.EnforceSingleActivation)

@@ -10,6 +10,7 @@ using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Peers;
+using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Silo.Endpoint;
 
@@ -26,7 +27,8 @@ internal sealed class ServerMeter(
     ClientMemoryLimiter memory,
     IPeerLiveness peers,
     DiskSpaceMonitor disk,
-    CertificateMonitor certificates)
+    CertificateMonitor certificates,
+    TransactionHosts? transactions = null)
 {
     /// <summary>Adds the instruments to a meter.</summary>
     public void AddTo(Meter meter)
@@ -87,6 +89,8 @@ internal sealed class ServerMeter(
             s => s.Storage.DamagedFiles);
         Gauge("in_doubt.age", "s", "The age of the oldest transaction in doubt on this server; 0 without such transactions",
             s => AgeOf(s.OldestInDoubt));
+        Gauge("participants.failing", null, "Participants that fail to carry out the decision of a transaction",
+            s => transactions?.HostOf(s.Status.Tree)?.FailingParticipants ?? 0);
         Gauge("enlisted.age", "s", "The age of the oldest unfinished transaction over a program's own database connections; 0 without such transactions. Programs with a chroot report it themselves", s => AgeOf(s.OldestEnlisted));
         meter.CreateObservableGauge(
             "grainkeeper.tree.damaged", () => trees.Trees.Select(t => new Measurement<long>(trees.GetDamage(t) is null ? 0 : 1, Tag("tree", t))), description: "1 when this server's replica of the tree is damaged");

@@ -11,6 +11,7 @@ using GrainKeeper.Testing;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
 using Orleans;
+using Orleans.Hosting;
 using Orleans.TestingHost;
 
 namespace GrainKeeper.Cluster.Tests.TestingHost;
@@ -23,7 +24,7 @@ internal sealed class TestingHostEnsemble : IAsyncDisposable
     private readonly GrainKeeperTestSilos _keeper;
     private readonly InProcessTestCluster _cluster;
 
-    public TestingHostEnsemble(int servers, int electionAlgorithm)
+    public TestingHostEnsemble(int servers, int electionAlgorithm, Action<ISiloBuilder>? configure = null)
     {
         _keeper = new GrainKeeperTestSilos(servers)
         {
@@ -41,6 +42,7 @@ internal sealed class TestingHostEnsemble : IAsyncDisposable
         {
             silo.Services.AddLogging(l => l.AddProvider(_log).AddFilter("Orleans", LogLevel.Error));
             _keeper.AddTo(silo);
+            configure?.Invoke(silo);
         });
         _cluster = builder.Build();
     }
@@ -49,9 +51,9 @@ internal sealed class TestingHostEnsemble : IAsyncDisposable
     public IEnumerable<int> Running => _silos.Keys;
 
     /// <summary>Starts three voting servers, and waits until all serve. Further silos are observers.</summary>
-    public static async Task<TestingHostEnsemble> StartThreeAsync()
+    public static async Task<TestingHostEnsemble> StartThreeAsync(Action<ISiloBuilder>? configure = null)
     {
-        var ensemble = new TestingHostEnsemble(servers: 3, electionAlgorithm: 3);
+        var ensemble = new TestingHostEnsemble(servers: 3, electionAlgorithm: 3, configure);
         for (var i = 0; i < 3; i++)
         {
             await ensemble.StartAsync();
@@ -117,7 +119,7 @@ internal sealed class TestingHostEnsemble : IAsyncDisposable
         _keeper.Dispose();
     }
 
-    private IGrainFactory GrainsOf(int server) => ServicesOf(server).GetRequiredService<IGrainFactory>();
+    public IGrainFactory GrainsOf(int server) => ServicesOf(server).GetRequiredService<IGrainFactory>();
 
     private T Grain<T>(string tree, int server)
         where T : IGrainWithStringKey =>

@@ -17,8 +17,6 @@ internal sealed class AccountGrain([PersistentState("account", SharedGrainStorag
 
     public Task<int> GetBalance() => Task.FromResult(State.Balance);
 
-    public Task<string?> GetHolder() => Task.FromResult(Holder);
-
     protected override ParticipantVote Validate(string transaction, Account state, ReadOnlyMemory<byte> operations) =>
         Amount(operations) == 0 ? ParticipantVote.ReadOnly
         : state.Balance + Amount(operations) >= 0 ? ParticipantVote.Yes(operations) : ParticipantVote.No($"balance {state.Balance} is too low for {Amount(operations)}");

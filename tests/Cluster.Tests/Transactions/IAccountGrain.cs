@@ -7,6 +7,4 @@ namespace GrainKeeper.Cluster.Tests.Transactions;
 internal interface IAccountGrain : ITransactionParticipant
 {
     Task<int> GetBalance();
-
-    Task<string?> GetHolder();
 }

@@ -1,5 +1,7 @@
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Grains.Transactions;
+using GrainKeeper.Grains.Transactions.Participants;
 
 namespace GrainKeeper.Transactions.Tests.Hosting;
 
@@ -50,5 +52,20 @@ public sealed class ParticipantClaimTests
         }
 
         Assert.Equal(Guid.Empty, await participants.ClaimOfAsync(A));
+    }
+}
+
+internal static class EarlierClaims
+{
+    /// <summary>Sends a claim as the grains of version 0.5.0 do.</summary>
+    public static async Task<ParticipantClaimResult> ClaimAsync(
+        this TransactionParticipantService service,
+        ParticipantId name,
+        Guid activation,
+        bool fresh,
+        TransactionId[] held)
+    {
+        var claim = new ParticipantClaim(null!, activation, fresh, [.. held.Select(id => id.ToString())]);
+        return (await service.ClaimAsync(name, claim.ToRequest())).ToMessage();
     }
 }

@@ -24,38 +24,49 @@ internal interface IParticipantResource
 
 /// <summary>A user's grain as a resource of transactions.</summary>
 /// <param name="participant">The participant.</param>
-/// <param name="grain">The grain.</param>
+/// <param name="find">Finds the grain.</param>
 /// <param name="signer">Proves to the grain that a server calls it.</param>
-/// <param name="claimOf">Returns the activation of the grain that claimed the participant last.</param>
+/// <param name="claimOf">Returns the participant's last claim. Called in the host's executor.</param>
 /// <param name="callTimeout">The timeout of a call.</param>
-internal sealed class GrainResource(ParticipantId participant, ITransactionParticipant grain, ParticipantCallSigner signer, Func<Task<Guid>> claimOf, TimeSpan callTimeout) : IParticipantResource
+internal sealed class GrainResource(
+    ParticipantId participant, GrainFinder find, ParticipantCallSigner signer, Func<Guid> claimOf, TimeSpan callTimeout)
+    : IParticipantResource
 {
+    /// <summary>Converts a grain's vote.</summary>
+    public static TransactionVote VoteOf(VoteKind kind, string reason) => kind switch
+    {
+        VoteKind.Yes => TransactionVote.Yes,
+        VoteKind.ReadOnly => TransactionVote.ReadOnly,
+        _ => TransactionVote.No(reason),
+    };
+
     /// <inheritdoc/>
     public async Task<TransactionInput.ResourcePrepared> PrepareAsync(TransactionId id, long incarnation, ReadOnlyMemory<byte> operations, int lockWait)
     {
-        var call = signer.Call(participant.Name, id.ToString(), incarnation, await claimOf());
-        var answer = await grain.PrepareTransaction(call, operations.ToArray(), lockWait).WaitAsync(callTimeout + TimeSpan.FromMilliseconds(lockWait));
-        var vote = (VoteKind)answer.Vote switch
+        var answer = await find(operations)!
+            .PrepareTransaction(Call(id, incarnation, claimOf()), operations.ToArray(), lockWait)
+            .WaitAsync(callTimeout + TimeSpan.FromMilliseconds(lockWait));
+        return new(VoteOf((VoteKind)answer.Vote, answer.Reason), answer.Redo, answer.Undo)
         {
-            VoteKind.Yes => TransactionVote.Yes,
-            VoteKind.ReadOnly => TransactionVote.ReadOnly,
-            _ => TransactionVote.No(answer.Reason),
+            Claim = answer.Activation,
         };
-        if (vote.Kind != VoteKind.No && answer.Activation != await claimOf())
-        {
-            await UndoAsync(id, incarnation, answer.Undo);
-            vote = TransactionVote.No($"{participant} has two activations, and the other one has claimed it: try again");
-        }
-
-        return new TransactionInput.ResourcePrepared(vote, answer.Redo, answer.Undo);
     }
 
     /// <inheritdoc/>
-    public Task ApplyAsync(TransactionId id, long incarnation, ReadOnlyMemory<byte> redo) => grain.ApplyTransaction(signer.Call(participant.Name, id.ToString(), incarnation), redo.ToArray()).WaitAsync(callTimeout);
+    public Task ApplyAsync(TransactionId id, long incarnation, ReadOnlyMemory<byte> redo) =>
+        find(redo)!.ApplyTransaction(Call(id, incarnation), redo.ToArray()).WaitAsync(callTimeout);
 
     /// <inheritdoc/>
-    public Task UndoAsync(TransactionId id, long incarnation, ReadOnlyMemory<byte> undo) => grain.UndoTransaction(signer.Call(participant.Name, id.ToString(), incarnation), undo.ToArray()).WaitAsync(callTimeout);
+    public Task UndoAsync(TransactionId id, long incarnation, ReadOnlyMemory<byte> undo) =>
+        find(null)?.UndoTransaction(Call(id, incarnation), undo.ToArray()).WaitAsync(callTimeout) ?? Task.CompletedTask;
+
+    private ParticipantCall Call(TransactionId id, long incarnation, Guid claim = default) =>
+        signer.Call(participant.Name, id.ToString(), incarnation, claim);
 }
+
+/// <summary>Returns a participant's grain; null if only a payload would show its key.</summary>
+/// <param name="payload">The operations or the redo data, if the caller has them.</param>
+internal delegate ITransactionParticipant? GrainFinder(ReadOnlyMemory<byte>? payload);
 
 /// <summary>A resource that stores prepared transactions itself, such as a database. Only the server releases them, so the log must contain their ids before the resource prepares them.</summary>
 internal interface IDurableResource : IParticipantResource

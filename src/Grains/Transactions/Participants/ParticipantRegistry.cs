@@ -4,9 +4,12 @@ using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Requests;
-using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Grains.Placement;
 using GrainKeeper.Grains.Transactions.Postgres;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.DependencyInjection.Extensions;
+using Orleans.Metadata;
+using Orleans.Runtime.GrainDirectory;
 
 namespace GrainKeeper.Grains.Transactions.Participants;
 
@@ -177,15 +180,61 @@ public static class TransactionParticipantExtensions
     /// </param>
     /// <exception cref="ArgumentException">A name or an identity is invalid.</exception>
     public static ISiloBuilder AddTransactionParticipant<TGrain>(this ISiloBuilder silo, string kind, string logTree = TreeName.Root, params string[] allow)
-        where TGrain : ITransactionParticipant
+        where TGrain : ITransactionParticipant => AddKind(silo, kind, logTree, allow, (services, key) =>
+    {
+        var grain = services.GetRequiredService<IGrainFactory>().GetGrain<TGrain>(key);
+        return _ => grain;
+    });
+
+    /// <summary>Lets the grains of a class take part in transactions. Call it alike on all servers.</summary>
+    /// <typeparam name="TGrain">A class that derives from <see cref="ParticipantGrain{T, TOperation}"/>.</typeparam>
+    /// <param name="silo">The silo.</param>
+    /// <param name="allow">
+    /// The clients that may use such grains in transactions, besides the administrator: <c>digest:user:hash</c> or
+    /// <c>x509:subject</c> as in ACLs, or <c>world:anyone</c>. None by default.
+    /// </param>
+    /// <param name="storage">The name of a grain storage that checks ETags; null for the default storage.</param>
+    /// <param name="logTree">The tree that logs their votes and decisions. It must exist.</param>
+    /// <exception cref="ArgumentException">The class, a name or an identity is invalid.</exception>
+    public static ISiloBuilder AddParticipantGrain<TGrain>(
+        this ISiloBuilder silo, string[]? allow = null, string? storage = null, string logTree = TreeName.Root)
+        where TGrain : Grain, ITransactionParticipant
+    {
+        var registration = new ParticipantGrainRegistration(typeof(TGrain), logTree, storage);
+        var kind = registration.Kind;
+        if (silo.Services.Any(s => s.ImplementationInstance is ParticipantKind other && other.Name == kind))
+        {
+            throw new ArgumentException(
+                $"the kind '{kind}' is already registered: give {typeof(TGrain).Name} its own type of operations");
+        }
+
+        silo.Services.AddKeyedSingleton(typeof(TGrain) as object, registration);
+        silo.Services.AddSingleton<IGrainPropertiesProvider>(registration);
+        silo.Services.AddTransient(registration.CreateValidator);
+        return AddKind(silo, kind, logTree, allow ?? [], registration.CreateFinder);
+    }
+
+    private static ISiloBuilder AddKind(
+        ISiloBuilder silo,
+        string kind,
+        string logTree,
+        string[] allow,
+        Func<IServiceProvider, string, GrainFinder> find)
     {
         var allowed = ParticipantAccessList.Parse(kind, allow);
-        silo.Services.AddSingleton(new ParticipantKind(kind, logTree, (services, participant) => new GrainResource(
-            participant,
-            services.GetRequiredService<IGrainFactory>().GetGrain<TGrain>(participant.Name[(kind.Length + 1)..]),
-            services.GetRequiredService<ParticipantCallSigner>(),
-            () => services.GetRequiredService<TransactionHosts>().HostOf(logTree)?.Participants.ClaimOfAsync(participant) ?? Task.FromResult(Guid.Empty),
-            TimeSpan.FromMilliseconds(services.GetRequiredService<GrainKeeperServerOptions>().Transactions.CallTimeout))) { Allows = allowed.Contains }.Validate());
+        silo.Services.AddSingleton(new ParticipantKind(kind, logTree, Create) { Allows = allowed.Contains }.Validate());
+        silo.Services.TryAddSingleton<IGrainDirectoryCache, LeaderAwareDirectoryCache>();
         return silo;
+
+        GrainResource Create(IServiceProvider services, ParticipantId participant)
+        {
+            var hosts = services.GetRequiredService<TransactionHosts>();
+            return new GrainResource(
+                participant,
+                find(services, participant.Name[(kind.Length + 1)..]),
+                services.GetRequiredService<ParticipantCallSigner>(),
+                () => hosts.HostOf(logTree)?.Incarnation?.Claims.GetValueOrDefault(participant) ?? Guid.Empty,
+                hosts.CallTimeout);
+        }
     }
 }

@@ -1,8 +1,5 @@
-using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Grains.Transactions.Participants;
 
@@ -20,32 +17,11 @@ namespace GrainKeeper.Grains.Transactions.Participants;
 /// </remarks>
 /// <typeparam name="TState">The type of the state.</typeparam>
 /// <param name="storage">The grain's storage.</param>
-public abstract class TransactionParticipantGrain<TState>(IPersistentState<ParticipantRecord<TState>> storage) : Grain, ITransactionParticipant
+public abstract class TransactionParticipantGrain<TState>(IPersistentState<ParticipantRecord<TState>> storage)
+    : Grain, ITransactionParticipant, IParticipantCode
     where TState : class, new()
 {
-    private const int MaxFinished = 1_000;
-    private const int MaxEnded = 10_000;
-    private static readonly TimeSpan RefreshInterval = TimeSpan.FromSeconds(1);
-
-    private readonly Guid _activation = Guid.NewGuid();
-    private readonly Dictionary<string, (ParticipantAnswer Answer, long Life)> _held = new(StringComparer.Ordinal);
-    private readonly HashSet<string> _ended = new(StringComparer.Ordinal);
-    private readonly Queue<string> _endedOrder = new();
-    private readonly SerialTaskQueue _storing = new();
-    private readonly SerialTaskQueue _claiming = new();
-    private TaskCompletionSource _freed = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private TransactionHosts _servers = null!;
-    private ParticipantCallSigner _signer = null!;
-    private IGrainTimer? _refresh;
-    private ParticipantId _participant;
-    private bool _claimed;
-
-    /// <summary>
-    /// The transaction that holds the lock, if it was prepared again after the last claim was sent. The answer to that
-    /// claim is out of date for this transaction, and must not release its lock.
-    /// </summary>
-    private string? _preparedAgain;
-    private bool _hasFailedWrite;
+    private ParticipantDriver<TState>? _driver;
 
     /// <summary>The kind under which the host has registered this class. The participant's name is <c>kind.key</c>.</summary>
     protected abstract string Kind { get; }
@@ -54,97 +30,68 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
     protected TState State => storage.State.State;
 
     /// <summary>The transaction that has locked the grain, or null.</summary>
-    protected string? Holder => _held.Keys.FirstOrDefault();
+    protected string? Holder => _driver?.Holder;
 
     /// <summary>
-    /// The redo data that marks a ReadOnly vote. A marker is needed because 3PC and Paxos Commit log such a vote like a
-    /// Yes, and a user's own redo data may be empty.
+    /// Whether a Yes vote first runs <see cref="Apply"/> on a copy of the state. The vote is No if that throws, or if
+    /// the result is too large for GrainKeeper's grain storage. Return true if <see cref="Apply"/> changes only its
+    /// argument. Default false.
     /// </summary>
-    private static ReadOnlySpan<byte> ReadOnlyRedo => "\0GrainKeeper: read only\0"u8;
+    protected virtual bool TriesApplyBeforeVote => false;
+
+    private ParticipantDriver<TState> Driver => _driver ??= CreateDriver();
 
     /// <inheritdoc/>
     public override Task OnActivateAsync(CancellationToken cancellationToken)
     {
-        _servers = ServiceProvider.GetRequiredService<TransactionHosts>();
-        _signer = ServiceProvider.GetRequiredService<ParticipantCallSigner>();
-        _participant = new ParticipantId($"{Kind}.{this.GetPrimaryKeyString()}");
-        return _participant.IsValid
-            ? Task.CompletedTask
-            : throw new FormatException($"'{_participant}' cannot name a participant: kind and key have at most {ParticipantId.MaxLength} characters of a-z A-Z 0-9 . _ - together");
-    }
-
-    /// <inheritdoc/>
-    public async Task<ParticipantAnswer> PrepareTransaction(ParticipantCall call, byte[] operations, int lockWaitMilliseconds)
-    {
-        var id = Check(call);
-        if (operations is null || operations.Length > TransactionRequest.MaxPayload)
-        {
-            return No("the operations are missing or too long");
-        }
-
-        if ((!_claimed || call.Claimed != _activation) && await ClaimAsync() is { } problem)
-        {
-            return No(problem);
-        }
-
-        var until = Environment.TickCount64 + Math.Clamp(lockWaitMilliseconds, 0, 3_600_000);
-        while (Holder is { } holder && !_held.ContainsKey(id))
-        {
-            var left = until - Environment.TickCount64;
-            if (left <= 0)
-            {
-                return No($"{id} waits for {holder}, which has locked {_participant}");
-            }
-
-            await Task.WhenAny(_freed.Task, Task.Delay(TimeSpan.FromMilliseconds(left)));
-        }
-
-        if (_held.TryGetValue(id, out var held))
-        {
-            _held[id] = (held.Answer, Math.Max(held.Life, call.Life));
-            _preparedAgain = id;
-            return held.Answer;
-        }
-
-        if (!_claimed || _ended.Contains(id) || storage.State.Finished.Contains(id))
-        {
-            return No($"{id} has ended, or another activation has claimed {_participant} in the meantime");
-        }
-
-        var vote = Validate(id, State, operations);
-        var answer = new ParticipantAnswer((int)vote.Kind, vote.Reason, (vote.Kind == VoteKind.ReadOnly ? ReadOnlyRedo : vote.Redo.Span).ToArray(), vote.Undo.ToArray(), _activation);
-        if (vote.Kind == VoteKind.Yes)
-        {
-            Hold(id, answer, call.Life);
-        }
-
-        return answer;
-    }
-
-    /// <inheritdoc/>
-    public Task ApplyTransaction(ParticipantCall call, byte[] redo)
-    {
-        var id = Check(call);
-        return ReadOnlyRedo.SequenceEqual(redo) ? Task.CompletedTask : FinishAsync(id, state => Apply(state, redo));
-    }
-
-    /// <inheritdoc/>
-    public Task UndoTransaction(ParticipantCall call, byte[] undo)
-    {
-        var id = Check(call);
-        if (_held.TryGetValue(id, out var held) && call.Life < held.Life)
-        {
-            // The call comes from a replaced leader. Its successor has prepared the same transaction, and may have the vote in its log.
-            return Task.CompletedTask;
-        }
-
-        if (undo is { Length: > 0 })
-        {
-            return FinishAsync(id, state => Undo(state, undo));
-        }
-
-        Free(id);
+        _driver ??= CreateDriver();
         return Task.CompletedTask;
+    }
+
+    /// <inheritdoc/>
+    public Task<ParticipantAnswer> PrepareTransaction(
+        ParticipantCall call, byte[] operations, int lockWaitMilliseconds) =>
+        Driver.PrepareAsync(call, operations, lockWaitMilliseconds);
+
+    /// <inheritdoc/>
+    public Task ApplyTransaction(ParticipantCall call, byte[] redo) => Driver.FinishAsync(call, Decision.Commit, redo);
+
+    /// <inheritdoc/>
+    public Task UndoTransaction(ParticipantCall call, byte[] undo) => Driver.FinishAsync(call, Decision.Abort, undo);
+
+    /// <inheritdoc/>
+    ParticipantVote IParticipantCode.Vote(string transaction, ReadOnlyMemory<byte> operations)
+    {
+        var vote = Validate(transaction, State, operations);
+        if (vote.Kind == VoteKind.Yes && TriesApplyBeforeVote)
+        {
+            try
+            {
+                var copy = Driver.CopyState();
+                Apply(copy, vote.Redo);
+                Driver.VerifyStorable(transaction, copy);
+            }
+            catch when (!vote.Undo.IsEmpty)
+            {
+                Undo(State, vote.Undo);
+                throw;
+            }
+        }
+
+        return vote;
+    }
+
+    /// <inheritdoc/>
+    void IParticipantCode.CarryOut(string transaction, Decision decision, ReadOnlyMemory<byte> data)
+    {
+        if (decision == Decision.Commit)
+        {
+            Apply(State, data);
+        }
+        else
+        {
+            Undo(State, data);
+        }
     }
 
     /// <summary>Returns whether the operations are possible, and the data to commit them. Must not change the state.</summary>
@@ -165,145 +112,15 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
     {
     }
 
-    private string Check(ParticipantCall call) =>
-        _signer.IsProven(call) && call.Participant == _participant.Name && TransactionId.TryParse(call.Transaction, out _)
-            ? call.Transaction
-            : throw new UnauthorizedAccessException($"the call has no proof that a server of this ensemble sent it to {_participant}: clients submit transactions instead");
-
-    private async Task FinishAsync(string id, Action<TState> change)
+    private ParticipantDriver<TState> CreateDriver()
     {
-        await _storing.RunAsync(async () =>
-        {
-            if (_hasFailedWrite)
-            {
-                // The state in memory may list this transaction as finished although the storage does not have it.
-                throw new InvalidOperationException($"{_participant} could not store its state, and is being deactivated: the call is repeated at its next activation");
-            }
-
-            if (storage.State.Finished.Contains(id))
-            {
-                return false;
-            }
-
-            try
-            {
-                change(State);
-                storage.State.Finished.Add(id);
-                if (storage.State.Finished.Count > MaxFinished)
-                {
-                    storage.State.Finished.RemoveAt(0);
-                }
-
-                await storage.WriteStateAsync();
-                return true;
-            }
-            catch
-            {
-                // The stored state is unknown now, because another activation may have written it. The next activation reads it; the server repeats the call.
-                _hasFailedWrite = true;
-                _claimed = false;
-                DeactivateOnIdle();
-                throw;
-            }
-        });
-        Free(id);
+        var participant = new ParticipantId($"{Kind}.{this.GetPrimaryKeyString()}");
+        return participant.IsValid
+            ? new(GrainContext, participant, storage, this)
+            : throw new FormatException(
+                $"'{participant}' cannot name a participant: kind and key have at most {ParticipantId.MaxLength} "
+                + "characters of a-z A-Z 0-9 . _ - together");
     }
-
-    /// <returns>Why the claim failed; null if it succeeded.</returns>
-    private Task<string?> ClaimAsync() => _claiming.RunAsync(async () =>
-    {
-        if (_servers.ParticipantRegistry.LogTreeOf(_participant) is not { } tree || _servers.LeaderOf(tree) is not { } leader)
-        {
-            return $"{_participant}: its kind is not registered on this server, or the tree that keeps its records has no leader";
-        }
-
-        try
-        {
-            _preparedAgain = null;
-            var claim = new ParticipantClaim(_signer.Call(_participant.Name, string.Empty), _activation, !_claimed, [.. _held.Keys]);
-            var holdings = await GrainFactory.GetGrain<ITransactionGrain>(ServerGrainKey.Format(tree, leader)).HoldTransactions(claim).WaitAsync(_servers.CallTimeout);
-            if (holdings.Status == TransactionStatus.Refused)
-            {
-                _claimed = false;
-                DeactivateOnIdle();
-            }
-
-            if (holdings.Status != TransactionStatus.Done)
-            {
-                return holdings.Reason;
-            }
-
-            await _storing.RunAsync(() => TakeAsync(holdings));
-            _claimed = true;
-            return null;
-        }
-        catch (Exception e) when (e is TimeoutException or OrleansException or ServerUnavailableException)
-        {
-            return $"{_participant} cannot be claimed: {e.Message}";
-        }
-    });
-
-    private async Task<bool> TakeAsync(ParticipantClaimResult holdings)
-    {
-        // Another activation may have stored a newer state, including transactions that have ended.
-        await storage.ReadStateAsync();
-        foreach (var prepared in holdings.PreparedTransactions)
-        {
-            if (!storage.State.Finished.Contains(prepared.Transaction) && !ReadOnlyRedo.SequenceEqual(prepared.Redo))
-            {
-                Hold(prepared.Transaction, new ParticipantAnswer((int)VoteKind.Yes, string.Empty, prepared.Redo, prepared.Undo, _activation), holdings.LeaderEpoch);
-            }
-        }
-
-        foreach (var over in holdings.FinishedTransactions.Where(id => id != _preparedAgain))
-        {
-            Free(over);
-        }
-
-        return true;
-    }
-
-    private void Hold(string id, ParticipantAnswer answer, long incarnation)
-    {
-        if (!_ended.Contains(id))
-        {
-            _held[id] = (answer, incarnation);
-            _refresh ??= this.RegisterGrainTimer(
-                static (grain, _) => grain.RefreshAsync(), this, new GrainTimerCreationOptions(RefreshInterval, RefreshInterval) { KeepAlive = true, Interleave = true });
-        }
-    }
-
-    private void Free(string id)
-    {
-        if (_ended.Add(id))
-        {
-            _endedOrder.Enqueue(id);
-            if (_endedOrder.Count > MaxEnded)
-            {
-                _ended.Remove(_endedOrder.Dequeue());
-            }
-        }
-
-        if (_held.Remove(id) && _held.Count == 0)
-        {
-            _refresh?.Dispose();
-            _refresh = null;
-            _freed.TrySetResult();
-            _freed = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-        }
-    }
-
-    // Repeats the claim to learn which transactions have ended. A server may stop after it has asked this grain to
-    // prepare, and before it has logged the vote. Only this refresh releases the lock in that case.
-    private async Task RefreshAsync()
-    {
-        if (_held.Count > 0)
-        {
-            await ClaimAsync();
-        }
-    }
-
-    private ParticipantAnswer No(string reason) => new((int)VoteKind.No, reason, [], [], _activation);
 }
 
 /// <summary>A participant's vote on a transaction's operations.</summary>
@@ -345,32 +162,9 @@ public sealed class ParticipantRecord<TState>
     /// <summary>The user's state.</summary>
     [Id(0)] public TState State { get; set; } = new();
 
-    /// <summary>The last transactions that were applied or undone, oldest first.</summary>
+    /// <summary>The last finished transactions, after entries that stand for earlier ones. Keep their order.</summary>
     public List<string> Finished { get => SerializedFinished.List!; set => SerializedFinished = new(value); }
 
     /// <summary><see cref="Finished"/> for Orleans' serializer, in the format of the list.</summary>
     [Id(1)] internal FinishedIds SerializedFinished { get; set; } = new([]);
-}
-
-/// <summary>Runs asynchronous functions one after the other, in the order of the calls. Use it only on one activation's scheduler.</summary>
-internal sealed class SerialTaskQueue
-{
-    private Task _last = Task.CompletedTask;
-
-    /// <summary>Runs a function after all earlier ones have ended.</summary>
-    public async Task<T> RunAsync<T>(Func<Task<T>> act)
-    {
-        var before = _last;
-        var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-        _last = done.Task;
-        await before;
-        try
-        {
-            return await act();
-        }
-        finally
-        {
-            done.SetResult();
-        }
-    }
 }

@@ -85,6 +85,9 @@ public sealed class HostIncarnation
     /// <summary>The number of Paxos Commit leaders in <see cref="Roles"/>, without coordinators.</summary>
     public int LeaderCount { get; private set; }
 
+    /// <summary>The number of resources that fail to carry out a decision. Other threads may read it.</summary>
+    internal int FailingRoles { get; set; }
+
     /// <summary>The effects of the current step; empty between two steps.</summary>
     internal List<Effect> Effects { get; } = [];
 

@@ -67,11 +67,8 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
     /// <summary>Whether the role no longer exists here.</summary>
     public bool IsRemoved { get; private set; }
 
-    /// <summary>
-    /// Whether a new activation of the participant's grain has claimed the role while the previous one was preparing.
-    /// The new activation does not hold the lock, so a Yes vote of the previous activation is turned into a No.
-    /// </summary>
-    public bool IsClaimSuperseded { get; set; }
+    /// <summary>Whether the resource's last attempt to carry out the decision has failed.</summary>
+    internal bool IsFailing { get; private set; }
 
     /// <summary>When the next tick is due, in monotonic milliseconds. For <see cref="HostIncarnation"/>.</summary>
     internal long Deadline { get; set; } = long.MaxValue;
@@ -343,6 +340,7 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
     public void End()
     {
         IsRemoved = true;
+        SetFailing(false);
         Span?.Close(Machine?.Decision);
         Span = null;
         NotifyCallers(null);
@@ -557,8 +555,11 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
                 Environment.Release(this, null);
             }
 
-            if (IsClaimSuperseded && answer.Vote.Kind != VoteKind.No)
+            if (answer is { Claim: { } claim, Vote.Kind: not VoteKind.No } && !incarnation.HasEnded
+                && claim != incarnation.Claims.GetValueOrDefault(key.Role.Participant))
             {
+                // The activation with the last claim does not hold this lock.
+                Environment.Finish(this, Decision.Abort, answer.Undo, static _ => { });
                 var vote = TransactionVote.No("another activation of the participant's grain has claimed the role "
                     + "while this one was preparing: try again");
                 answer = new(vote, default, default);
@@ -577,6 +578,7 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
 
         Environment.Finish(this, decision, data, isFinished =>
         {
+            SetFailing(!isFinished && !IsRemoved);
             if (isFinished)
             {
                 Answer(machine, new TransactionInput.ResourceFinished());
@@ -586,6 +588,15 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
                 Retry(pause, next => Finish(machine, decision, data, next));
             }
         });
+    }
+
+    private void SetFailing(bool isFailing)
+    {
+        if (isFailing != IsFailing)
+        {
+            IsFailing = isFailing;
+            incarnation.FailingRoles += isFailing ? 1 : -1;
+        }
     }
 
     /// <summary>Finds out which silent participants were deleted, one after the other.</summary>

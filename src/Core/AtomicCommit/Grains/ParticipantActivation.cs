@@ -1,0 +1,481 @@
+namespace GrainKeeper.Core.AtomicCommit.Grains;
+
+/// <summary>
+/// The grain's side of atomic commit, for one activation. It claims the participant at the leader of the log tree,
+/// then reads its state, and takes the locks of the prepared transactions. Only then is it valid: it votes, carries out
+/// decisions and answers reads, until another claim or another leadership replaces its claim.
+/// </summary>
+/// <remarks>
+/// The leader accepts only votes under the last claim, and the storage's ETag rejects writes that are based on an old
+/// state. Each claim has a new id, so a replaced claim never becomes valid again.
+/// </remarks>
+/// <param name="name">The participant, for messages.</param>
+/// <param name="state">The grain.</param>
+/// <param name="callTimeout">The time for which a leader waits for a call, besides the lock wait.</param>
+internal sealed class ParticipantActivation(string name, IParticipantState state, int callTimeout)
+{
+    /// <summary>The maximum duration of a read in milliseconds.</summary>
+    public const int ReadTimeout = 10_000;
+
+    /// <summary>The activation ends if its storage does not answer for this many milliseconds.</summary>
+    public const int StorageTimeout = 60_000;
+
+    /// <summary>A locked grain renews its claim at this interval, to find locks that no leader will release.</summary>
+    public const int RenewalInterval = 1_000;
+
+    /// <summary>The maximum number of waiting calls of each kind.</summary>
+    public const int MaxWaiting = 10_000;
+
+    private const int ClaimPause = 50;
+    private const int MaxAborted = 256;
+    private const long Never = long.MaxValue;
+
+    private static readonly byte[] ReadOnlyMarker = "\0GrainKeeper: read only\0"u8.ToArray();
+
+    private readonly List<HeldVote> _held = [];
+    private readonly LinkedList<Waiting> _prepares = [];
+    private readonly LinkedList<Waiting> _finishes = [];
+    private readonly LinkedList<Waiting> _reads = [];
+
+    /// <summary>Aborts since the claim was sent. They may overtake its answer, or their own Prepare.</summary>
+    private readonly Queue<(string Id, long Epoch)> _aborted = new();
+
+    private List<ActivationEffect> _effects = [];
+    private long _now;
+    private Phase _phase;
+    private Guid _claim;
+    private ClaimAnswer _grant = new(ClaimStatus.Unavailable);
+    private ClaimRequest? _asking;
+    private ActivationEffect.Store? _storing;
+    private string _problem = string.Empty;
+
+    // Claims and renewals are numbered. An answer is up to date for the calls that arrived before its request.
+    private long _lastAsked;
+    private long _lastGranted;
+    private long _asksFrom = long.MinValue;
+    private long _renewsAt = Never;
+    private long _storageDeadline = Never;
+
+    private enum Phase
+    {
+        Unclaimed,
+        Loading,
+        Valid,
+        Ended,
+    }
+
+    /// <summary>The transaction that has locked the grain, or null.</summary>
+    public string? Holder => _held.Count > 0 ? _held[0].Id : null;
+
+    /// <summary>The monotonic time of the next tick; <see cref="long.MaxValue"/> for none.</summary>
+    public long NextDeadline { get; private set; } = Never;
+
+    private FinishedTransactions Finished => new(state.Finished);
+
+    private bool HasCalls => _prepares.Count + _finishes.Count + _reads.Count > 0;
+
+    private bool IsReady => _phase == Phase.Valid && _storing is null;
+
+    /// <summary>Handles an input at a monotonic time, and appends the effects.</summary>
+    public void Step(ActivationInput input, long now, List<ActivationEffect> effects)
+    {
+        (_now, _effects) = (now, effects);
+        switch (input)
+        {
+            case ActivationInput.Call call:
+                OnCall(call);
+                break;
+            case not null when _phase == Phase.Ended:
+                break;
+            case ActivationInput.ClaimAnswered answered:
+                OnClaimAnswered(answered.Answer);
+                break;
+            case ActivationInput.StorageAnswered answered:
+                OnStorageAnswered(answered.Problem);
+                break;
+            case ActivationInput.End end:
+                End(end.Reason);
+                break;
+            default:
+                OnTick();
+                break;
+        }
+
+        if (_phase != Phase.Ended)
+        {
+            AnswerReads();
+            CarryOutDecisions();
+            Vote();
+            AskLeader();
+        }
+    }
+
+    // 3PC and Paxos Commit log a ReadOnly vote like a Yes, and a user's own redo data may be empty.
+    private static bool IsReadOnly(ReadOnlyMemory<byte> redo) => redo.Span.SequenceEqual(ReadOnlyMarker);
+
+    private void OnCall(ActivationInput.Call call)
+    {
+        switch (call)
+        {
+            case ActivationInput.Finish { Decision: Decision.Commit } commit when IsReadOnly(commit.Data):
+                _effects.Add(new ActivationEffect.Answer(call));
+                break;
+            case ActivationInput.Finish { Decision: Decision.Abort, Data.IsEmpty: true } abort:
+                Release(abort);
+                _effects.Add(new ActivationEffect.Answer(call));
+                break;
+            case ActivationInput.Finish:
+                Enqueue(_finishes, call, callTimeout, Never);
+                break;
+            case ActivationInput.Prepare prepare:
+                Enqueue(_prepares, call, prepare.LockWait + callTimeout, _now + prepare.LockWait);
+                break;
+            default:
+                Enqueue(_reads, call, ReadTimeout, Never);
+                break;
+        }
+    }
+
+    private void Enqueue(LinkedList<Waiting> calls, ActivationInput.Call call, int timeout, long lockDeadline)
+    {
+        if (_phase == Phase.Ended)
+        {
+            Fail(call, _problem);
+        }
+        else if (calls.Count >= MaxWaiting)
+        {
+            Fail(call, $"{MaxWaiting} calls wait for {name}, which is the maximum: try again later");
+        }
+        else
+        {
+            calls.AddLast(new Waiting(call, _lastAsked, _now + timeout, lockDeadline));
+            WakeAt(Math.Min(_now + timeout, lockDeadline));
+        }
+    }
+
+    private void Release(ActivationInput.Finish abort)
+    {
+        _aborted.Enqueue((abort.Id, abort.Epoch));
+        if (_aborted.Count > MaxAborted)
+        {
+            _aborted.Dequeue();
+        }
+
+        // The successor of a replaced leader may have prepared the same transaction.
+        if (abort.Epoch == _grant.Epoch)
+        {
+            _held.RemoveAll(held => held.Id == abort.Id);
+        }
+
+        FailWhere(_prepares, w =>
+            w.Call is ActivationInput.Prepare p && (p.Id, p.Epoch) == (abort.Id, abort.Epoch) ? "aborted" : null);
+    }
+
+    private void AskLeader()
+    {
+        if (_asking is not null || _phase == Phase.Loading || (_phase == Phase.Unclaimed && _storing is not null))
+        {
+            return;
+        }
+
+        var isNew = _phase == Phase.Unclaimed;
+        var needsBarrier = _reads.Last is { } read && (isNew || !IsConfirmed(read.Value));
+        var isNeeded = isNew ? HasCalls : needsBarrier || (IsReady && (_finishes.Count > 0
+            || (_prepares.First is { } first && !MayVote(first.Value))));
+        var due = Math.Max(_asksFrom, isNeeded ? _now : _held.Count > 0 ? _renewsAt : Never);
+        if (due > _now)
+        {
+            WakeAt(due);
+            return;
+        }
+
+        if (isNew)
+        {
+            _claim = state.CreateClaim();
+            _aborted.Clear();
+        }
+
+        (_lastAsked, _renewsAt) = (_lastAsked + 1, _now + RenewalInterval);
+        _asking = new(_claim, isNew ? ClaimKind.New : ClaimKind.Renewal, _held.ConvertAll(h => h.Id), needsBarrier);
+        _effects.Add(new ActivationEffect.SendClaim(_asking));
+    }
+
+    private void OnClaimAnswered(ClaimAnswer answer)
+    {
+        var isNew = _asking!.Kind == ClaimKind.New;
+        (_asking, _problem) = (null, answer.Reason);
+        if (answer.Status == ClaimStatus.Unavailable)
+        {
+            _asksFrom = _now + ClaimPause;
+        }
+        else if (isNew && answer.Status != ClaimStatus.Granted)
+        {
+            FailAll($"{name} cannot be claimed: {answer.Reason}");
+        }
+        else if (isNew)
+        {
+            // Other activations may have changed the state until the leader granted this claim.
+            (_grant, _lastGranted, _phase) = (answer, _lastAsked, Phase.Loading);
+            UseStorage(new ActivationEffect.Load());
+        }
+        else if (answer.Status != ClaimStatus.Granted || answer.Epoch != _grant.Epoch)
+        {
+            DropClaim();
+            if (!HasCalls)
+            {
+                End($"another activation or leader has replaced the claim of {name}: try again");
+            }
+        }
+        else if (answer.Finished.Any(id => FindHeld(id) is not null))
+        {
+            // The transaction may have been prepared again since this answer. A new claim settles that.
+            DropClaim();
+        }
+        else
+        {
+            (_grant, _lastGranted) = (answer, _lastAsked);
+        }
+    }
+
+    private void DropClaim()
+    {
+        _phase = Phase.Unclaimed;
+        _held.Clear();
+    }
+
+    private void UseStorage(ActivationEffect effect)
+    {
+        _storing = effect as ActivationEffect.Store;
+        WakeAt(_storageDeadline = _now + StorageTimeout);
+        _effects.Add(effect);
+    }
+
+    private void OnStorageAnswered(string? problem)
+    {
+        var stored = _storing;
+        (_storing, _storageDeadline) = (null, Never);
+        if (problem is not null)
+        {
+            // The state in memory may differ from the stored one. The leader repeats decisions at the next activation.
+            End($"{name} could not {(stored is null ? "read" : "change")} its state: {problem}");
+        }
+        else if (stored is null)
+        {
+            _phase = Phase.Valid;
+            _held.AddRange(_grant.Prepared.Where(
+                p => !IsReadOnly(p.Redo) && !Finished.Covers(p.Id) && !_aborted.Contains((p.Id, _grant.Epoch))));
+        }
+        else if (stored.Change is { } change)
+        {
+            _held.RemoveAll(held => held.Id == change.Id);
+        }
+    }
+
+    private void AnswerReads()
+    {
+        while (IsReady && _reads.First?.Value is { } read && IsConfirmed(read))
+        {
+            // A transaction has its vote in the log before it commits, so the leader has listed it.
+            read.Awaited ??= _grant.Prepared;
+            if (read.Awaited.Any(p => FindHeld(p.Id) is not null))
+            {
+                return;
+            }
+
+            _reads.RemoveFirst();
+            _effects.Add(new ActivationEffect.Answer(read.Call));
+        }
+    }
+
+    private void CarryOutDecisions()
+    {
+        for (var node = _finishes.First; node is not null && IsReady;)
+        {
+            var (current, call) = (node, (ActivationInput.Finish)node.Value.Call);
+            node = node.Next;
+            var isCommit = call.Decision == Decision.Commit;
+            var isHeld = FindHeld(call.Id) is not null && (isCommit || call.Epoch == _grant.Epoch);
+            var isKnown = isHeld || Finished.Names(call.Id);
+
+            // Another activation may have voted, and may have stored an exemption that this one has not read.
+            if (!isKnown && !IsConfirmed(current.Value))
+            {
+                continue;
+            }
+
+            if (!isKnown && call.Epoch != _grant.Epoch)
+            {
+                Fail(call, DescribeOtherLeader(call.Epoch));
+            }
+            else if (!Finished.Includes(call.Id, call.Decision)
+                && (isHeld || !isCommit || _grant.Prepared.Any(p => p.Id == call.Id)))
+            {
+                // The call stays in the queue, and finds its decision included after the write.
+                Store(call, holdsOnlyLock: isHeld && _held.Count == 1);
+                return;
+            }
+            else
+            {
+                _held.RemoveAll(held => held.Id == call.Id);
+                _effects.Add(new ActivationEffect.Answer(call));
+            }
+
+            _finishes.Remove(current);
+        }
+
+        AnswerReads();
+    }
+
+    private void Store(ActivationInput.Finish call, bool holdsOnlyLock)
+    {
+        var mayCompact = state.MayCompact;
+        if (call.Decision == Decision.Abort && mayCompact)
+        {
+            Finished.AddUndone(call.Id);
+        }
+        else
+        {
+            Finished.Add(call.Id);
+            if (mayCompact && holdsOnlyLock)
+            {
+                Finished.Compact();
+            }
+        }
+
+        UseStorage(new ActivationEffect.Store(call));
+    }
+
+    private void Vote()
+    {
+        while (IsReady && _prepares.First?.Value is { Call: ActivationInput.Prepare call } first && MayVote(first))
+        {
+            if (call.Epoch != _grant.Epoch)
+            {
+                Fail(call, DescribeOtherLeader(call.Epoch));
+            }
+            else if (FindHeld(call.Id) is { } held)
+            {
+                SendVote(call, new(TransactionVote.Yes, held.Redo, held.Undo));
+            }
+            else if (Finished.Names(call.Id) || _aborted.Contains((call.Id, call.Epoch)))
+            {
+                Fail(call, $"{call.Id} has ended");
+            }
+            else if (_held.Count > 0)
+            {
+                WakeAt(first.LockDeadline);
+                return;
+            }
+            else if (Finished.Covers(call.Id))
+            {
+                Finished.Exempt(call.Id);
+                UseStorage(new ActivationEffect.Store(null));
+                return;
+            }
+            else
+            {
+                Validate(call);
+            }
+
+            _prepares.RemoveFirst();
+        }
+    }
+
+    private void Validate(ActivationInput.Prepare call)
+    {
+        var vote = state.Validate(call.Id, call.Operations);
+        if (vote.Vote.Kind == VoteKind.Yes)
+        {
+            _held.Add(new HeldVote(call.Id, vote.Redo, vote.Undo));
+            _renewsAt = _now + RenewalInterval;
+        }
+
+        SendVote(call, vote.Vote.Kind == VoteKind.ReadOnly ? vote with { Redo = ReadOnlyMarker } : vote);
+    }
+
+    private void SendVote(ActivationInput.Prepare call, TransactionInput.ResourcePrepared vote) =>
+        _effects.Add(new ActivationEffect.Answer(call, null, vote with { Claim = _claim }));
+
+    private void OnTick()
+    {
+        NextDeadline = _storageDeadline;
+        if (_now >= _storageDeadline)
+        {
+            End($"the storage of {name} has not answered within {StorageTimeout} ms");
+            return;
+        }
+
+        FailWhere(_prepares, FindTimeout);
+        FailWhere(_finishes, FindTimeout);
+        FailWhere(_reads, FindTimeout);
+    }
+
+    /// <summary>Returns why a call has waited too long, or schedules its next deadline.</summary>
+    private string? FindTimeout(Waiting waiting)
+    {
+        if (_now >= waiting.LockDeadline && Holder is { } holder && waiting.Call is ActivationInput.Prepare prepare)
+        {
+            return $"{prepare.Id} waits for {holder}, which has locked {name}";
+        }
+
+        if (_now < waiting.Deadline)
+        {
+            WakeAt(_now < waiting.LockDeadline ? Math.Min(waiting.LockDeadline, waiting.Deadline) : waiting.Deadline);
+            return null;
+        }
+
+        return _storageDeadline != Never ? $"the storage of {name} has not answered in time: try again"
+            : IsConfirmed(waiting) && Holder is { } open ? $"{open} has locked {name}, and has not finished in time"
+            : $"no leader has confirmed the claim of {name} in time: try again. {_problem}".TrimEnd();
+    }
+
+    private void End(string reason)
+    {
+        (_phase, _problem, NextDeadline) = (Phase.Ended, reason, Never);
+        _held.Clear();
+        _effects.Add(new ActivationEffect.Deactivate());
+        FailAll(reason);
+    }
+
+    private void FailAll(string problem)
+    {
+        FailWhere(_prepares, _ => problem);
+        FailWhere(_finishes, _ => problem);
+        FailWhere(_reads, _ => problem);
+    }
+
+    private void FailWhere(LinkedList<Waiting> calls, Func<Waiting, string?> findProblem)
+    {
+        for (var node = calls.First; node is not null;)
+        {
+            (var current, node) = (node, node.Next);
+            if (findProblem(current.Value) is { } problem)
+            {
+                calls.Remove(current);
+                Fail(current.Value.Call, problem);
+            }
+        }
+    }
+
+    private void Fail(ActivationInput.Call call, string problem) => _effects.Add(call is ActivationInput.Prepare
+        ? new ActivationEffect.Answer(call, null, new(TransactionVote.No(problem), default, default))
+        : new ActivationEffect.Answer(call, problem));
+
+    private string DescribeOtherLeader(long epoch) =>
+        $"{name} was called by the leader of epoch {epoch}, but knows that of epoch {_grant.Epoch}: try again";
+
+    private HeldVote? FindHeld(string id) => _held.Find(held => held.Id == id);
+
+    private bool IsConfirmed(Waiting waiting) => _lastGranted > waiting.AskedBefore;
+
+    private bool MayVote(Waiting waiting) =>
+        ((ActivationInput.Prepare)waiting.Call).Claim == _claim || IsConfirmed(waiting);
+
+    private void WakeAt(long deadline) => NextDeadline = Math.Min(NextDeadline, deadline);
+
+    private sealed record Waiting(ActivationInput.Call Call, long AskedBefore, long Deadline, long LockDeadline)
+    {
+        /// <summary>For a read: the transactions that may have committed before it.</summary>
+        public IReadOnlyList<HeldVote>? Awaited { get; set; }
+    }
+}

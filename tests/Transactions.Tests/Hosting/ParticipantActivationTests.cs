@@ -1,0 +1,128 @@
+using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Grains;
+
+namespace GrainKeeper.Transactions.Tests.Hosting;
+
+/// <summary>Tests rare orders of events at a grain, and its list of finished transactions.</summary>
+public sealed class ParticipantActivationTests
+{
+    private const string First = "root:1:1001";
+    private const string Second = "root:1:1002";
+
+    private readonly Activation _grain = new();
+
+    [Fact]
+    public void Grain_votes_only_after_the_read_that_follows_its_claim()
+    {
+        Assert.IsType<ActivationEffect.SendClaim>(Assert.Single(_grain.Prepare(First)));
+        Assert.IsType<ActivationEffect.Load>(Assert.Single(_grain.Grant()));
+        Assert.Empty(_grain.Prepare(Second));
+
+        Assert.Equal(VoteKind.Yes, VoteIn(_grain.Step(new ActivationInput.StorageAnswered(null))).Kind);
+        Assert.Equal(First, _grain.Core.Holder);
+    }
+
+    [Theory]
+    [InlineData(1)]
+    [InlineData(2)]
+    public void Outdated_reply_to_a_claim_does_not_release_a_transaction_that_was_prepared_again(long epoch)
+    {
+        LockByFirst();
+        Assert.IsType<ActivationEffect.SendClaim>(Assert.Single(_grain.Wait(ParticipantActivation.RenewalInterval)));
+        Assert.Equal(VoteKind.Yes, VoteIn(_grain.Prepare(First)).Kind);
+        _grain.Step(new ActivationInput.Prepare(this, Second, epoch, Guid.Empty, default, LockWait: 100));
+
+        var claim = Assert.IsType<ActivationEffect.SendClaim>(Assert.Single(_grain.Grant(finished: [First])));
+        Assert.Equal(ClaimKind.New, claim.Request.Kind);
+        _grain.Grant(epoch, prepared: [new(First, default, default)]);
+        Assert.Empty(_grain.Step(new ActivationInput.StorageAnswered(null)));
+        Assert.Equal($"{Second} waits for {First}, which has locked account.a", VoteIn(_grain.Wait(100)).Reason);
+    }
+
+    [Theory]
+    [InlineData(1, First)]
+    [InlineData(2, null)]
+    public void Only_the_leader_of_the_claim_releases_a_lock(long epoch, string? holder)
+    {
+        LockByFirst(epoch: 2);
+        _grain.Step(new ActivationInput.Finish(this, First, epoch, Decision.Abort, default));
+        Assert.Equal(holder, _grain.Core.Holder);
+    }
+
+    [Fact]
+    public void Silent_storage_fails_a_read_and_later_ends_the_activation()
+    {
+        _grain.Step(new ActivationInput.Read(this));
+        _grain.Grant();
+
+        var answer = (ActivationEffect.Answer)Assert.Single(_grain.Wait(ParticipantActivation.ReadTimeout));
+        Assert.Equal("the storage of account.a has not answered in time: try again", answer.Problem);
+        Assert.IsType<ActivationEffect.Deactivate>(Assert.Single(_grain.Wait(ParticipantActivation.StorageTimeout)));
+    }
+
+    [Theory]
+    [InlineData(true, FinishedTransactions.Recent + 2)]
+    [InlineData(false, 1_000)]
+    public void List_of_version_0_5_is_compacted_once_no_such_server_is_left(bool mayCompact, int entries)
+    {
+        string[] ids = [.. Enumerable.Range(1, 1_000).Select(i => $"{(i % 2 == 0 ? "root" : "ro")}:1:{i * 7 % 1_001}")];
+        _grain.Finished.AddRange(ids);
+        _grain.MayCompact = mayCompact;
+        LockByFirst();
+        _grain.Step(new ActivationInput.Finish(this, First, 1, Decision.Commit, default));
+
+        var finished = new FinishedTransactions(_grain.Finished);
+        Assert.Equal(entries, _grain.Finished.Count);
+        Assert.All(ids.Skip(1).Append(First), id => Assert.True(finished.Covers(id)));
+        Assert.All([Second, "root:2:1", "r:1:1"], id => Assert.False(finished.Covers(id)));
+    }
+
+    private static TransactionVote VoteIn(List<ActivationEffect> effects) =>
+        Assert.IsType<ActivationEffect.Answer>(Assert.Single(effects)).Vote!.Vote;
+
+    private void LockByFirst(long epoch = 1)
+    {
+        _grain.Prepare(First, epoch);
+        _grain.Grant(epoch);
+        Assert.Equal(VoteKind.Yes, VoteIn(_grain.Step(new ActivationInput.StorageAnswered(null))).Kind);
+    }
+
+    private sealed class Activation : IParticipantState
+    {
+        private Guid _claim;
+        private long _now;
+
+        public Activation() => Core = new("account.a", this, callTimeout: 2_000);
+
+        public ParticipantActivation Core { get; }
+
+        public List<string> Finished { get; } = [];
+
+        public bool MayCompact { get; set; }
+
+        public Guid CreateClaim() => _claim = Guid.NewGuid();
+
+        public TransactionInput.ResourcePrepared Validate(string id, ReadOnlyMemory<byte> operations) =>
+            new(TransactionVote.Yes, operations, default);
+
+        public List<ActivationEffect> Prepare(string id, long epoch = 1) =>
+            Step(new ActivationInput.Prepare(this, id, epoch, _claim, default, LockWait: 100));
+
+        public List<ActivationEffect> Grant(long epoch = 1, HeldVote[]? prepared = null, string[]? finished = null) =>
+            Step(new ActivationInput.ClaimAnswered(
+                new(ClaimStatus.Granted, Epoch: epoch) { Prepared = prepared ?? [], Finished = finished ?? [] }));
+
+        public List<ActivationEffect> Wait(int milliseconds)
+        {
+            _now += milliseconds;
+            return Core.NextDeadline <= _now ? Step(new ActivationInput.Tick()) : [];
+        }
+
+        public List<ActivationEffect> Step(ActivationInput input)
+        {
+            var effects = new List<ActivationEffect>();
+            Core.Step(input, _now, effects);
+            return effects;
+        }
+    }
+}
