@@ -28,6 +28,9 @@ public static class DefaultSeeds
     /// <summary>Applications with locks and transactions.</summary>
     public const int Applications = 400;
 
+    /// <summary>A bank of participant grains.</summary>
+    public const int Grains = 600;
+
     /// <summary>Migrations from ZooKeeper.</summary>
     public const int Migration = 80;
 

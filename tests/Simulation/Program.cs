@@ -21,6 +21,11 @@ if (options.Hashes)
     return 0;
 }
 
+if (options.Grains)
+{
+    return SeedCommand.Grains.Run(options);
+}
+
 if (options.Failover)
 {
     return SeedCommand.Failover.Run(options);

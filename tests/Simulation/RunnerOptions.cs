@@ -21,6 +21,7 @@ public sealed record RunnerOptions
           --damage       damage disks, too
           --witness      make one of the voting servers a witness
           --commit P     atomic commit instead: TwoPhase, ThreePhase or PaxosCommit
+          --grains       a bank of participant grains instead, under all three protocols
           --migration    a migration from ZooKeeper instead
           --liveness     progress of a working majority, while all other faults are permanent
           --failover     new leaders crash at once, and clients of other servers must stay connected
@@ -37,6 +38,7 @@ public sealed record RunnerOptions
     {
         { Applications: true } => DefaultSeeds.Applications,
         { Client: true } => DefaultSeeds.Client,
+        { Grains: true } => DefaultSeeds.Grains,
         { Migration: true } => DefaultSeeds.Migration,
         { Liveness: true } => DefaultSeeds.Liveness,
         { Combined: not null } => DefaultSeeds.Combined,
@@ -87,6 +89,9 @@ public sealed record RunnerOptions
     /// <summary>Whether to run a migration from ZooKeeper instead of an ensemble.</summary>
     public bool Migration { get; private init; }
 
+    /// <summary>Whether to run a bank of participant grains.</summary>
+    public bool Grains { get; private init; }
+
     /// <summary>Whether to kill new leaders.</summary>
     public bool Failover { get; private init; }
 
@@ -122,6 +127,7 @@ public sealed record RunnerOptions
                 "--bare" => options with { Bare = true },
                 "--damage" => options with { Damage = true },
                 "--witness" => options with { Witness = true },
+                "--grains" => options with { Grains = true },
                 "--migration" => options with { Migration = true },
                 "--liveness" => options with { Liveness = true },
                 "--failover" => options with { Failover = true },

@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using GrainKeeper.Simulation.Failover;
+using GrainKeeper.Simulation.Grains;
 using GrainKeeper.Simulation.Library;
 using GrainKeeper.Simulation.Liveness;
 using GrainKeeper.Simulation.Migration;
@@ -19,6 +20,9 @@ public sealed class SeedCommand(string option, Action<long, Action<string>?> run
     /// <summary>Applications with locks and transactions.</summary>
     public static SeedCommand Applications { get; } =
         new("--applications", (seed, to) => ApplicationSimulation.Run(seed, to));
+
+    /// <summary>A bank of participant grains.</summary>
+    public static SeedCommand Grains { get; } = new("--grains", BankSimulation.Run);
 
     /// <summary>A migration from ZooKeeper.</summary>
     public static SeedCommand Migration { get; } = new("--migration", (seed, to) => MigrationSimulation.Run(seed, to));

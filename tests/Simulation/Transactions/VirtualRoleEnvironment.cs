@@ -12,15 +12,21 @@ namespace GrainKeeper.Simulation.Transactions;
 public abstract class VirtualRoleEnvironment : IRoleEnvironment
 {
     private readonly EventLoop _loop;
-    private readonly VirtualServer _server;
+    private readonly Action<Action> _deliver;
     private readonly VirtualClock _clock;
     private readonly VirtualTimer _timer;
     private long _wakesAt = long.MaxValue;
 
     /// <summary>Creates an environment without roles.</summary>
     protected VirtualRoleEnvironment(EventLoop loop, VirtualServer server, VirtualClock clock)
+        : this(loop, action => server.Deliver(action), clock)
     {
-        (_loop, _server, _clock) = (loop, server, clock);
+    }
+
+    /// <summary>Creates an environment whose actions run through <paramref name="deliver"/>.</summary>
+    protected VirtualRoleEnvironment(EventLoop loop, Action<Action> deliver, VirtualClock clock)
+    {
+        (_loop, _deliver, _clock) = (loop, deliver, clock);
         _timer = new VirtualTimer(loop, clock, null, () => Deliver(Tick));
     }
 
@@ -34,7 +40,7 @@ public abstract class VirtualRoleEnvironment : IRoleEnvironment
     public long Time => _clock.Now.Monotonic;
 
     /// <summary>Runs an action in the server, unless the incarnation has ended.</summary>
-    public void Deliver(Action action) => _server.Deliver(() =>
+    public void Deliver(Action action) => _deliver(() =>
     {
         if (!Roles.HasEnded)
         {
