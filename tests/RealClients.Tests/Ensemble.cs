@@ -3,6 +3,9 @@ namespace GrainKeeper.RealClients.Tests;
 /// <summary>The ensemble of three servers that all real clients share, started as described in the README.</summary>
 public sealed class Ensemble : IAsyncLifetime, IDisposable
 {
+    /// <summary>The administrator's credentials.</summary>
+    internal const string Super = "digest:" + ZooKeeperEnsemble.Administrator;
+
     // A long timeout avoids leader changes, after which most of these clients abandon their interrupted operations. It does not delay
     // failover: failed servers are detected immediately by their closed connections, so a long silence only means that the machine is busy.
     private const string Patient = "syncTimeout=8000";
@@ -27,7 +30,9 @@ public sealed class Ensemble : IAsyncLifetime, IDisposable
     {
         await File.WriteAllTextAsync(JaasFile, Jaas);
         _servers = await DevEnsemble.StartAsync(
-            3, _directory.Below("ensemble"), "maxClientCnxns=0", "4lw.commands.whitelist=*", "enforceQuota=true", "sasl.jaasFile=" + JaasFile, Patient);
+            3, _directory.Below("ensemble"), "maxClientCnxns=0", "4lw.commands.whitelist=*",
+            "enforceQuota=true", "sasl.jaasFile=" + JaasFile, Patient,
+            "DigestAuthenticationProvider.superDigest=" + ZooKeeperEnsemble.SuperDigest);
     }
 
     /// <inheritdoc/>

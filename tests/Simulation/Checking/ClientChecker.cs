@@ -70,6 +70,14 @@ public sealed class ClientChecker(BroadcastChecker broadcast, TreeModel model, R
         {
             throw new PropertyViolatedException("sessions expire only after their timeout", $"{client.Name} received the expiry of session {client.Session:x}, which no transaction contains");
         }
+
+        if (client.Session != 0 && _epochs[client.Connection.Value] >= opened
+            && model.OwnedBy(client.Session) is [var node, ..])
+        {
+            throw new PropertyViolatedException(
+                "an expired session has no nodes",
+                $"{client.Name} received the expiry of session {client.Session:x}, which still owns {node}");
+        }
     }
 
     /// <inheritdoc/>
