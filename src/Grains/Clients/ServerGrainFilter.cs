@@ -5,6 +5,7 @@ namespace GrainKeeper.Grains.Clients;
 /// <summary>
 /// Runs before each call to a server's own grain. Identifies the caller, and refuses Orleans' requests to deactivate
 /// or move the grain, which would disconnect the clients of a tree. Calls to users' grains pass unchanged.
+/// Orleans' management grain serves only admitted clients.
 /// </summary>
 internal sealed class ServerGrainFilter(CallerAuthenticator callers) : IIncomingGrainCallFilter
 {
@@ -27,6 +28,12 @@ internal sealed class ServerGrainFilter(CallerAuthenticator callers) : IIncoming
             }
 
             callers.Receive(isFromSilo: context.SourceId is { } sender && !IsGatewayClient(sender));
+        }
+        else if (context.TargetContext.GrainInstance is IManagementGrain
+            && context.SourceId is { } client && IsGatewayClient(client))
+        {
+            callers.Receive(isFromSilo: false);
+            callers.Admit([]);
         }
 
         return context.Invoke();

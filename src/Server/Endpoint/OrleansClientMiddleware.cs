@@ -34,7 +34,11 @@ internal sealed partial class OrleansClientMiddleware(
 
     // Not a hash set: the hash code of a received type is chosen by the client.
     private readonly GrainType[] _serverGrains =
-        [.. grains.Value.Classes.Where(ServerGrainFilter.IsServerGrain).Select(types.GetGrainType)];
+    [
+        .. grains.Value.Classes
+            .Where(c => ServerGrainFilter.IsServerGrain(c) || c.IsAssignableTo(typeof(IManagementGrain)))
+            .Select(types.GetGrainType),
+    ];
 
     public async Task RunAsync(ConnectionContext connection, ConnectionDelegate next)
     {

@@ -4,6 +4,7 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Contracts.Calls;
+using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Endpoint.Tests.Hosting;
@@ -98,6 +99,17 @@ public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<
     }
 
     [Fact]
+    public async Task Management_grain_serves_only_admitted_clients_and_the_silo()
+    {
+        var grain = restricted.Grains.GetGrain<IManagementGrain>(0);
+        await Assert.ThrowsAsync<UnauthorizedAccessException>(() => grain.GetHosts());
+        await Assert.ThrowsAsync<UnauthorizedAccessException>(() => grain.ForceActivationCollection(TimeSpan.Zero));
+        Assert.NotEmpty(await TransactionProofContext.CallAsync(Caller.User.Proofs, () => grain.GetHosts()));
+        var local = restricted.Server.Services.GetRequiredService<IGrainFactory>();
+        Assert.NotEmpty(await local.GetGrain<IManagementGrain>(0).GetHosts());
+    }
+
+    [Fact]
     public async Task Handles_of_virtual_connections_are_not_close_to_each_other()
     {
         var tree = restricted.Grains.GetGrain<IZNodeTreeGrain>("root/1");
@@ -111,7 +123,11 @@ public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<
         await using var bystander = await restricted.OpenSessionAsync(Caller.User);
         using var host = await RestrictedServer.ConnectOrleansAsync(restricted.Server);
         var grains = host.Services.GetRequiredService<IGrainFactory>();
-        await grains.GetGrain<IManagementGrain>(0).ForceActivationCollection(TimeSpan.FromTicks(1));
+        await TransactionProofContext.CallAsync(Caller.User.Proofs, async () =>
+        {
+            await grains.GetGrain<IManagementGrain>(0).ForceActivationCollection(TimeSpan.FromTicks(1));
+            return true;
+        });
         var tree = grains.GetGrain<IZNodeTreeGrain>("root/1");
         var before = (await tree.GetStatus()).Incarnation;
 
@@ -125,6 +141,8 @@ public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<
     [Theory]
     [InlineData("sys.client/a", "znodetree", 0x1_0000, true)]
     [InlineData("sys.client/hosted-a", "znodetree", 0x1_0000, false)]
+    [InlineData("sys.client/a", "management", 0x1_0000, true)]
+    [InlineData("sys.client/hosted-a", "management", 0x1_0000, false)]
     [InlineData("znodetree/a", "transaction", 0x1_0000, false)]
     [InlineData("sys.client/a", "account", 0x1_0020, true)]
     [InlineData("sys.client/a", "sys.svc.catalog", 0x1_0000, false)]
