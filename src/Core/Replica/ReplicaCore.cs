@@ -133,7 +133,7 @@ public sealed class ReplicaCore : IZabApplication
         _connections = new ConnectedClients(options);
         _snapshots = new SnapshotScheduler(state, options.SnapshotEvery, options.SnapshotSliceBytes, random);
         _quotas = new SoftQuotaMonitor(state);
-        _audit = options.Audit ? new AuditTrail() : null;
+        _audit = options.Audit ? new AuditTrail(options, state, _peer.History.RecentLog) : null;
         _access = new AccessPolicy(options);
         _changes = new AppliedChangeHandler(
             _connections.Watches, _connections.FirstContender, _listsTrees, _quotas, _audit);
@@ -403,11 +403,8 @@ public sealed class ReplicaCore : IZabApplication
             : OpCode.Notification;
         var closedSession = header.Type == OpCode.CloseSession ? header.SessionId : 0;
         var issuedPairPasswords = _state.IssuesPairPasswords;
-        if (header.Type == OpCode.CommitFinish && _peer.Role == ReplicaRole.Leading)
-        {
-            _audit?.NoteCommitted(txn.Payload.Span, _state.TransactionRecordTable);
-        }
-
+        var isOwn = _audit is not null && (waiting is not null || _clients.Leader?.HasRequested(txn.Zxid) == true);
+        _audit?.Begin(txn, header);
         var isTrim = _leader is not null && header.Type == OpCode.Multi && _state.Sessions.IsEnding(header.SessionId);
         var endingSession = isTrim ? header.SessionId : _leader is null ? 0 : closedSession;
         _changes.Begin(request, header.Type, endingSession, _leader is null ? null : now.Monotonic);
@@ -435,6 +432,7 @@ public sealed class ReplicaCore : IZabApplication
         }
 
         _clients.OnApplied(txn.Zxid, waiting is { Phase: ClientPhase.Closed } ? null : waiting, header, _changes);
+        _audit?.End(txn, header, _peer.Role == ReplicaRole.Leading, isOwn);
         if (_changes.ReplacesPasswords || (_state.IssuesPairPasswords && !issuedPairPasswords))
         {
             _connections.CloseOpen("its session gets a new password");
@@ -508,7 +506,14 @@ public sealed class ReplicaCore : IZabApplication
         _lineage.OnLearnerJoined();
     }
 
-    void IZabApplication.LearnerLost(ServerId learner, Now now, List<Effect> effects) => _leader?.LearnerLost(learner);
+    void IZabApplication.LearnerLost(ServerId learner, Now now, List<Effect> effects)
+    {
+        if (_leader is not null)
+        {
+            _leader.LearnerLost(learner);
+            _audit?.Repeat(_leader.LastProposed);
+        }
+    }
 
     bool IZabApplication.HasClientsAt(ServerId learner) => _leader?.HasClientsAt(learner) != false;
 
@@ -810,6 +815,7 @@ public sealed class ReplicaCore : IZabApplication
         _leader = new LeaderRequestProcessor(
             _self, _options, _state, _peer, _clients, _host, _serverChanges, _servers, _hashSeed, now);
         _leader.RefuseSessions(_connections.Revoked);
+        _audit?.Repeat(_state.LastApplied);
         foreach (var learner in _peer.Learners)
         {
             if (learner.IsSynchronized)

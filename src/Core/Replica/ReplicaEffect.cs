@@ -79,6 +79,10 @@ public abstract record ReplicaEffect : Effect
     /// <param name="Entry">The change.</param>
     public sealed record Audited(AuditEntry Entry) : ReplicaEffect;
 
+    /// <summary>Write entries that the audit log may lack. The host adds the identities of their sessions.</summary>
+    /// <param name="Entries">The changes.</param>
+    public sealed record AuditRepeated(IReadOnlyList<AuditEntry> Entries) : ReplicaEffect;
+
     /// <summary>A client of this server has opened its session, or has proven another identity.</summary>
     /// <param name="Client">The client.</param>
     public sealed record ClientIdentified(SessionClient Client) : ReplicaEffect;

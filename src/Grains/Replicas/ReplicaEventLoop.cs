@@ -95,6 +95,9 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
     /// <summary>Receives the names and identities of clients.</summary>
     public ClientJournal? Journal { get; init; }
 
+    /// <summary>Receives repeated audit entries; null without an audit log.</summary>
+    public AuditRepeater? Audit { get; init; }
+
     /// <summary>The client connections.</summary>
     public ClientConnections Clients { get; }
 
@@ -385,6 +388,9 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
                 break;
             case ReplicaEffect.ClientIdentified identified:
                 Journal?.Add(identified.Client);
+                break;
+            case ReplicaEffect.AuditRepeated repeated:
+                Audit?.Add(repeated.Entries);
                 break;
             case ReplicaEffect.CloseConnection close:
                 Clients.Close(close.Connection, close.Reason, close.Cause);

@@ -41,7 +41,11 @@ internal sealed class ReplicaHost : IAsyncDisposable
         _context = context;
         _maxQueued = context.Options.Replica.QueuedPerConnection;
         Journal = new ClientJournal(context, this, logger);
-        _loop = new ReplicaEventLoop(context, election, treesListed, loading, logger) { Journal = Journal };
+        _loop = new ReplicaEventLoop(context, election, treesListed, loading, logger)
+        {
+            Journal = Journal,
+            Audit = context.Options.Replica.Audit ? new(Journal, context.Loggers.CreateLogger(AuditCategory)) : null,
+        };
         History = new NodeHistoryReader(this, logger);
     }
 
@@ -103,6 +107,7 @@ internal sealed class ReplicaHost : IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         await _loop.DisposeAsync();
+        await (_loop.Audit?.DisposeAsync() ?? ValueTask.CompletedTask);
         await Journal.DisposeAsync();
     }
 

@@ -20,8 +20,17 @@ internal sealed class TransactionAudit(GrainKeeperServerOptions options, ILogger
     private readonly ILogger? _log = options.Replica.Audit ? loggers.CreateLogger(ReplicaHost.AuditCategory) : null;
 
     /// <summary>Returns the action that logs the outcome of a transaction; null without an audit log.</summary>
-    public Action<Decision>? Watch(Credentials caller, TransactionId id, TransactionDescriptor descriptor) =>
-        _log is null ? null : decision => NoteDecision(caller, id, descriptor, decision);
+    public Action<Decision>? Watch(Credentials caller, TransactionId id, TransactionDescriptor descriptor)
+    {
+        // After a failure of this server, only the records of a tree would still have the caller's identities.
+        if (_log is not null && descriptor.Participants.All(p => ParticipantRegistry.TreeOf(p) is null))
+        {
+            var entry = AuditEntry.OfTransaction(caller, id, participant: null);
+            _log.LogInformation("{Entry}", entry with { Operation = Operation, IsInvoked = true });
+        }
+
+        return _log is null ? null : decision => NoteDecision(caller, id, descriptor, decision);
+    }
 
     /// <summary>Logs a transaction that was refused or aborted.</summary>
     public void NoteFailure(Credentials caller, TransactionId id) =>

@@ -89,6 +89,7 @@ public sealed class CertificateIdentityTests : IDisposable
 
         IEnumerable<string> AuditLog() => cluster.Running.SelectMany(s => s.Log.ToString().Split('\n'))
             .Where(line => line.Contains("\ttransaction=", StringComparison.Ordinal))
+            .Select(line => line.Split("\tzxid=")[0])
             .Select(line => line[line.IndexOf("session=", StringComparison.Ordinal)..].Replace('\t', ' ').Trim());
 
         GrainKeeperClientOptions OptionsOf(string? name) => new()

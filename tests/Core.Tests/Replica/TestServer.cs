@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Replica.State;
@@ -51,6 +52,9 @@ internal sealed class TestServer : ReplicaHarness
     public IReadOnlyList<ListedTree>? Trees { get; private set; }
 
     /// <summary>The entries of the audit log.</summary>
+    public List<AuditEntry> AuditEntries { get; } = [];
+
+    /// <summary>Their lines, without the zxids.</summary>
     public List<string> Audit { get; } = [];
 
     /// <summary>The hashes of a standby server's tree.</summary>
@@ -203,6 +207,13 @@ internal sealed class TestServer : ReplicaHarness
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_role")]
     private static extern ref PeerRole RoleOf(ZabPeer peer);
 
+    private void AddAudit(AuditEntry entry)
+    {
+        Assert.NotEqual(Zxid.Zero, entry.Zxid);
+        AuditEntries.Add(entry);
+        Audit.Add((entry with { Zxid = Zxid.Zero }).ToString());
+    }
+
     private ReplicaCore Build(ReplicaOptions options) =>
         new(Id, Committed, options, DiskImageRecovery.Begin(_disk.Image, int.MaxValue), State, (long)++_starts << 20, seed: Id.Value);
 
@@ -263,7 +274,10 @@ internal sealed class TestServer : ReplicaHarness
                 Post(new ReplicaInput.HistoryRead(page));
                 break;
             case ReplicaEffect.Audited audited:
-                Audit.Add(audited.Entry.ToString());
+                AddAudit(audited.Entry);
+                break;
+            case ReplicaEffect.AuditRepeated repeated:
+                repeated.Entries.ToList().ForEach(AddAudit);
                 break;
             case ReplicaEffect.Authenticate token:
                 Tokens.Add(token);

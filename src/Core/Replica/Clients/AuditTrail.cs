@@ -2,19 +2,74 @@ using System.Globalization;
 using System.Text;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Inspection;
+using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
+using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Clients;
 
 /// <summary>
 /// Records the changes that this server's clients have requested, once their outcome is known. The requests are well-formed: they were validated on arrival.
 /// </summary>
-internal sealed class AuditTrail
+internal sealed class AuditTrail(ReplicaOptions options, ReplicaState state, RecentTxnLog recent)
 {
-    private const string EphemeralDeletion = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
-    private readonly List<Effect> _noted = [];
+    public const string EphemeralDeletion = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
+
+    /// <summary>The operation of the commit of a grain or database.</summary>
+    public const string Commit = "transaction";
+
+    private readonly AuditBacklog _backlog = new(options, recent, state.LastApplied);
+    private readonly List<AuditEntry> _noted = [];
+    private int _restores = state.Restores;
+    private int _notedBefore;
+    private Zxid _zxid;
+
+    /// <summary>Call it before a transaction is applied.</summary>
+    public void Begin(Txn txn, in TxnHeader header)
+    {
+        DropReplaced();
+        (_zxid, _notedBefore) = (txn.Zxid, _noted.Count);
+        if (header.Type == OpCode.CommitFinish)
+        {
+            NoteCommitted(txn.Payload.Span, state.TransactionRecordTable);
+        }
+    }
+
+    /// <summary>Call it after the transaction is answered. Keeps the entries that this server has not logged.</summary>
+    /// <param name="txn">The transaction.</param>
+    /// <param name="header">Its header.</param>
+    /// <param name="leads">Whether this server leads.</param>
+    /// <param name="isOwn">Whether a client of this server has requested it. It may have disconnected since.</param>
+    public void End(Txn txn, in TxnHeader header, bool leads, bool isOwn)
+    {
+        var noted = _noted.Count - _notedBefore;
+        if (state.IsWitness || (noted > 0 && (leads || header.Type != OpCode.CommitFinish)))
+        {
+            return;
+        }
+
+        var entries = noted > 0 ? _noted.GetRange(_notedBefore, noted) : AuditBacklog.EntriesOf(txn);
+        _noted.RemoveRange(_notedBefore, noted);
+        foreach (var entry in entries)
+        {
+            // The coordinator logs a commit with its caller. Only one of this leadership is known to be alive.
+            var isDue = entry.Operation == Commit && TransactionId.TryParse(entry.Transaction, out var id)
+                ? leads && (id.Home != options.Tree || id.Incarnation != txn.Zxid.Epoch.Value)
+                : isOwn && header.Type != OpCode.CloseSession;
+            _backlog.Add(entry, header.Time, isDue);
+        }
+    }
+
+    /// <inheritdoc cref="AuditBacklog.Repeat"/>
+    public void Repeat(Zxid proposed)
+    {
+        DropReplaced();
+        _backlog.Repeat(proposed);
+    }
 
     /// <summary>Records a client's request when its transaction is applied.</summary>
     public void Note(ConnectedClient client, in PendingReply request, AppliedChangeHandler applied)
@@ -90,7 +145,7 @@ internal sealed class AuditTrail
     /// </summary>
     /// <param name="finish">The committed <see cref="OpCode.CommitFinish"/>. After an abort it has no changes.</param>
     /// <param name="records">The tree's records. The prepared record contains the caller's identities.</param>
-    public void NoteCommitted(ReadOnlySpan<byte> finish, TransactionRecordTable records)
+    private void NoteCommitted(ReadOnlySpan<byte> finish, TransactionRecordTable records)
     {
         var applied = new TxnReader(finish);
         if (!applied.MoveNext(out var key)
@@ -115,14 +170,32 @@ internal sealed class AuditTrail
         new(session, Users(caller), Address(caller), string.Empty, null, null, null, Succeeded: false);
 
     /// <summary>Records an ephemeral node that was deleted with its session.</summary>
-    public void NoteEphemeral(long sessionId, ReadOnlySpan<byte> path) => _noted.Add(new ReplicaEffect.Audited(
-        new AuditEntry(sessionId, string.Empty, string.Empty, EphemeralDeletion, Encoding.UTF8.GetString(path), null, null, true)));
+    public void NoteEphemeral(long sessionId, ReadOnlySpan<byte> path) =>
+        Add(EntryOf(sessionId, Credentials.None), EphemeralDeletion, path, null, null, done: true);
+
+    /// <summary>Formats an ACL without its password hashes.</summary>
+    public static string Text(AclList acl) =>
+        string.Join(',', acl.Select(e => $"{e.Scheme}:{UserOf(e.Scheme, e.Id)}:{Letters(e.Permissions)}"));
 
     /// <summary>Appends the entries of this step.</summary>
     public void Flush(List<Effect> effects)
     {
-        effects.AddRange(_noted);
+        foreach (var entry in _noted)
+        {
+            effects.Add(new ReplicaEffect.Audited(entry));
+        }
+
         _noted.Clear();
+        _backlog.Flush(effects);
+    }
+
+    private void DropReplaced()
+    {
+        if (_restores != state.Restores)
+        {
+            _restores = state.Restores;
+            _backlog.Clear();
+        }
     }
 
     private void Note(AuditEntry caller, OpCode type, ref JuteReader reader, ReadOnlySpan<byte> created, bool done)
@@ -158,14 +231,15 @@ internal sealed class AuditTrail
 
     private void Add(
         AuditEntry caller, string operation, ReadOnlySpan<byte> path, string? kind, string? acl, bool done) =>
-        _noted.Add(new ReplicaEffect.Audited(caller with
+        _noted.Add(caller with
         {
             Operation = operation,
             Path = path.IsEmpty ? null : Encoding.UTF8.GetString(path),
             Kind = kind,
             Acl = acl,
             Succeeded = done,
-        }));
+            Zxid = _zxid,
+        });
 
     /// <summary>Returns the final path of the next created node, which includes a sequence number.</summary>
     private static ReadOnlySpan<byte> NextCreated(scoped ref TxnReader applied)
@@ -265,6 +339,25 @@ public sealed record AuditEntry(
     /// <summary>The session that the administrator has ended, as <c>TREE/ID</c>; or null.</summary>
     public string? Target { get; init; }
 
+    /// <summary>The zxid of the change in its tree, which a repeated entry shares; zero without one.</summary>
+    public Zxid Zxid { get; init; }
+
+    /// <summary>Whether the operation has only begun.</summary>
+    public bool IsInvoked { get; init; }
+
+    /// <summary>Sets the user and the address from the record of a client, if there is one.</summary>
+    public AuditEntry WithClient(SessionClient? client)
+    {
+        if (client is null || Operation == AuditTrail.EphemeralDeletion)
+        {
+            return this;
+        }
+
+        var address = client.Address ?? "255.255.255.255";
+        var users = client.Identities.Select(identity => identity.Split(':', 2)[^1]).Prepend(address);
+        return this with { User = string.Join(',', users), Address = address };
+    }
+
     /// <summary>Creates an entry for an attempt to end another client's session.</summary>
     public static AuditEntry OfEndedSession(Credentials caller, string tree, long session, bool succeeded) =>
         AuditTrail.EntryOf(session: 0, caller) with
@@ -290,7 +383,8 @@ public sealed record AuditEntry(
         Append(text, "transaction", Transaction);
         Append(text, "participant", Participant);
         Append(text, "target", Target);
-        Append(text, "result", Succeeded ? "success" : "failure");
+        Append(text, "result", IsInvoked ? "invoked" : Succeeded ? "success" : "failure");
+        Append(text, "zxid", Zxid == Zxid.Zero ? null : $"0x{Zxid.Value:x}");
         return text.ToString();
     }
 

@@ -226,10 +226,14 @@ internal sealed class LeaderLink
         return outcome.Zxid == zxid && client.Phase != ClientPhase.Closed ? client : null;
     }
 
+    /// <summary>Whether a client of this server has requested the transaction that is applied next.</summary>
+    public bool HasRequested(Zxid zxid) =>
+        _withOutcome.Count > 0 && _withOutcome[0].Outcome.IsTxn && _withOutcome[0].Outcome.Zxid == zxid;
+
     /// <summary>Removes the request of an applied transaction, if it is one of this server's.</summary>
     public void OnApplied(Zxid zxid)
     {
-        if (_withOutcome.Count > 0 && _withOutcome[0].Outcome.IsTxn && _withOutcome[0].Outcome.Zxid == zxid)
+        if (HasRequested(zxid))
         {
             _withOutcome.RemoveFirst();
         }

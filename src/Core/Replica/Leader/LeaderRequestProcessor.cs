@@ -136,6 +136,9 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     /// <summary>Whether a request becomes a proposal at once, because none waits before it.</summary>
     public bool HasCapacity => _queue.Count == 0 && _proposals.CanPrepare;
 
+    /// <summary>The last transaction that was proposed.</summary>
+    public Zxid LastProposed => _proposals.LastProposed;
+
     /// <inheritdoc cref="ReconfigurationRules.MayReport"/>
     public bool MayReport => _membership.MayReport;
 
