@@ -120,6 +120,56 @@ public sealed class NodeTableTests
         }
     }
 
+    [Fact]
+    public async Task Registrations_need_no_read_after_their_own_silo_has_deleted_neighbours()
+    {
+        foreach (var (key, registration) in await Task.WhenAll(Enumerable.Range(0, 20).Select(RegisterAsync)))
+        {
+            Assert.True(await IsRegisteredAsync(registration));
+            Assert.True(await _table.DeleteAsync(key, _ => true, registration));
+        }
+
+        Assert.Equal(0, _observed.Reads);
+    }
+
+    [Theory]
+    [Trait("Tier", "Full")]
+    [InlineData(1)]
+    [InlineData(2)]
+    public async Task Deleted_registration_never_passes_for_its_successor(int seed)
+    {
+        var (random, other) = (new Random(seed), new NodeTable(_nodes, "entries"));
+        var current = await Task.WhenAll(Enumerable.Range(0, 6).Select(RegisterAsync));
+        var former = new List<(EntryKey Key, GrainRegistration Registration)>();
+        for (var step = 0; step < 100; step++)
+        {
+            var silo = random.Next(4) == 0 ? other : _table;
+            await Task.WhenAll(random.GetItems([0, 1, 2, 3, 4, 5], 3).Distinct().Select(async i =>
+            {
+                former.Add(current[i]);
+                Assert.True(await silo.DeleteAsync(current[i].Key, _ => true, current[i].Registration));
+                current[i] = await RegisterAsync(i);
+            }));
+            foreach (var (key, old) in former.TakeLast(8))
+            {
+                Assert.False(await IsRegisteredAsync(old));
+                Assert.False(await _table.DeleteAsync(key, e => e.Zxid == old.FencingToken, old));
+            }
+
+            Assert.True(await IsRegisteredAsync(current[random.Next(6)].Registration));
+        }
+    }
+
+    private async Task<(EntryKey Key, GrainRegistration Registration)> RegisterAsync(int hash)
+    {
+        var key = new EntryKey((uint)hash, "entry");
+        return (key, new GrainRegistration(_table, key, (await _table.CreateAsync(key, Data))!));
+    }
+
+    private async Task<bool> IsRegisteredAsync(GrainRegistration registration) =>
+        await registration.ChecksAsync(isOutdated: false, default) is { } checks
+        && (await _nodes.Client.MultiAsync(checks)).Succeeded;
+
     private Task<(EntryKey Key, EntryETag Tag)[]> PutAsync(int count) => Task.WhenAll(
         Enumerable.Range(0, count).Select(i => new EntryKey(7, $"entry{i}"))
             .Select(async key => (key, await _table.PutAsync(key, Data))));
@@ -129,11 +179,14 @@ public sealed class NodeTableTests
 public class ObservedClient : DispatchProxy
 {
     private int _writes;
+    private int _reads;
 
     internal IGrainKeeperClient Inner { get; set; } = null!;
 
     /// <summary>The versions that stand for 0, 1 and so on; null to show the real ones.</summary>
     internal int[]? Versions { get; set; }
+
+    internal int Reads => _reads;
 
     internal int Writes => _writes;
 
@@ -141,6 +194,7 @@ public class ObservedClient : DispatchProxy
 
     protected override object? Invoke(MethodInfo? targetMethod, object?[]? args)
     {
+        Interlocked.Add(ref _reads, args is [IEnumerable<TreeRead>, ..] ? 1 : 0);
         if (args is [IEnumerable<TreeOperation> operations, ..])
         {
             Interlocked.Increment(ref _writes);

@@ -104,7 +104,11 @@ internal sealed class GrainKeeperGrainDirectory(
     public Task Unregister(GrainAddress address)
     {
         var key = EntryKey.Of(address.GrainId);
-        return _table.DeleteAsync(key, entry => Decode(_table.PathOf(key), address.GrainId, entry).Matches(address));
+        var activation = context() is { } caller && caller.Address.Matches(address) ? caller : null;
+        return _table.DeleteAsync(
+            key,
+            entry => Decode(_table.PathOf(key), address.GrainId, entry).Matches(address),
+            activation?.GetComponent<GrainRegistration>());
     }
 
     /// <summary>

@@ -90,6 +90,9 @@ internal sealed class DeletionQueues(int batchSize)
 internal sealed record EntryDeletion(
     EntryKey Key, Func<TableEntry, bool> Condition, EntryETag? Tag = null, GrainRegistration? Writer = null)
 {
+    /// <summary>A registration whose entry meets the condition, or null.</summary>
+    public GrainRegistration? Expected { get; init; }
+
     /// <summary>Whether the entry was deleted.</summary>
     public TaskCompletionSource<bool> Result { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 }

@@ -23,6 +23,12 @@ internal sealed class GrainRegistration(NodeTable directory, EntryKey key, Table
     /// <summary>The session of the directory.</summary>
     public IGrainKeeperClient Client => directory.Client;
 
+    /// <summary>Returns the versions that prove this registration in a table; null if they must be read.</summary>
+    public (int Bucket, int Entry)? FindVersions(NodeTable table) =>
+        table == directory && table.Advance(key, _deletions) is var known && known == table.DeletionsOf(key)
+            ? (known, _version)
+            : null;
+
     /// <summary>
     /// Returns the operations that fail a multi unless the registration exists: the entry must have its version, and no entry of its bucket may have been deleted since. The version alone is not sufficient, because it restarts
     /// when the entry is deleted and created again.
@@ -35,6 +41,7 @@ internal sealed class GrainRegistration(NodeTable directory, EntryKey key, Table
     /// <returns>The operations; null if the registration no longer exists.</returns>
     public async ValueTask<TreeOperation[]?> ChecksAsync(bool isOutdated, CancellationToken cancellationToken)
     {
+        _deletions = directory.Advance(key, _deletions);
         if (isOutdated || _deletions != directory.DeletionsOf(key))
         {
             var (deletions, current) = await directory.ReadWithBucketAsync(key, cancellationToken);

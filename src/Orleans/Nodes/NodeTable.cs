@@ -35,6 +35,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name, bool hasLa
     /// </summary>
     private readonly int[] _deletions = new int[1 << (4 * EntryKey.BucketLetters)];
 
+    private readonly OwnDeletions?[] _own = new OwnDeletions?[1 << (4 * EntryKey.BucketLetters)];
     private readonly DeletionQueues _queues = new(hasLargeEntries ? 1 : ReadBatchSize);
 
     /// <summary>The session that reads and writes the entries.</summary>
@@ -48,6 +49,9 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name, bool hasLa
 
     /// <summary>Returns the last known number of deletions in a key's bucket.</summary>
     public int DeletionsOf(EntryKey key) => _deletions[key.Bucket];
+
+    /// <inheritdoc cref="OwnDeletions.Advance"/>
+    public int Advance(EntryKey key, int known) => _own[key.Bucket]?.Advance(key.Hash, known) ?? known;
 
     /// <summary>Reads an entry; null if it does not exist.</summary>
     public async Task<TableEntry?> ReadAsync(EntryKey key, CancellationToken cancellationToken = default)
@@ -85,7 +89,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name, bool hasLa
                     return null;
                 case (0, ErrorCode.NoNode):
                     await nodes.EnsureAsync(BucketOf(key), cancellationToken);
-                    _deletions[key.Bucket] = 0;
+                    (_deletions[key.Bucket], _own[key.Bucket]) = (0, null);
                     break;
                 case (0, ErrorCode.BadVersion):
                     await PauseAsync(attempt, cancellationToken);
@@ -125,8 +129,11 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name, bool hasLa
         _queues.AddAsync(new EntryDeletion(key, entry => entry.Tag == tag, tag, writer), DeleteTogetherAsync);
 
     /// <summary>Deletes an entry if it exists and meets a condition, and returns whether it did.</summary>
-    public Task<bool> DeleteAsync(EntryKey key, Func<TableEntry, bool> condition) =>
-        _queues.AddAsync(new EntryDeletion(key, condition), DeleteTogetherAsync);
+    /// <param name="key">Its key.</param>
+    /// <param name="condition">The condition.</param>
+    /// <param name="expected">A registration whose entry meets the condition, which may save the read.</param>
+    public Task<bool> DeleteAsync(EntryKey key, Func<TableEntry, bool> condition, GrainRegistration? expected) =>
+        _queues.AddAsync(new EntryDeletion(key, condition) { Expected = expected }, DeleteTogetherAsync);
 
     /// <summary>Creates or replaces an entry.</summary>
     public async Task<EntryETag> PutAsync(EntryKey key, ReadOnlyMemory<byte> data, CancellationToken cancellationToken = default)
@@ -306,6 +313,12 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name, bool hasLa
             return;
         }
 
+        if (requests is [var single] && single.Expected?.FindVersions(this) is var (deletions, version)
+            && (await SendAsync(deletions, [(single, version)])).Succeeded)
+        {
+            return;
+        }
+
         // A changed entry fails its condition in the next round, so each entry may cost one more attempt.
         var limit = MaxAttempts + requests.Count;
         for (var conflicts = 0; requests.Count > 0; requests.RemoveAll(r => r.Result.Task.IsCompleted))
@@ -314,29 +327,43 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name, bool hasLa
                 [new TreeRead.Data(BucketOf(key)), .. requests.Select(r => new TreeRead.Data(PathOf(r.Key)))],
                 ReadConsistency.Linearizable);
             var due = requests.Zip(read.Skip(1)).Where(r => IsDue(r.First, r.Second))
-                .DistinctBy(r => r.First.Key).ToList();
+                .DistinctBy(r => r.First.Key).Select(r => (Request: r.First, r.Second.Node!.Stat.Version)).ToList();
             if (due.Count == 0)
             {
                 return;
             }
 
-            var result = await nodes.Client.MultiAsync([
-                Count(read[0].Node?.Stat.Version ?? throw Failure(read[0].Error, "change", key)),
-                .. due.Select(r => new TreeOperation.Delete(PathOf(r.First.Key), r.Second.Node!.Stat.Version))]);
+            var result = await SendAsync(read[0].Node?.Stat.Version ?? throw Failure(read[0].Error, "read", key), due);
             if (result.Succeeded)
             {
-                _deletions[key.Bucket] = result.Results[0].Stat!.Value.Version;
-                due.ForEach(r => r.First.Result.SetResult(true));
+                continue;
             }
-            else if (result.Results[result.FailedAt].Error is not (ErrorCode.BadVersion or ErrorCode.NoNode) and var e)
+
+            if (result.Results[result.FailedAt].Error is not (ErrorCode.BadVersion or ErrorCode.NoNode) and var e)
             {
-                var refused = result.FailedAt > 0 ? due[result.FailedAt - 1].First : throw Failure(e, "change", key);
+                var refused = result.FailedAt > 0 ? due[result.FailedAt - 1].Request : throw Failure(e, "change", key);
                 refused.Result.SetException(Failure(e, "change", refused.Key));
             }
             else
             {
                 await (conflicts < limit ? PauseAsync(conflicts++ % MaxAttempts, default) : throw Busy(key));
             }
+        }
+
+        async Task<MultiResult> SendAsync(int known, List<(EntryDeletion Request, int Version)> entries)
+        {
+            var result = await nodes.Client.MultiAsync(
+                [Count(known), .. entries.Select(e => new TreeOperation.Delete(PathOf(e.Request.Key), e.Version))]);
+            if (result.Succeeded)
+            {
+                var after = result.Results[0].Stat!.Value.Version;
+                uint[] hashes = [.. entries.Select(e => e.Request.Key.Hash)];
+                _own[key.Bucket] = OwnDeletions.Add(_own[key.Bucket], known, after, hashes);
+                _deletions[key.Bucket] = after;
+                entries.ForEach(e => e.Request.Result.SetResult(true));
+            }
+
+            return result;
         }
 
         TreeOperation Count(int known) => new TreeOperation.SetData(BucketOf(key), default, known);
