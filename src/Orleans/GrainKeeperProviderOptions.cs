@@ -22,8 +22,8 @@ public abstract class GrainKeeperProviderOptions
     public string Root { get; set; } = "/orleans";
 
     /// <summary>
-    /// The ACL of new nodes. Null (default): the client's <c>DefaultAcl</c> unless it is open; otherwise all
-    /// permissions for the session's authenticated identities, or an open ACL if it has none.
+    /// The ACL of new nodes. Null (default): the client's <c>DefaultAcl</c> unless that leaves them open; otherwise
+    /// all permissions for the session's authenticated identities, or an open ACL if it has none.
     /// </summary>
     public AclList? Acl { get; set; }
 }

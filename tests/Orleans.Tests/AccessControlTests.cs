@@ -9,18 +9,22 @@ namespace GrainKeeper.Orleans.Tests;
 [Collection(nameof(GrainKeeperFixture))]
 public sealed class AccessControlTests(GrainKeeperFixture grainKeeperFixture)
 {
-    [Fact]
-    public async Task Default_ACL_of_the_client_applies_to_the_data_and_its_ancestors()
+    [Theory]
+    [InlineData(Permissions.Read, "digest:silo:…:cdrwa,world:anyone:r")]
+    [InlineData(Permissions.All, "digest:silo:…:cdrwa")]
+    public async Task Data_inherits_an_ACL_unless_that_is_open(Permissions ofAnyone, string expected)
     {
-        await using var client = await GrainKeeperClient.ConnectAsync(
-            grainKeeperFixture.Server.ClientOptions with { DefaultAcl = AclList.Inherited });
-        var (top, acl) = ($"/{Guid.NewGuid():N}", new AclList([.. AclList.Open, new(Permissions.Read, "sasl", "ann")]));
-        await client.CreateAsync(top, acl: acl);
+        await using var client = await GrainKeeperClient.ConnectAsync(grainKeeperFixture.Server.ClientOptions with
+        {
+            Credentials = [ClientCredentials.Parse("digest:silo:secret")], DefaultAcl = AclList.Inherited,
+        });
+        var top = $"/{Guid.NewGuid():N}";
+        await client.CreateAsync(top, acl: new([.. AclList.Creator, new(ofAnyone, "world", "anyone")]));
         var table = new NodeTable(new ProviderNamespace(client, top + "/orleans/clusters/a", null), "entries");
         var key = new EntryKey(7, "entry");
         await table.CreateAsync(key, "secret"u8.ToArray());
 
-        Assert.Equal(acl, (await client.GetAclAsync(table.PathOf(key))).Acl);
+        Assert.Equal(expected, (await client.GetAclAsync(table.PathOf(key))).Acl.ToString());
     }
 
     [Fact]

@@ -3,6 +3,7 @@ using System.Text;
 using System.Text.Json.Serialization;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Sessions;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Orleans.Clustering;
@@ -38,7 +39,7 @@ internal sealed class ProviderNamespace(Lazy<IGrainKeeperClient> client, string 
 
     /// <summary>Returns the ACL of new nodes.</summary>
     public async ValueTask<AclList> AclAsync(CancellationToken cancellationToken = default) =>
-        _acl ??= Client.Unwrap()?.ProtectingAcl
+        _acl ??= await FindDefaultAclAsync(cancellationToken)
             ?? ((await Client.WhoAmIAsync(cancellationToken)).Any(i => i.Scheme is not ("ip" or "world"))
                 ? AclList.Creator
                 : AclList.Open);
@@ -75,6 +76,26 @@ internal sealed class ProviderNamespace(Lazy<IGrainKeeperClient> client, string 
         }
 
         throw new NoNodeException($"{path} cannot be created: its parent is deleted repeatedly", path);
+    }
+
+    /// <summary>Returns the client's default ACL, unless the data would be open with it.</summary>
+    private async Task<AclList?> FindDefaultAclAsync(CancellationToken cancellationToken)
+    {
+        var chosen = Client.Unwrap()?.ProtectingAcl;
+        for (var path = root; AclList.Inherited.Equals(chosen) && path.Length > 0; path = Chroot.Parent(path))
+        {
+            try
+            {
+                var nearest = await Client.GetAclAsync(path, ReadConsistency.Linearizable, cancellationToken);
+                return nearest.Acl.Contains(AclList.Open[0]) ? null : chosen;
+            }
+            catch (NoNodeException)
+            {
+                // It will inherit from its parent.
+            }
+        }
+
+        return chosen;
     }
 }
 
