@@ -58,6 +58,8 @@ public sealed class TerminalTextTests(SharedSilo silo) : IClassFixture<SharedSil
     [InlineData(Long + ",a,b,c", Long + ",a,c", "'…b,…' (nothing)")]
     [InlineData(Long, Long + "\n", @"'…01234567890123456789' '…01234567890123456789\n'")]
     [InlineData(Long + ",a", Long + ", aa", "'…a' '… aa'")]
+    [InlineData("H=a;" + Long + ";P=5", "H=b;" + Long + ";P=500", "'H=a;…' 'H=b;…'; '…P=5' '…P=500'")]
+    [InlineData("a", "b" + Long, "'a' 'b0123456789012345678901234567890…';  (more: see -o json)")]
     [InlineData(Long, Long, "'01234567890123456789012345678901…' (unchanged)")]
     [InlineData("\u00ffab", "\u00ffac", "(3 bytes) at 2: 62 (3 bytes) at 2: 63")]
     public void History_shows_where_data_differs(string before, string after, string expected) =>
@@ -72,7 +74,7 @@ public sealed class TerminalTextTests(SharedSilo silo) : IClassFixture<SharedSil
             var letters = new string("a "[seed % 2], random.Next(200)) + "b,\n\t ";
             var before = random.GetString(letters, random.Next(200));
             var after = before.Insert(random.Next(before.Length + 1), random.GetString("ab,\n ", random.Next(1, 4)));
-            Assert.True(Compare(before, after).Exists(p => p.From != p.To), $"seed {seed}");
+            Assert.True(Compare(before, after).Exists(p => p.From != p.To && p.From.Length > 0), $"seed {seed}");
         }
     }
 

@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Text;
 using System.Text.Unicode;
 using GrainKeeper.Console.Commands;
@@ -11,6 +12,8 @@ internal static class DataExcerpts
     private const int MaxContext = 20;
     private const int MaxBytes = 8;
     private const int MaxPlaces = 5;
+    private static readonly SearchValues<char> ItemEnds = SearchValues.Create(",;>\n");
+    private static readonly (string From, string To) More = (string.Empty, "(more: see -o json)");
 
     /// <summary>Returns the printable lines of both sides. Unknown data is null.</summary>
     internal static List<(string From, string To)> Of(ReadOnlyMemory<byte>? before, ReadOnlyMemory<byte>? after)
@@ -36,10 +39,11 @@ internal static class DataExcerpts
         + (offset == data.Length ? null
             : $" at {offset}: {Convert.ToHexStringLower(data[offset..Math.Min(data.Length, offset + MaxBytes)])}");
 
-    /// <summary>Compares items that end with a comma or a line, such as the members of JSON.</summary>
+    /// <summary>Compares items such as lines, and the parts of JSON, XML and connection strings.</summary>
     private static List<(string From, string To)> Compare(string old, string now)
     {
         var places = new List<(string From, string To)>();
+        var isCut = false;
         for (var (i, j) = (0, 0); i < old.Length || j < now.Length;)
         {
             var from = ItemAt(old, i);
@@ -48,7 +52,7 @@ internal static class DataExcerpts
             {
                 if (places.Count == MaxPlaces)
                 {
-                    return [.. places, (string.Empty, "(more: see -o json)")];
+                    return [.. places, More];
                 }
 
                 // If one of the items comes later on the other side, those before it there were added or removed.
@@ -57,18 +61,20 @@ internal static class DataExcerpts
                 to = removed < added ? default : to;
                 var skipped = Math.Max(0, from.CommonPrefixLength(to) - MaxContext);
                 places.Add((Show(old, i, from, to, skipped), Show(now, j, to, from, skipped)));
+                isCut |= !from.EndsWith(to[Math.Min(to.Length, skipped + MaxLength)..])
+                    || !to.EndsWith(from[Math.Min(from.Length, skipped + MaxLength)..]);
             }
 
             (i, j) = (i + from.Length, j + to.Length);
         }
 
-        return places;
+        return isCut ? [.. places, More] : places;
     }
 
     private static ReadOnlySpan<char> ItemAt(string text, int start)
     {
         var rest = text.AsSpan(start);
-        var end = rest.IndexOfAny(',', '\n') + 1;
+        var end = rest.IndexOfAny(ItemEnds) + 1;
         return end == 0 ? rest : rest[..(rest[end..].StartsWith('\n') ? end + 1 : end)];
     }
 

@@ -99,7 +99,8 @@ function compare(before, after) {
   const [old, now] = [before, after].map(v => v ? saidInLines(new TextDecoder().decode(v.bytes)) : "");
   const parts = !before ? [[" ", cut(now)]] : !after ? [["-", cut(old)]] : difference(old, now).map(([kind, text]) => [kind, cut(text)]);
   const isCut = known.some(v => v.length > v.bytes.length);
-  return isCut ? [...parts, [" ", `\n(${known.map(v => `${count(v.length)} bytes`).join(" → ")}; only the first ones are compared)`]] : parts;
+  const sizes = known.map(v => `${count(v.length)} bytes`).join(" → ");
+  return isCut ? [...parts, [" ", `\n(${sizes}; only the first ones are compared: gk history compares all)`]] : parts;
 }
 
 const cut = text => text.length > longest ? `${text.slice(0, longest)}…` : text;
