@@ -447,7 +447,7 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
 
     private ReplyDecoder<MultiResult> ReportingCreates(IReadOnlyList<TreeOperation> operations)
     {
-        var paths = operations.OfType<TreeOperation.Create>().Where(c => c.Acl is null).Select(c => c.Path).ToList();
+        var paths = OpenNodeWarning.CreatedByDefault(operations);
         return (ref JuteReader reader) =>
         {
             var result = DecodeMulti(ref reader);

@@ -23,14 +23,14 @@ internal static class NodeCommands
         var acl = new Argument<string?>("acl")
         {
             Description = "The ACL in the format of 'gk setAcl', or 'inherit' for a copy of the parent's. "
-                + "Default: all permissions for all clients",
+                + "Default: see --default-acl",
             Arity = ArgumentArity.ZeroOrOne,
         };
         var file = FileOption();
         var parents = new Option<bool>("--parents", "-p")
         {
-            Description = "Also create missing parents: persistent, without data, and with all permissions for all "
-                + "clients unless the ACL is 'inherit'",
+            Description = "Also create missing parents: persistent, without data, and with the default ACL "
+                + "unless the ACL is 'inherit'",
         };
         var ephemeral = new Option<bool>("--ephemeral", "-e") { Description = "Create an ephemeral node. The command keeps its session open until Ctrl-C" };
         var sequential = new Option<bool>("--sequential", "-s") { Description = "Append a number to the name" };
@@ -39,6 +39,7 @@ internal static class NodeCommands
         var missing = new Option<bool>("--if-missing", "-m") { Description = "Succeed without a change if the node exists" };
         var output = OutputFormat.Make();
         var command = new Command("create", "Create a node and print its path") { path, data, acl, file, parents, ephemeral, sequential, container, ttl, missing, output };
+        command.Add(DefaultAclOption.Make());
         command.SetAction(async (parsed, token) =>
         {
             var mode = ModeOf(parsed.GetValue(ephemeral), parsed.GetValue(sequential), parsed.GetValue(container), parsed.GetValue(ttl) is not null);
@@ -49,7 +50,8 @@ internal static class NodeCommands
 
             var timeToLive = parsed.GetValue(ttl) is { } ms ? TimeSpan.FromMilliseconds(ms) : (TimeSpan?)null;
             var bytes = await ReadDataAsync(context, parsed, parsed.GetValue(data), parsed.GetValue(file), token);
-            var nodeAcl = parsed.GetValue(acl) is { } text ? AclText.Parse(text) : null;
+            var nodeAcl = parsed.GetValue(acl) is { } text ? AclText.Parse(text) : DefaultAclOption.Of(parsed);
+            var parentAcl = AclList.Inherited.Equals(nodeAcl) ? nodeAcl : DefaultAclOption.Of(parsed);
             return await context.WithClientAsync(
                 parsed,
                 async client =>
@@ -62,6 +64,7 @@ internal static class NodeCommands
                             client,
                             new TreeOperation.Create(context.NewPathOf(parsed, path), bytes, mode, nodeAcl, timeToLive),
                             parsed.GetValue(parents),
+                            parentAcl,
                             parsed.GetValue(missing),
                             limited),
                         token);
@@ -87,24 +90,18 @@ internal static class NodeCommands
         GrainKeeperClient client,
         TreeOperation.Create node,
         bool withParents,
+        AclList? parentAcl,
         bool ifMissing,
         CancellationToken token)
     {
-        var parentAcl = AclList.Inherited.Equals(node.Acl) ? node.Acl : null;
+        string? openParent = null;
         for (var isFirst = true; ; isFirst = false)
         {
             try
             {
                 var created =
                     await client.CreateAsync(node.Path, node.Data, node.Mode, node.Acl, node.TimeToLive, token);
-                if (node.Acl is null && client.Session.HasCredentials
-                    && await client.OpenNodes.FindProtectedAncestorAsync(created.Path).WaitAsync(token) is { } above)
-                {
-                    await terminal.Error.WriteLineAsync(
-                        $"gk: warning: {created.Path} is open to all clients, although {above} is protected: change "
-                            + "that with 'gk setAcl', and create nodes with the ACL 'inherit'");
-                }
-
+                await DefaultAclOption.WarnAsync(terminal, client, node.Acl is null ? created.Path : openParent, token);
                 return created;
             }
             catch (NodeExistsException) when (ifMissing)
@@ -116,6 +113,7 @@ internal static class NodeCommands
             }
             catch (NoNodeException) when (withParents && isFirst)
             {
+                openParent = parentAcl is null ? node.Path[..node.Path.LastIndexOf('/')] : null;
                 for (var slash = node.Path.IndexOf('/', 1); slash > 0; slash = node.Path.IndexOf('/', slash + 1))
                 {
                     await EnsureAsync(client, node.Path[..slash], parentAcl, token);

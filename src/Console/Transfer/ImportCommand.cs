@@ -22,6 +22,7 @@ internal static class ImportCommand
         var yes = Confirmation.Option();
         var output = OutputFormat.Make();
         var command = new Command("import", "Create the nodes of an export. An interrupted import continues when it is run again") { file, to, existing, persistent, yes, output };
+        command.Add(DefaultAclOption.Make());
         command.SetAction(async (parsed, token) =>
         {
             var name = parsed.GetValue(file)!;
@@ -70,6 +71,7 @@ internal static class ImportCommand
         {
             var header = await reader.BeginAsync(token);
             importer = new Importer(client, reader, importArguments.To ?? header.From, importArguments.Existing, importArguments.IsPersistent);
+            importer.DefaultAcl = DefaultAclOption.Of(parsed);
             await ConsoleProgressBar.ShowAsync(context.Terminal, $"import into {importArguments.To ?? header.From}", async progress =>
             {
                 await importer.RunAsync(() => progress.Report(lines.Bytes, importArguments.Length), token);
@@ -90,6 +92,8 @@ internal static class ImportCommand
         }
 
         await context.Terminal.WarnAsync(importer.Warnings);
+        var openNode = importer.Same + importer.Kept == 0 ? importer.OpenNode : null;
+        await DefaultAclOption.WarnAsync(context.Terminal, client, openNode, token);
         if (importArguments.IsJson)
         {
             context.Terminal.Json(new { file = importArguments.File, created = importer.Created, same = importer.Same, kept = importer.Kept, replaced = importer.Replaced });

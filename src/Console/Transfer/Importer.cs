@@ -22,6 +22,12 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
     private BulkLoadProgress _earlier = new(0, 0, null);
     private Action? _reported;
 
+    /// <summary>The ACL of nodes that have none in the file; null for an open one.</summary>
+    internal AclList? DefaultAcl { get; set; }
+
+    /// <summary>The last node that had neither an ACL nor a default.</summary>
+    internal string? OpenNode { get; private set; }
+
     /// <summary>What differs from the file after the import.</summary>
     internal List<string> Warnings { get; } = [];
 
@@ -113,7 +119,8 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
 
             _sequences.Require(path, RestoreRequests.IsQuota(path) ? 0 : node.Sequence);
             _sequences.CountCreate(path);
-            yield return copy;
+            OpenNode = (copy.Acl ?? DefaultAcl) is null ? path : OpenNode;
+            yield return copy.Acl is null && DefaultAcl is { } acl ? copy with { Acl = acl, IsCopy = false } : copy;
         }
     }
 

@@ -33,6 +33,21 @@ public sealed class DefaultAclTests : RecipeTest
         await Assert.ThrowsAsync<NoAuthException>(async () => await (await ConnectAsync()).DeleteAsync(held.Path));
     }
 
+    [Theory]
+    [InlineData("auth::cdrwa", "world:anyone:cdrwa", "digest:shop:…:cdrwa")]
+    [InlineData("inherit", "auth::cdrw", "digest:shop:…:cdrw")]
+    [InlineData("world:anyone:cdrwa", "auth::cdrwa", "digest:shop:…:cdrwa")]
+    public async Task Records_of_transactions_get_the_default_unless_it_is_open(string acl, string top, string expected)
+    {
+        var client = await ConnectAsync(Shop with { DefaultAcl = AclParser.Parse(acl) });
+        await client.SetAclAsync("/", AclParser.Parse(top));
+        await client.EnlistedTransactions.CreateAsync(new());
+
+        var nodes = await client.GetSubtreeAsync("/grainkeeper").ToListAsync();
+        var acls = await Task.WhenAll(nodes.Select(node => client.GetAclAsync(node)));
+        Assert.Equal(Enumerable.Repeat(expected, 3), acls.Select(a => a.Acl.ToString()));
+    }
+
     [Fact]
     public async Task Inheritance_is_only_for_new_nodes_and_allows_no_further_entry()
     {

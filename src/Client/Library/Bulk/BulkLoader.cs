@@ -258,6 +258,7 @@ internal sealed class ExistingNodeResolver(GrainKeeperClient client, ExistingNod
             return await ReplaceAsync(node, token).ConfigureAwait(false);
         }
 
+        node = WithoutAclChange(node, there);
         var isAclKnown = there.IsAclStored || there.Acl.All(e => e.Scheme != "digest");
         var difference = NodeDifference.Of(node.Content with { DataIsNull = null }, there.Content);
         if (difference.Kind || (isAclKnown && difference.Acl))

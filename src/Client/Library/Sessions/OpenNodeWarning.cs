@@ -24,6 +24,10 @@ internal sealed class OpenNodeWarning(ClientSession session)
     /// <summary>Whether <see cref="OnCreated"/> can have an effect.</summary>
     internal bool IsActive => session.Options.DefaultAcl is null && !_hasWarned && session.HasCredentials;
 
+    /// <summary>Returns the paths of the creates that name no ACL.</summary>
+    internal static List<string> CreatedByDefault(IEnumerable<TreeOperation> operations) =>
+        [.. operations.OfType<TreeOperation.Create>().Where(c => c.Acl is null).Select(c => c.Path)];
+
     /// <summary>Reports a node that has got the default ACL.</summary>
     internal void OnCreated(string path)
     {

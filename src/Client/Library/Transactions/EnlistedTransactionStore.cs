@@ -40,6 +40,9 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     public Action<Span<byte>> FillRandom { get; init; } =
         ProgramContext.Active is { } context ? context.Numbers.NextBytes : RandomNumberGenerator.Fill;
 
+    /// <summary>The client's default ACL. Without one, new nodes get the ACL of their parent.</summary>
+    private AclList? ChosenAcl => (client as GrainKeeperClient)?.ProtectingAcl;
+
     /// <summary>Returns the path of a record.</summary>
     public static string PathOf(string id) => $"{Root}/{id}";
 
@@ -372,7 +375,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
                 if (!node.Data.IsEmpty)
                 {
                     var prefix = await PrefixOfAsync(node.Data, CancellationToken.None).OnPool();
-                    return new RecordRoot(prefix, WholeOf(node.Acl, Root), node.Stat);
+                    return new RecordRoot(prefix, ChosenAcl ?? WholeOf(node.Acl, Root), node.Stat);
                 }
 
                 // The node exists without data: an administrator has created it in advance to choose its ACL. Assign the prefix of the ids now.
@@ -400,7 +403,8 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         var parent = path.LastIndexOf('/') is > 0 and var slash ? path[..slash] : "/";
         try
         {
-            var acl = WholeOf((await client.GetNodeAsync(parent, ReadConsistency.Linearizable).OnPool()).Acl, parent);
+            var acl = ChosenAcl
+                ?? WholeOf((await client.GetNodeAsync(parent, ReadConsistency.Linearizable).OnPool()).Acl, parent);
             await client.CreateAsync(path, data, CreateMode.Persistent, acl).OnPool();
         }
         catch (NodeExistsException)
@@ -422,7 +426,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
 
     /// <summary>The parent of the records.</summary>
     /// <param name="Prefix">The prefix of all ids.</param>
-    /// <param name="Acl">Its ACL, which all records get.</param>
+    /// <param name="Acl">The ACL of new records.</param>
     /// <param name="Stat">Its stat.</param>
     private sealed record RecordRoot(string Prefix, AclList Acl, Stat Stat)
     {

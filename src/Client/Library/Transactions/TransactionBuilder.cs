@@ -290,7 +290,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
         async Task<TransactionOutcome> DecideAsync(IReadOnlyList<TreeOperation> operations)
         {
             _participants[OwnTree] = Encode(_client.Tree, operations);
-            return (await SubmitAsync([], mayRun: false, CancellationToken.None).OnPool()).Outcome;
+            return ReportOpenNodes((await SubmitAsync([], mayRun: false, CancellationToken.None).OnPool()).Outcome);
         }
 
         async Task<bool> WaitAsync(CancellationToken limit) =>
@@ -332,7 +332,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
                 return TransactionOutcome.NotApplied(Id, string.Join(", ", late));
             }
 
-            return outcome;
+            return ReportOpenNodes(outcome);
         }
         catch (TransactionRefusedException)
         {
@@ -345,7 +345,18 @@ public sealed class TransactionBuilder : IAsyncDisposable
     private Task<CommitResult> SubmitAsync(string[] awaited, bool mayRun, CancellationToken token) =>
         _client.CommitAsync(Ticket, Settings, _participants, awaited, mayRun, token);
 
-    private byte[] Encode(string tree, IReadOnlyList<TreeOperation> operations) => RequestBodies.Multi(operations, _client.ChrootOf(tree)).ToArray();
+    private byte[] Encode(string tree, IReadOnlyList<TreeOperation> operations) =>
+        RequestBodies.Multi(operations, _client.ChrootOf(tree), _client.DefaultAcl).ToArray();
+
+    private TransactionOutcome ReportOpenNodes(TransactionOutcome outcome)
+    {
+        if (outcome is TransactionOutcome.Committed && _client.Session?.OpenNodes is { IsActive: true } warning)
+        {
+            OpenNodeWarning.CreatedByDefault(_ownOperations).ForEach(warning.OnCreated);
+        }
+
+        return outcome;
+    }
 
     private TransactionBuilder Add(string name, byte[] operations)
     {

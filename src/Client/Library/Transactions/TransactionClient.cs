@@ -6,6 +6,7 @@ using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -164,6 +165,8 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
 
     /// <summary>The client's session; null if it has none.</summary>
     internal GrainKeeperClient? Session => _session;
+
+    internal AclList? DefaultAcl => _options.DefaultAcl;
 
     /// <summary>Returns the coordinator for a program's own connections.</summary>
     /// <param name="ticket">The transaction; null for a <c>TransactionScope</c>.</param>

@@ -1,6 +1,8 @@
 using System.CommandLine;
 using System.Globalization;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Core.Tree;
 using Spectre.Console;
 
 namespace GrainKeeper.Console.Commands.Tx;
@@ -18,8 +20,9 @@ internal static class TxCommand
     internal static bool IsJson(ParseResult parsed, Option<string> output) => OutputFormat.IsJson(parsed, output);
 
     /// <summary>Creates the client for transactions, with the credentials of the command line.</summary>
-    internal static TransactionClient Client(CommandContext context, ParseResult parsed) =>
-        new(context.ClientOptions(parsed), [.. context.Credentials(parsed).Select(c => (c.Scheme, c.Auth))]);
+    internal static TransactionClient Client(CommandContext context, ParseResult parsed, AclList? acl = null) => new(
+        context.ClientOptions(parsed) with { DefaultAcl = acl },
+        [.. context.Credentials(parsed).Select(c => (c.Scheme, c.Auth))]);
 
     internal static async Task ReportProblemsAsync(CommandContext context, IReadOnlyDictionary<int, string> problems)
     {
@@ -111,6 +114,7 @@ internal static class TxRunCommand
         var ticket = new Option<string?>("--ticket") { Description = "Retry an earlier attempt with its ticket and the same file; the transaction is executed only once" };
         var output = TxCommand.Output();
         var command = new Command("run", "Run a transaction and print its outcome: 0 committed, 3 aborted, 4 in doubt") { file, ticket, output };
+        command.Add(DefaultAclOption.Make());
         command.SetAction(async (parsed, token) =>
         {
             var name = parsed.GetValue(file)!;
@@ -126,13 +130,42 @@ internal static class TxRunCommand
                 throw new UsageException("--ticket: the ticket is not valid: copy it from the output of 'gk tx run'");
             }
 
-            await using var client = TxCommand.Client(context, parsed);
+            var acl = DefaultAclOption.Of(parsed);
+            await using var client = TxCommand.Client(context, parsed, acl);
             var settings = read.Settings with { BeginTimeout = context.TimeoutOf(parsed) };
             var transaction = earlier is null ? await client.BeginAsync(settings, token) : client.Continue(earlier, settings);
             read.AddTo(transaction);
-            return await RunAsync(context, transaction, TxCommand.IsJson(parsed, output), token);
+            var code = await RunAsync(context, transaction, TxCommand.IsJson(parsed, output), token);
+            if (code == ExitCode.Ok && acl is null)
+            {
+                await WarnOfOpenNodesAsync(context, parsed, read, token);
+            }
+
+            return code;
         });
         return command;
+    }
+
+    private static async Task WarnOfOpenNodesAsync(
+        CommandContext context, ParseResult parsed, TransactionFile file, CancellationToken token)
+    {
+        var own = context.ClientOptions(parsed);
+        var hasCredentials = context.Credentials(parsed).Count > 0 || own.Tls?.CertificateFile is not null;
+        try
+        {
+            foreach (var (tree, path) in file.Creates.Where(_ => hasCredentials))
+            {
+                await context.OperateAsync(
+                    parsed,
+                    (client, limited) => DefaultAclOption.WarnAsync(context.Terminal, client, path, limited),
+                    token,
+                    tree == own.Tree ? null : o => o with { Tree = tree, Servers = o.Servers with { Chroot = "" } });
+            }
+        }
+        catch (Exception e) when (e is GrainKeeperException or TimeoutException or OperationCanceledException)
+        {
+            // The exit code must still say that the transaction has committed.
+        }
     }
 
     private static async Task<int> RunAsync(CommandContext context, TransactionBuilder transaction, bool json, CancellationToken token)
