@@ -2,6 +2,7 @@ using System.Runtime.CompilerServices;
 using GrainKeeper.Client.Caching;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Recipes;

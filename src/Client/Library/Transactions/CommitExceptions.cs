@@ -1,7 +1,7 @@
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
-using GrainKeeper.Client.Transactions;
 
-namespace GrainKeeper.Client.Errors;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>A transaction has aborted. Nothing has changed, so the work can be repeated in a new transaction.</summary>
 /// <param name="outcome">The outcome.</param>
