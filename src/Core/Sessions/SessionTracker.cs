@@ -56,6 +56,7 @@ public sealed class SessionTracker(int tick)
         }
 
         var entry = new Entry(sessionId, timeout) { Expires = ExpiryOf(now, timeout), LastWrite = lastWrite };
+        entry.Touched = now;
         SetOwner(entry, owner);
         _sessions.Add(sessionId, entry);
         Enqueue(entry);
@@ -143,17 +144,19 @@ public sealed class SessionTracker(int tick)
     }
 
     /// <summary>
-    /// Advances the expiry of a revoked session whose ZooKeeper client asks to attach it, and so knows that it is
-    /// disconnected. One timeout after the disconnection, Curator opens a new session by itself, in which it must not
-    /// find its old nodes. The .NET client, which numbers its writes, waits instead, and still relies on its lease.
+    /// Advances the expiry of a revoked session whose client asks to attach it, and so has left its connection. One
+    /// timeout after the disconnection, Curator opens a new session by itself, in which it must not find its old nodes.
+    /// A client that numbers its writes is not Curator. Any other one may still be a .NET client with a lease.
     /// </summary>
     internal void HastenRevoked(long sessionId, long now)
     {
         if (Revoked.TryGetValue(sessionId, out var revoked)
-            && _sessions.GetValueOrDefault(sessionId) is { Closing: false, LastWrite: null } entry)
+            && _sessions.GetValueOrDefault(sessionId) is { Closing: false, LastWrite: null, PostponedTo: 0 } entry)
         {
-            var due = Math.Max(revoked + (3L * entry.Timeout / 4), now + (entry.Timeout / 10));
-            entry.PostponedTo = entry.Expires = Math.Min(entry.Expires, due);
+            // A lease lasts two thirds of the timeout, and the report of the last ping may still be on its way.
+            var leaseEnd = Math.Max(entry.Touched + (7L * entry.Timeout / 10), now + (entry.Timeout / 4));
+            var due = Math.Max(revoked + (3L * entry.Timeout / 4), leaseEnd);
+            entry.Expires = Math.Min(entry.Expires, due);
             if (entry.Expires < entry.Bucket)
             {
                 Enqueue(entry);
@@ -247,7 +250,8 @@ public sealed class SessionTracker(int tick)
         }
     }
 
-    private void Extend(Entry entry, long now) => (entry.Expires, entry.PostponedTo) = (Math.Max(entry.Expires, ExpiryOf(now, entry.Timeout)), 0);
+    private void Extend(Entry entry, long now) => (entry.Expires, entry.PostponedTo, entry.Touched) =
+        (Math.Max(entry.Expires, ExpiryOf(now, entry.Timeout)), 0, now);
 
     private long ExpiryOf(long now, int timeout) => ((now + timeout) / tick + 1) * tick;
 
@@ -272,6 +276,8 @@ public sealed class SessionTracker(int tick)
         public ServerId? Owner { get; set; }
 
         public long Expires { get; set; }
+
+        public long Touched { get; set; }
 
         public long PostponedTo { get; set; }
 

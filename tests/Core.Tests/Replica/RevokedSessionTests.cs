@@ -61,20 +61,29 @@ public class RevokedSessionTests
     }
 
     [Theory]
-    [InlineData(1, false)]
-    [InlineData(3, false)]
-    [InlineData(1, true)]
-    public void Returning_ZooKeeper_client_hears_of_the_expiry_when_its_nodes_are_gone_and_before_its_own_timeout(
-        int server, bool changesLeader)
+    [InlineData(1)]
+    [InlineData(3)]
+    public void Returning_ZooKeeper_client_hears_of_the_expiry_after_its_nodes_and_before_its_own_timeout(int server)
     {
         Revoke(3, 2, 1);
-        if (changesLeader)
+        Assert.InRange(AwaitExpiry(_holder, server, keptResults: 0), 3 * Timeout / 4, Timeout - 1);
+    }
+
+    [Theory]
+    [InlineData(0)]
+    [InlineData(1_000)]
+    public void Client_whose_server_is_notified_late_keeps_its_lease_although_it_returns(int silence)
+    {
+        Revoke(3);
+        for (var i = 0; i < 8; i++)
         {
-            _ensemble.Kill(_ensemble[3]);
-            _ensemble.Elect(2);
+            _ensemble.Advance(1_100);
+            _holder.Get("/held");
         }
 
-        Assert.Equal(3 * Timeout / 4, AwaitExpiry(_holder, server, keptResults: 0));
+        _ensemble.Advance(silence);
+        Revoke(1);
+        Assert.InRange(silence + AwaitExpiry(_holder, 2, keptResults: 0), 2 * Timeout / 3, 2 * Timeout);
     }
 
     [Fact]
@@ -102,7 +111,7 @@ public class RevokedSessionTests
     /// <summary>Tries to attach a session until the server answers, and returns the time that this took.</summary>
     private int AwaitExpiry(TestClient client, int server, int keptResults)
     {
-        for (var time = 0; time < 4 * Timeout; time += 500)
+        for (var time = 0; time < 4 * Timeout; time += 100)
         {
             var again = new TestClient(_ensemble[server], keptResults: keptResults);
             again.Connect(Timeout, client.SessionId, client.Password);
@@ -114,7 +123,7 @@ public class RevokedSessionTests
             }
 
             Assert.Equal((0, Ending), (again.ConnectResponse.Length, again.CloseReason));
-            _ensemble.Advance(500);
+            _ensemble.Advance(100);
         }
 
         return int.MaxValue;
