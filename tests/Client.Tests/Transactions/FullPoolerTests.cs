@@ -33,6 +33,55 @@ public sealed class FullPoolerTests(ShopDatabases shop, ShopWorkers workers) : I
     [Fact]
     public Task Reservation_leaves_the_only_server_connection_to_the_scope() => RunAsync(1, 1, SellInScopeAsync);
 
+    [Fact]
+    public Task Cancelled_commits_finish_before_they_leave_the_pooler() => RunAsync(3, Requests, async (stock, _) =>
+    {
+        using var cancel = new CancellationTokenSource();
+        await using var transaction = await BeginSaleAsync(stock);
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => transaction.CommitAsync(
+            [],
+            async operations =>
+            {
+                await cancel.CancelAsync();
+                await workers.Client.MultiAsync(operations);
+                return new TransactionOutcome.Committed("root:7:1");
+            },
+            cancel.Token));
+        return true;
+    });
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public Task Connection_is_usable_after_a_wait_without_an_outcome(bool cancels) => RunAsync(3, 1, async (stock, _) =>
+    {
+        using var cancel = new CancellationTokenSource();
+        var (answer, order) = (new TaskCompletionSource<TransactionOutcome>(), shop.NextOrder());
+        await using var transaction = await BeginSaleAsync(stock);
+        var ending = await Record.ExceptionAsync(() => transaction.CommitAsync([], SubmitAsync, cancel.Token));
+        var writing = await Record.ExceptionAsync(
+            () => ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({order})"));
+        answer.SetResult(new TransactionOutcome.Aborted("root:7:1", [], "refused"));
+        Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync([], _ => answer.Task, default));
+        Assert.Null(writing);
+        Assert.Equal((cancels, true), (ending is OperationCanceledException, (await shop.FindAsync(order)).Taken));
+        return false;
+
+        async Task<TransactionOutcome> SubmitAsync(IReadOnlyList<TreeOperation> operations)
+        {
+            await (cancels ? cancel.CancelAsync() : Task.CompletedTask);
+            return cancels ? await answer.Task : new TransactionOutcome.InDoubt("root:7:1", "no answer");
+        }
+    });
+
+    private async Task<EnlistedTransactionCoordinator> BeginSaleAsync(NpgsqlConnection stock)
+    {
+        var transaction = new EnlistedTransactionCoordinator(workers.Client, "root:7:1", TimeSpan.FromSeconds(30));
+        transaction.Enlist(await NpgsqlResource.BeginAsync(stock, await stock.BeginTransactionAsync(), default));
+        await SellAsync(stock);
+        return transaction;
+    }
+
     private Task SellAsync(NpgsqlConnection stock) =>
         ShopDatabases.RunAsync(stock, $"UPDATE {_name} SET n = n + 1; SELECT pg_sleep(0.05)");
 

@@ -166,7 +166,6 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
     }
 
     [Theory]
-    [Trait("Tier", "Full")]
     [InlineData("context")]
     [InlineData("connection")]
     [InlineData("object")]
@@ -195,7 +194,6 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
     }
 
     [Theory]
-    [Trait("Tier", "Full")]
     [InlineData(IsolationLevel.Unspecified)]
     [InlineData(IsolationLevel.Snapshot)]
     public async Task First_statement_sees_what_was_committed_after_the_enlistment(IsolationLevel level)
@@ -206,6 +204,23 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         await _server.RunAsync($"INSERT INTO stock.taken VALUES ({_order})");
         using var query = new MySqlCommand($"SELECT id FROM taken WHERE id = {_order}", stock, local);
         Assert.Equal(_order, await query.ExecuteScalarAsync());
+    }
+
+    [Fact]
+    public async Task Cleanup_after_the_vote_throws_nothing_and_keeps_the_branch()
+    {
+        var branch = Guid.NewGuid() + "/1";
+        await using var stock = await _server.Stock.OpenConnectionAsync();
+        var resource = new MySqlResource(stock, new(stock.ConnectionString), await XaDatabase.ReadAsync(stock, default))
+        {
+            LocalIsolation = IsolationLevel.Unspecified,
+        };
+        await resource.BeginAsync(branch, null, default);
+        await XaCommands.RunAsync(stock, resource.Local, $"INSERT INTO taken VALUES ({_order})", default);
+        await resource.PrepareAsync(branch, default);
+        await stock.CloseAsync();
+        await resource.CommitAsync(branch, default);
+        Assert.True(await _server.IsTakenAsync(_order));
     }
 
     [Fact]

@@ -21,6 +21,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
 {
     private static readonly TimeSpan MinRetryDelay = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan MaxRetryDelay = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan PoolerGrace = TimeSpan.FromSeconds(1);
 
     // Long enough for several recovery rounds of the workers.
     private static readonly TimeSpan ScopeLifetime = TimeSpan.FromSeconds(15);
@@ -206,6 +207,25 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         finally
         {
             await _gate.CloseAsync().OnPool();
+            if (_resources.Exists(r => r is IPoolerResource { HoldsPlace: true }))
+            {
+                await LeavePoolersAsync(committing).OnPool();
+            }
+        }
+    }
+
+    /// <summary>
+    /// Makes the connections usable after a wait without an outcome. The commit first gets a moment to finish, because
+    /// it may find no place in the pooler afterwards.
+    /// </summary>
+    private async Task LeavePoolersAsync(Task committing)
+    {
+        _gate.Open();
+        await committing.WaitAsync(PoolerGrace, ProgramContext.Time).EndedOnPool();
+        await _gate.CloseAsync().OnPool();
+        if (_gate.IsClosed || committing.IsCompleted)
+        {
+            await Task.WhenAll(_resources.OfType<IPoolerResource>().Select(r => r.YieldAsync())).OnPool();
         }
     }
 
