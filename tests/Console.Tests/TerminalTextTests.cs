@@ -21,6 +21,7 @@ public sealed class TerminalTextTests(SharedSilo silo) : IClassFixture<SharedSil
     [InlineData("ls /", @"n\u202e")]
     [InlineData("ls / -R", @"n\u202e")]
     [InlineData("ls / --data", @"\u202e\nz")]
+    [InlineData("export / -", @"n\u202e")]
     [InlineData("tree /", @"n\u202e")]
     [InlineData("whoami --auth digest:" + Foreign + ":pw", @"\u202e\nz")]
     [InlineData("get /" + Foreign, "\\u202e\n  z")]

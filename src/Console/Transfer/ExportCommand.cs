@@ -67,7 +67,10 @@ internal static class ExportCommand
         var without = context.ClientOptions(parsed).Servers.Chroot.Length == 0 && from == "/" ? Reserved : null;
 
         // The exporter flushes the buffer. Disposing it would close the stream, which belongs to the target.
-        var exporter = new Exporter(client, from, without, new BufferedStream(target.Stream, 256 * 1024));
+        var exporter = new Exporter(client, from, without, new BufferedStream(target.Stream, 256 * 1024))
+        {
+            IsOnScreen = target.IsStandardOutput && context.Terminal.Interactive,
+        };
         var end = await ConsoleProgressBar.ShowAsync(
             context.Terminal, $"export of {from}", bar => exporter.RunAsync(context.Tree(parsed), bar, token));
         var notKept = Exporter.NotKept(end.Ephemerals, exporter.HasOmittedRecords, await HasQuotasAsync());

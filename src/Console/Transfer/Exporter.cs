@@ -1,6 +1,8 @@
+using System.Text;
 using System.Text.Json;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Tree;
 
@@ -26,6 +28,9 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
 
     /// <summary>Whether nodes below <c>/zookeeper</c> that the credentials cannot read exactly are skipped.</summary>
     internal bool ToleratesSystemNodes { get; init; }
+
+    /// <summary>Whether the output is a screen. Its lines then have more escapes, and the same values.</summary>
+    internal bool IsOnScreen { get; init; }
 
     /// <summary>Whether such a node was skipped.</summary>
     internal bool HasSkippedSystemNodes { get; private set; }
@@ -161,7 +166,16 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
 
     private async Task WriteAsync<T>(T line, CancellationToken token)
     {
-        await JsonSerializer.SerializeAsync(output, line, ExportFormat.Options, token);
+        if (IsOnScreen)
+        {
+            var text = TerminalText.Escape(JsonSerializer.Serialize(line, ExportFormat.Options));
+            await output.WriteAsync(Encoding.UTF8.GetBytes(text), token);
+        }
+        else
+        {
+            await JsonSerializer.SerializeAsync(output, line, ExportFormat.Options, token);
+        }
+
         await output.WriteAsync(_lineFeed, token);
     }
 }
