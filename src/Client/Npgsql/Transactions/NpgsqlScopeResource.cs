@@ -96,7 +96,8 @@ internal sealed class NpgsqlScopeResource : ITransactionResource
     {
         var query = $"SELECT 1 FROM pg_stat_activity WHERE starts_with(query, 'PREPARE TRANSACTION ''{id}/') "
             + "AND split_part(query, '''', 2) NOT IN (SELECT gid FROM pg_prepared_xacts)";
-        var results = await UseAsync(observer => PreparedTransactionCommands.QueryAsync(observer, [query], token), token)
+        var results = await UseAsync(
+            observer => PreparedTransactionCommands.QueryAsync(observer, [query], token), token)
             .ConfigureAwait(false);
         return results[0].Count > 0;
     }
