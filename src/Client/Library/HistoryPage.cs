@@ -5,4 +5,11 @@ namespace GrainKeeper.Client;
 /// <param name="Position">The last zxid that was examined: the next page starts after it.</param>
 /// <param name="LastZxid">The server's last zxid when it answered.</param>
 /// <param name="Changes">The changes, oldest first.</param>
-public sealed record HistoryPage(long Since, long Position, long LastZxid, IReadOnlyList<NodeChange> Changes);
+public sealed record HistoryPage(long Since, long Position, long LastZxid, IReadOnlyList<NodeChange> Changes)
+{
+    /// <summary>The zxid of the page's last change that ACLs hide; 0 without one, or before 0.6.0.</summary>
+    internal long LastWithheld { get; init; }
+
+    /// <summary>The same among the paths whose other changes may be visible.</summary>
+    internal long LastGap { get; init; }
+}

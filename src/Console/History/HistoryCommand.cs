@@ -196,6 +196,12 @@ internal sealed class HistoryPageReader(GrainKeeperClient client, string path, b
     /// <summary>Changes up to and including this zxid are unknown.</summary>
     internal long Since { get; private set; }
 
+    /// <summary>The zxid of the last change that ACLs have hidden; 0 without one.</summary>
+    internal long LastWithheld { get; private set; }
+
+    /// <summary>The same among the paths whose other changes may be visible.</summary>
+    internal long LastGap { get; private set; }
+
     /// <summary>Reads the changes, oldest first.</summary>
     /// <param name="reported">Called after each page with the progress and the total.</param>
     /// <param name="token">Cancels the reading.</param>
@@ -215,6 +221,7 @@ internal sealed class HistoryPageReader(GrainKeeperClient client, string path, b
                 throw new IOException($"the servers purged the log from 0x{position:x} to 0x{page.Since:x} while it was being read: try again");
             }
 
+            (LastWithheld, LastGap) = (Math.Max(LastWithheld, page.LastWithheld), Math.Max(LastGap, page.LastGap));
             foreach (var change in page.Changes)
             {
                 yield return change;

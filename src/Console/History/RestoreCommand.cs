@@ -217,6 +217,14 @@ internal static class RestoreCommand
             throw new IOException($"changes up to 0x{pages.Since:x} are no longer in the log, or only the administrator may read them (GK_AUTH): choose a later zxid than 0x{at:x}, or restore a backup");
         }
 
+        if (pages.LastWithheld > at
+            || nodes.Values.Any(n => n is { HasChangedSince: true, Exists: true } && n.DataZxid < pages.LastGap))
+        {
+            throw new IOException(
+                $"ACLs hide changes of {node} that this undo needs: nothing was changed. Restore single nodes, or "
+                + "give the administrator's credentials in the variable GK_AUTH");
+        }
+
         var plan = new RestorePlan();
         plan.Skipped.AddRange(records);
 

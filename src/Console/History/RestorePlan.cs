@@ -140,6 +140,9 @@ internal sealed class HistoricalNode(string path, long at)
 
     internal ReadOnlyMemory<byte>? Data { get; private set; }
 
+    /// <summary>The change that <see cref="Data"/> is taken from; 0 without one.</summary>
+    internal long DataZxid { get; private set; }
+
     internal bool DataIsNull { get; private set; }
 
     internal AclList? Acl { get; private set; }
@@ -176,6 +179,7 @@ internal sealed class HistoricalNode(string path, long at)
 
         Exists = change.Type != NodeChangeType.Deleted;
         DataIsNull = change.Type == NodeChangeType.AclChanged ? DataIsNull : change.DataIsNull;
+        DataZxid = change.Type == NodeChangeType.AclChanged ? DataZxid : change.Zxid;
         IsAclStored = change.IsAclStored;
         switch (change.Type)
         {

@@ -11,7 +11,7 @@ namespace GrainKeeper.Core.Replica;
 /// <summary>
 /// Decides what a caller may see, for reads, watches, history, inspection and HTTP. A node's data needs READ on the
 /// node. A name that the caller has not supplied needs READ on each node that it would have to list to find the name.
-/// The past needs these permissions both then and now.
+/// <see cref="PastVisibility"/> applies these rules to the past.
 /// </summary>
 /// <param name="caller">The caller's identities.</param>
 /// <param name="skipAcl">Whether the server ignores ACLs.</param>
@@ -36,17 +36,24 @@ internal readonly struct Visibility(Credentials caller, bool skipAcl = false)
     /// <summary>Returns the length of the start of a path that the caller could find by listing nodes.</summary>
     public int VisibleLength(ReplicaState state, ReadOnlySpan<byte> path)
     {
-        var end = SeesAll ? path.Length : Math.Min(1, path.Length);
-        while (end < path.Length && state.Tree.TryFind(path[..end], out var node) && MayRead(node.Acl))
+        if (SeesAll || path.Length <= 1)
         {
-            // A missing child may have existed while its parent was protected.
-            var next = path[(end + 1)..].IndexOf((byte)'/') is >= 0 and var slash ? end + 1 + slash : path.Length;
-            if (!state.Tree.TryFind(path[..next], out _) && state.AclHistory.MayHaveRefused(path[..end], this))
-            {
-                break;
-            }
+            return path.Length;
+        }
 
-            end = next;
+        var node = FindNearest(state.Tree, path);
+        var end = node.Path.Length;
+
+        // A missing child may have existed while its parent was protected.
+        if (end < path.Length && MayRead(node.Acl) && !state.AclHistory.MayHaveRefused(node.Path, this))
+        {
+            end = EndOfName(path, end + 1);
+        }
+
+        while (!node.IsRoot)
+        {
+            node = node.Parent;
+            end = MayRead(node.Acl) ? end : node.Path.Length;
         }
 
         return end;
@@ -60,71 +67,150 @@ internal readonly struct Visibility(Credentials caller, bool skipAcl = false)
             || !(IsRefused(state.Tree, visible) || state.AclHistory.MayHaveRefused(visible, this));
     }
 
-    /// <summary>Returns the transaction after which <see cref="OfChange"/> can decide.</summary>
+    /// <summary>Returns the transaction after which <see cref="PastVisibility"/> can decide.</summary>
     public Zxid KnownSince(ReplicaState state) =>
         SeesAll ? Zxid.Zero : state.Tree.IsExact ? state.AclHistory.Since : state.Tree.FuzzyUntil;
 
-    /// <summary>Decides whether the caller may see a past change.</summary>
-    /// <param name="state">The present state.</param>
+    private static int EndOfName(ReadOnlySpan<byte> path, int from) =>
+        path[from..].IndexOf((byte)'/') is >= 0 and var slash ? from + slash : path.Length;
+
+    /// <summary>Finds a node or its nearest ancestor by bisection, because each lookup hashes a whole path.</summary>
+    private static NodeRef FindNearest(DataTree tree, ReadOnlySpan<byte> path)
+    {
+        var nearest = tree.Root;
+        for (int low = 2, high = path.Length, middle = high; low <= high; middle = (low + high) / 2)
+        {
+            if (tree.TryFind(path[..EndOfName(path, middle)], out var node))
+            {
+                (nearest, low) = (node, node.Path.Length + 1);
+            }
+            else
+            {
+                high = path[..middle].LastIndexOf((byte)'/');
+            }
+        }
+
+        return nearest;
+    }
+}
+
+/// <summary>
+/// Decides which past changes a caller may see: it needs the permissions both then and now. An instance serves one
+/// reply, and gets the changes in their order.
+/// </summary>
+internal sealed class PastVisibility(ReplicaState state, Visibility caller)
+{
+    /// <summary>Limits the bytes of ancestors' paths that a reply examines. Further names are withheld.</summary>
+    private const int MaxExaminedBytes = 32 * 1024 * 1024;
+
+    private readonly Dictionary<ReadOnlyMemory<byte>, Listing> _listings = new(new ByteKeyComparer(0));
+    private readonly Stack<ReadOnlyMemory<byte>> _unknown = new();
+    private long _examinedBytes;
+
+    /// <summary>The last change that <see cref="Filter"/> has withheld; zero without one.</summary>
+    public Zxid LastWithheld { get; private set; }
+
+    /// <summary>The same among the paths that a read does not refuse, and whose other changes may be visible.</summary>
+    public Zxid LastGap { get; private set; }
+
+    /// <summary>Decides whether the caller may see a change.</summary>
     /// <param name="path">The node.</param>
-    /// <param name="at">The position of the change, after <see cref="KnownSince"/>.</param>
+    /// <param name="at">The position of the change, after <see cref="Visibility.KnownSince"/>.</param>
     /// <param name="supplied">The length of the start of the path that the caller has named.</param>
     /// <param name="isDeletion">Whether the node was deleted. A later node of that name does not hide this.</param>
-    public ChangeVisibility OfChange(
-        ReplicaState state, ReadOnlySpan<byte> path, WatchEventPosition at, int supplied, bool isDeletion)
+    public ChangeVisibility OfChange(ReadOnlySpan<byte> path, WatchEventPosition at, int supplied, bool isDeletion)
     {
-        if (SeesAll)
+        if (caller.SeesAll)
         {
             return ChangeVisibility.Visible;
         }
 
-        var own = state.AclHistory.Find(state.Tree, path, at);
-        if (!MayRead(own.Then) || !(isDeletion || (MayRead(own.Last) && MayRead(own.Now))))
+        var own = state.AclHistory.Find(state.Tree, path, at, out _);
+        if (!caller.MayRead(own.Then) || !(isDeletion || (caller.MayRead(own.Last) && caller.MayRead(own.Now))))
         {
             return ChangeVisibility.Unreadable;
         }
 
-        while (path.Length > Math.Max(1, supplied))
-        {
-            // A parent that was opened later shows the names that it has now, but not its former ones.
-            var parent = NodeStore.ParentPath(path);
-            var above = state.AclHistory.Find(state.Tree, parent, at);
-            if (!MayRead(above.Now) || !MayRead(above.Last)
-                || !(MayRead(above.Then) || state.Tree.TryFind(path, out _)))
-            {
-                return ChangeVisibility.Unlisted;
-            }
-
-            path = parent;
-        }
-
-        return ChangeVisibility.Visible;
+        return path.Length <= Math.Max(1, supplied)
+            || (ListingOf(NodeStore.ParentPath(path), at) is { } parent && RefusalOf(path, parent) < supplied)
+            ? ChangeVisibility.Visible
+            : ChangeVisibility.Unlisted;
     }
 
-    /// <summary>
-    /// Returns the changes of a page that the caller may see, and the transaction after which they are complete. Only
-    /// a caller that sees everything gets password hashes.
-    /// </summary>
-    public (Zxid Since, List<LoggedChange> Changes) Filter(ReplicaState state, HistoryPageBuilder page)
+    /// <summary>Returns the visible changes of a page, and the transaction after which they are complete.</summary>
+    public (Zxid Since, List<LoggedChange> Changes) Filter(HistoryPageBuilder page)
     {
-        var since = KnownSince(state) > page.Oldest ? KnownSince(state) : page.Oldest;
+        var since = caller.KnownSince(state) > page.Oldest ? caller.KnownSince(state) : page.Oldest;
         var visible = new List<LoggedChange>();
-        foreach (var change in page.Changes)
+        foreach (var change in page.Changes.Where(c => c.Zxid > since))
         {
             // A change of the ACL is judged by the new ACL.
             var at = change.Type == OpCode.SetAcl ? change.At with { Ordinal = change.At.Ordinal + 1 } : change.At;
-            var isDeletion = change.Type == OpCode.Delete;
-            if (change.Zxid > since
-                && OfChange(state, change.Path.Span, at, page.Top.Length, isDeletion) == ChangeVisibility.Visible)
+            var path = change.Path.Span;
+            if (OfChange(path, at, page.Top.Length, change.Type == OpCode.Delete) != ChangeVisibility.Visible)
             {
-                visible.Add(change.Acl is null || SeesAll
-                    ? change
-                    : change with { Acl = new AclList(change.Acl.Select(AclChecker.WithoutHash)) });
+                LastWithheld = change.Zxid;
+                LastGap = caller.IsRefused(state.Tree, path) ? LastGap : change.Zxid;
+            }
+            else if (change.Acl is null || (caller.Allows(change.Acl, Permissions.Admin)
+                && caller.Allows(state.AclHistory.Find(state.Tree, path, at, out _).Last, Permissions.Admin)))
+            {
+                visible.Add(change);
+            }
+            else
+            {
+                visible.Add(change with { Acl = new AclList(change.Acl.Select(AclChecker.WithoutHash)) });
             }
         }
 
         return (since, visible);
     }
+
+    /// <summary>
+    /// Returns the length of the nearest ancestor that hides a path, or −1. A parent that was opened later shows the
+    /// names that it has now, but not its former ones.
+    /// </summary>
+    private int RefusalOf(ReadOnlySpan<byte> path, Listing parent) =>
+        parent.IsAllowed && (parent.WasAllowed || state.Tree.TryFind(path, out _))
+            ? parent.RefusalAbove
+            : NodeStore.ParentPath(path).Length;
+
+    private Listing? ListingOf(ReadOnlySpan<byte> node, WatchEventPosition at)
+    {
+        Listing? known = null;
+        _unknown.Clear();
+        for (ReadOnlyMemory<byte> path = node.ToArray(); !path.IsEmpty;)
+        {
+            if (_listings.TryGetValue(path, out var cached) && cached.Until >= at)
+            {
+                known = cached;
+                break;
+            }
+
+            if ((_examinedBytes += path.Length) > MaxExaminedBytes)
+            {
+                return null;
+            }
+
+            _unknown.Push(path);
+            path = path[..(path.Length == 1 ? 0 : NodeStore.ParentPath(path.Span).Length)];
+        }
+
+        while (_unknown.TryPop(out var path))
+        {
+            var above = state.AclHistory.Find(state.Tree, path.Span, at, out var until);
+            _listings[path] = known = new Listing(
+                caller.MayRead(above.Now) && caller.MayRead(above.Last),
+                caller.MayRead(above.Then),
+                known is null ? -1 : RefusalOf(path.Span, known),
+                known is not null && known.Until < until ? known.Until : until);
+        }
+
+        return known;
+    }
+
+    /// <summary>Whether the caller may list a node and find it, for the events up to a position.</summary>
+    private sealed record Listing(bool IsAllowed, bool WasAllowed, int RefusalAbove, WatchEventPosition Until);
 }
 
 /// <summary>Whether a caller may see a past change.</summary>

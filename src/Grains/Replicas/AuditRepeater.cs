@@ -12,8 +12,8 @@ namespace GrainKeeper.Grains.Replicas;
 internal sealed class AuditRepeater : IAsyncDisposable
 {
     private const int MaxWaiting = 200_000;
-    private const int Portion = 500;
-    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(20);
+    private const int Portion = 200;
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan StopTimeout = TimeSpan.FromSeconds(5);
 
     private readonly Channel<AuditEntry> _waiting = Channel.CreateBounded<AuditEntry>(MaxWaiting);
@@ -29,7 +29,8 @@ internal sealed class AuditRepeater : IAsyncDisposable
     /// <summary>Queues entries. Beyond the limit, they are logged at once without identities.</summary>
     public void Add(IReadOnlyList<AuditEntry> entries)
     {
-        foreach (var entry in entries)
+        // The newest come first, because they are the most likely to be missing.
+        foreach (var entry in entries.Reverse())
         {
             if (!_waiting.Writer.TryWrite(entry))
             {

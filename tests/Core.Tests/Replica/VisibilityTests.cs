@@ -107,10 +107,23 @@ public sealed class VisibilityTests
         {
             Assert.Equal(700, acls.Since.Value);
             Assert.All(Enumerable.Range(701, 300), i => Assert.Equal(
-                (AclOf($"u{i}"), AclOf($"u{i}"), AclList.ReadOnly), acls.Find(tree, PathOf(i), new(new Zxid(i), 1))));
+                (AclOf($"u{i}"), AclOf($"u{i}"), AclList.ReadOnly),
+                acls.Find(tree, PathOf(i), new(new Zxid(i), 1), out _)));
         }
 
         static byte[] PathOf(int i) => Encoding.UTF8.GetBytes(i % 3 == 0 ? $"/once{i}" : "/often");
+    }
+
+    [Fact]
+    public void History_of_a_deep_node_examines_its_ancestors_once_and_so_stays_within_the_limit()
+    {
+        var path = string.Empty;
+        for (var i = 0; i < 300; i++)
+        {
+            _writer.Create(path += "/a-name-of-20-letters");
+        }
+
+        Assert.Equal(300, History("bob", "/").Count);
     }
 
     private static Credentials CredentialsOf(string user) =>

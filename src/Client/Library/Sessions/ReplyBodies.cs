@@ -125,7 +125,8 @@ internal static class ReplyBodies
             }
         }
 
-        return new HistoryPage(since, position, last, changes);
+        var (withheld, gap) = reader.Remaining > 0 ? (reader.ReadLong(), reader.ReadLong()) : (0, 0);
+        return new HistoryPage(since, position, last, changes) { LastWithheld = withheld, LastGap = gap };
     }
 
     internal static NodeAcl Acl(ref JuteReader reader)

@@ -59,18 +59,22 @@ internal sealed class AclHistory(Zxid since, int max = 250_000) : ITreeChangeLis
 
     /// <summary>
     /// Returns the ACL that a node had at an event after <see cref="Since"/>, its last ACL, and the present ACL of its
-    /// path. If the node was public when it was deleted, the last ACL may be that of a successor.
+    /// path. If the node was public when it was deleted, the last ACL may be that of a successor. The result is the
+    /// same for all events up to <paramref name="until"/>.
     /// </summary>
-    public (AclList Then, AclList Last, AclList Now) Find(DataTree tree, ReadOnlySpan<byte> path, WatchEventPosition at)
+    public (AclList Then, AclList Last, AclList Now) Find(
+        DataTree tree, ReadOnlySpan<byte> path, WatchEventPosition at, out WatchEventPosition until)
     {
         var now = tree.TryFind(path, out var node) ? node.Acl : AclList.ReadOnly;
         var newest = NewestOf(path);
         if (newest < 0 || _entries[newest].Until < at)
         {
+            until = WatchEventPosition.After(tree.LastApplied);
             return (now, now, now);
         }
 
         var then = _entries[FindFirst(newest, at, static (e, position) => e.Until >= position)];
+        until = then.Until;
         var generation = then.Generation - (then.EndsGeneration ? 1 : 0);
         var last = _entries[newest].Generation == generation
             ? now

@@ -13,14 +13,12 @@ namespace GrainKeeper.Core.Replica.Events;
 /// Writes them one after another, up to a limit.
 /// </summary>
 /// <param name="after">Events up to this position are omitted.</param>
-/// <param name="state">The present state.</param>
 /// <param name="visibility">What the client may see.</param>
 /// <param name="maxEvents">The maximum number of events.</param>
 /// <param name="maxBytes">The number of bytes after which no more events are written.</param>
 /// <param name="output">Receives the events.</param>
 internal sealed class EventReplay(
-    WatchEventPosition after, ReplicaState state, Visibility visibility, int maxEvents, int maxBytes, ByteBuffer output)
-    : IWatchSink
+    WatchEventPosition after, PastVisibility visibility, int maxEvents, int maxBytes, ByteBuffer output) : IWatchSink
 {
     private const long Watcher = 1;
     private readonly int _start = output.Length;
@@ -127,13 +125,19 @@ internal sealed class EventReplay(
 
     private bool IsVisible(WatchEventType type, ReadOnlySpan<byte> path, WatchEventPosition at)
     {
-        var watched = path;
-        while (watched.Length > 1 && !_watches!.Contains(Watcher, watched, WatcherType.Any))
+        var isDeletion = type == WatchEventType.NodeDeleted;
+        var result = visibility.OfChange(path, at, supplied: 1, isDeletion);
+        if (result == ChangeVisibility.Unlisted)
         {
-            watched = NodeStore.ParentPath(watched);
+            var watched = path;
+            while (watched.Length > 1 && !_watches!.Contains(Watcher, watched, WatcherType.Any))
+            {
+                watched = NodeStore.ParentPath(watched);
+            }
+
+            result = visibility.OfChange(path, at, watched.Length, isDeletion);
         }
 
-        var result = visibility.OfChange(state, path, at, watched.Length, type == WatchEventType.NodeDeleted);
         HasGap |= result == ChangeVisibility.Unlisted;
         return result == ChangeVisibility.Visible;
     }

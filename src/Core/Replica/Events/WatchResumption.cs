@@ -141,8 +141,7 @@ internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog
         writer.WriteInt(0);
         var replay = new EventReplay(
             request.Zxid < 0 ? WatchEventPosition.After(state.LastApplied) : PositionOf(request),
-            state,
-            VisibilityOf(client),
+            new PastVisibility(state, VisibilityOf(client)),
             request.MostEvents,
             MaxEventBytes,
             output);

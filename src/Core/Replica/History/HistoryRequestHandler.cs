@@ -103,7 +103,8 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
     private void Answer(ConnectedClient client, int xid, HistoryPageBuilder page)
     {
         var visibility = new Visibility(client.Credentials, skipAcl);
-        var (since, visible) = visibility.Filter(state, page);
+        var past = new PastVisibility(state, visibility);
+        var (since, visible) = past.Filter(page);
         var output = connections.BeginFrame(client, out var start);
         var writer = new JuteWriter(output);
         new ReplyHeader(xid, state.LastApplied.Value, ErrorCode.Ok).Write(writer);
@@ -124,6 +125,8 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
             writer.WriteBool(change.DataIsNull);
         }
 
+        writer.WriteLong(past.LastWithheld.Value);
+        writer.WriteLong(past.LastGap.Value);
         ConnectedClients.EndFrame(output, start);
     }
 

@@ -201,7 +201,7 @@ public sealed class ReplicaQueries
     /// <param name="who">The user.</param>
     public HistoryReport FilterHistory(HistoryPageBuilder page, Credentials who)
     {
-        var (since, changes) = new Visibility(who, _skipAcl).Filter(_state, page);
+        var (since, changes) = new PastVisibility(_state, new Visibility(who, _skipAcl)).Filter(page);
         return new HistoryReport(true, since, page.Position, _state.LastApplied, changes);
     }
 
