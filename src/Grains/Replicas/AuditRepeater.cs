@@ -12,13 +12,15 @@ namespace GrainKeeper.Grains.Replicas;
 internal sealed class AuditRepeater : IAsyncDisposable
 {
     private const int MaxWaiting = 200_000;
-    private const int Portion = 200;
+    private const int Portion = 500;
+    private const int LinesPerPause = 50;
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan StopTimeout = TimeSpan.FromSeconds(5);
 
     private readonly Channel<AuditEntry> _waiting = Channel.CreateBounded<AuditEntry>(MaxWaiting);
     private readonly ILogger _log;
     private readonly Task _writing;
+    private volatile bool _isStopping;
 
     public AuditRepeater(ClientJournal journal, ILogger log)
     {
@@ -42,6 +44,7 @@ internal sealed class AuditRepeater : IAsyncDisposable
     /// <summary>Logs the queued entries, unless the disk hangs.</summary>
     public async ValueTask DisposeAsync()
     {
+        _isStopping = true;
         _waiting.Writer.TryComplete();
         await Task.WhenAny(_writing, Task.Delay(StopTimeout));
     }
@@ -62,9 +65,11 @@ internal sealed class AuditRepeater : IAsyncDisposable
             for (var i = 0; i < entries.Count; i++)
             {
                 _log.LogInformation("{Entry}", entries[i].WithClient(clients?[i]));
+                if (i % LinesPerPause == LinesPerPause - 1 && !_isStopping)
+                {
+                    await Task.Delay(Pause);
+                }
             }
-
-            await Task.Delay(Pause);
         }
     }
 }

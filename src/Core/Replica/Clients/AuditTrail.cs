@@ -57,10 +57,15 @@ internal sealed class AuditTrail(ReplicaOptions options, ReplicaState state, Rec
         foreach (var entry in entries)
         {
             // The coordinator logs a commit with its caller. Only one of this leadership is known to be alive.
-            var isDue = entry.Operation == Commit && TransactionId.TryParse(entry.Transaction, out var id)
-                ? leads && (id.Home != options.Tree || id.Incarnation != txn.Zxid.Epoch.Value)
-                : isOwn && header.Type != OpCode.CloseSession;
-            _backlog.Add(entry, header.Time, isDue);
+            if (leads && entry.Operation == Commit && TransactionId.TryParse(entry.Transaction, out var id)
+                && (id.Home != options.Tree || id.Incarnation != txn.Zxid.Epoch.Value))
+            {
+                _noted.Add(entry);
+            }
+            else
+            {
+                _backlog.Add(entry, header.Time, isDue: isOwn && header.Type != OpCode.CloseSession);
+            }
         }
     }
 
