@@ -113,6 +113,7 @@ internal sealed class TransactionTicketSigner(
 
     private volatile Names? _names;
     private volatile bool _hasSealedWithoutHistory;
+    private readonly PooledHmac _hmac = new(secret);
 
     /// <summary>The name with the identity of an original history; null for any other history.</summary>
     private string? NameOfHistory
@@ -165,7 +166,7 @@ internal sealed class TransactionTicketSigner(
         // A detached standby may have the name and the secret of its original, and allocates ids of its own.
         var copy = ensemble?.Invoke().Lineage.Copy is { } number and not 0 ? $"\0{number:x}" : string.Empty;
         var text = string.Create(CultureInfo.InvariantCulture, $"{Purpose}\0{name}\0{transaction}\0{until}{copy}");
-        return HMACSHA256.HashData(secret.Span, Encoding.UTF8.GetBytes(text));
+        return _hmac.Sign(Encoding.UTF8.GetBytes(text));
     }
 
     private sealed record Names(string? OfHistory, long Until);

@@ -15,6 +15,8 @@ internal sealed class ParticipantCallSigner(ReadOnlyMemory<byte> secret, string 
     private const string Purpose = "GrainKeeper participant 1";
     private const string Keeping = "GrainKeeper keeping 1";
 
+    private readonly PooledHmac _hmac = new(secret);
+
     /// <summary>
     /// Creates the signed header of a call about one transaction. If <paramref name="transaction"/> is empty, the call
     /// concerns all transactions of the participant.
@@ -38,6 +40,6 @@ internal sealed class ParticipantCallSigner(ReadOnlyMemory<byte> secret, string 
         }
 
         writer.Flush();
-        return HMACSHA256.HashData(secret.Span, text.GetBuffer().AsSpan(0, (int)text.Length));
+        return _hmac.Sign(text.GetBuffer().AsSpan(0, (int)text.Length));
     }
 }
