@@ -11,6 +11,7 @@ using Microsoft.AspNetCore.Builder;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
+using Orleans.Core.Internal;
 using Orleans.GrainDirectory;
 
 namespace GrainKeeper.Orleans.Tests;
@@ -64,6 +65,18 @@ public sealed class ParticipantGrainTests(ParticipantSilo silo) : IClassFixture<
     }
 
     [Fact]
+    public async Task Members_with_initializers_keep_their_committed_values_in_the_next_activation()
+    {
+        var grain = Grains.GetGrain<IParticipantGrain<Diary>>("zero");
+        await CommitAsync(t => t.Grain("zero", new Append(1)));
+        await grain.ReadAsync();
+        await grain.Cast<IGrainManagementExtension>().DeactivateOnIdle();
+
+        var state = await grain.ReadAsync();
+        Assert.Equal(("x", 0, "first"), (state.Text, state.FreePages, Assert.Single(state.Titles)));
+    }
+
+    [Fact]
     public async Task Operation_that_throws_or_is_malformed_changes_nothing()
     {
         var thrown = await AbortAsync(t => t.Grain("wrong", new Append(-1)));
@@ -81,8 +94,8 @@ public sealed class ParticipantGrainTests(ParticipantSilo silo) : IClassFixture<
     [InlineData(false)]
     public async Task State_that_would_outgrow_its_node_gets_a_No(bool isTyped)
     {
-        await CommitAsync(t => Add(t, 600_000));
-        Assert.Contains("stores at most", await AbortAsync(t => Add(t, 600_000)), StringComparison.Ordinal);
+        await CommitAsync(t => Add(t, 300_000));
+        Assert.Contains("stores at most", await AbortAsync(t => Add(t, 300_000)), StringComparison.Ordinal);
         await CommitAsync(t => Add(t, 1));
 
         TransactionBuilder Add(TransactionBuilder transaction, int length) => isTyped
@@ -129,6 +142,24 @@ public sealed class ParticipantGrainTests(ParticipantSilo silo) : IClassFixture<
             await host.StartAsync();
         });
         Assert.StartsWith("DiaryGrain needs the grain storage 'vault'", error.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Read_during_the_activation_fails_at_once_instead_of_blocking_a_later_commit()
+    {
+        var error = await Assert.ThrowsAnyAsync<Exception>(() => LengthAsync("eager"));
+        Assert.Contains("does not deliver during OnActivateAsync", error.ToString(), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Operation_that_loses_values_or_has_no_valid_kind_is_refused_by_the_client()
+    {
+        var transaction = await Transactions.BeginAsync();
+        var lossy = Assert.Throws<ArgumentException>(() => transaction.Grain("a", new Lossy { Amounts = { 30 } }));
+        var unnamed = Assert.Throws<ArgumentException>(() => transaction.Grain("a", new List<int>()));
+
+        Assert.StartsWith("Lossy loses values in JSON", lossy.Message, StringComparison.Ordinal);
+        Assert.Contains("[ParticipantKind]", unnamed.Message, StringComparison.Ordinal);
     }
 
     private async Task<int> LengthAsync(string key) =>
@@ -181,6 +212,7 @@ public sealed class ParticipantSilo : IAsyncLifetime, IDisposable
         var ports = LoopbackPorts.Take(2);
         builder.Logging.ClearProviders();
         builder.Configuration["GrainKeeper:ConnectTimeout"] = "60s";
+        builder.Configuration["GrainKeeperServer:jute.maxbuffer"] = "500000";
         builder.AddGrainKeeperServer(configure: s =>
             (s["id"], s["server.1"], s.DataDirectory) = ("1", $"127.0.0.1:{ports[0]}:{ports[1]}", directory.Path));
         builder.AddGrainKeeperClient();
@@ -196,6 +228,12 @@ public sealed class Diary
 {
     [Id(0)]
     public string Text { get; set; } = string.Empty;
+
+    [Id(1)]
+    public int FreePages { get; internal set; } = 1;
+
+    [Id(2)]
+    public List<string> Titles { get; } = ["first"];
 }
 
 [ParticipantKind("diary"), JsonDerivedType(typeof(Append), "append"), JsonDerivedType(typeof(Erase), "erase")]
@@ -205,9 +243,17 @@ public sealed record Append(int Length) : DiaryChange;
 
 public sealed record Erase(int Length) : DiaryChange;
 
+public sealed class Lossy
+{
+    public List<int> Amounts { get; } = [];
+}
+
 public sealed class DiaryGrain : ParticipantGrain<Diary, DiaryChange>
 {
     public static GrainId IdOf(string key) => new(GrainType.Create("diary"), IdSpan.Create(key));
+
+    public override Task OnActivateAsync(CancellationToken cancellationToken) =>
+        GrainContext.GrainId == IdOf("eager") ? ReadAsync() : Task.CompletedTask;
 
     protected override OperationVote Apply(Diary state, DiaryChange operation)
     {
@@ -216,6 +262,7 @@ public sealed class DiaryGrain : ParticipantGrain<Diary, DiaryChange>
             return OperationVote.No("too short");
         }
 
+        state.FreePages--;
         state.Text = operation is Append append
             ? state.Text + new string('x', append.Length)
             : state.Text[((Erase)operation).Length..];

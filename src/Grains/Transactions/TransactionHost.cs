@@ -20,7 +20,7 @@ internal sealed class TransactionHost : IAsyncDisposable
     private readonly SerialExecutor _executor;
     private readonly InputBudget _budget;
     private readonly CancellationTokenSource _stopping = new();
-    private volatile TaskCompletionSource? _leadership;
+    private volatile CancellationTokenSource? _leadership;
     private long _skipped;
 
     public TransactionHost(TransactionHostContext context)
@@ -53,8 +53,8 @@ internal sealed class TransactionHost : IAsyncDisposable
     /// <summary>The present incarnation; null while the log belongs to another server. Only in the executor.</summary>
     public HostIncarnation? Incarnation { get; private set; }
 
-    /// <summary>Completes when the present incarnation ends; null without one. Thread-safe.</summary>
-    public Task? Leadership => _leadership?.Task;
+    /// <summary>Cancelled when the present incarnation ends; null without one. Thread-safe.</summary>
+    public CancellationToken? Leadership => _leadership?.Token;
 
     /// <summary>The number of participants that fail to carry out a decision. Thread-safe.</summary>
     public int FailingParticipants => Incarnation?.FailingRoles ?? 0;
@@ -211,7 +211,7 @@ internal sealed class TransactionHost : IAsyncDisposable
     private void Start(HostIncarnation incarnation, IReadOnlyList<StoredTransactionRole> stored)
     {
         Incarnation = incarnation;
-        _leadership = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        _leadership = new();
         Context.LeadershipStarted?.Invoke(this, incarnation.Number);
         var count = stored.Count + incarnation.Remembered.Count;
         incarnation.Start(stored);
@@ -244,7 +244,7 @@ internal sealed class TransactionHost : IAsyncDisposable
 
         Incarnation = null;
         incarnation.End();
-        Interlocked.Exchange(ref _leadership, null)?.SetResult();
+        Interlocked.Exchange(ref _leadership, null)?.CancelAsync().Ignore();
         Context.LeadershipEnded?.Invoke(incarnation.Number);
     }
 

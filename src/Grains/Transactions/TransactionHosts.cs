@@ -20,6 +20,9 @@ namespace GrainKeeper.Grains.Transactions;
 /// </summary>
 internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, IAsyncDisposable
 {
+    /// <summary>The peers' features are computed at most once in this many milliseconds.</summary>
+    private const int FeaturesInterval = 100;
+
     private readonly ConcurrentDictionary<string, TransactionHost> _hosts = new(StringComparer.Ordinal);
     private readonly Lock _gate = new();
 
@@ -34,6 +37,8 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     private TransactionHost? _acceptor;
     private AcceptorLog? _acceptorLog;
     private bool _stopped;
+    private volatile bool _allowsWatermarks;
+    private long _featuresDue;
 
     public TransactionHosts(
         GrainKeeperServerOptions options,
@@ -76,6 +81,21 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     public bool IsAcceptorNearlyFull => _options.Transactions.MaxParties is var limit
         && (_acceptor?.RoleCount >= limit - Math.Min(limit / 4, 1_000)
             || _trees.Capacity.Transactions.IsFull(TransactionStage.Begin));
+
+    /// <summary>Whether all servers have <see cref="PeerFeature.GrainWatermarks"/>. Thread-safe.</summary>
+    public bool AllowsWatermarks
+    {
+        get
+        {
+            if (Environment.TickCount64 is var now && now >= Volatile.Read(ref _featuresDue))
+            {
+                _allowsWatermarks = _liveness.Features.Allows(PeerFeature.GrainWatermarks);
+                Volatile.Write(ref _featuresDue, now + FeaturesInterval);
+            }
+
+            return _allowsWatermarks;
+        }
+    }
 
     /// <summary>All hosts of transaction roles on this server.</summary>
     public IReadOnlyList<TransactionHost> Hosts => [.. _hosts.Values, .. _acceptor is { } acceptor ? new[] { acceptor } : []];

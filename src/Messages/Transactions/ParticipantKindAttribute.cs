@@ -37,7 +37,12 @@ internal sealed record OperationFormat(string Kind, Type Type)
         UnmappedMemberHandling = JsonUnmappedMemberHandling.Disallow,
     };
 
+    /// <summary>Whether a name is valid for a kind of grains.</summary>
+    public static bool IsKind(string name) => name is { Length: >= 1 and <= 30 } and not ("tree" or "postgres")
+        && name.All(c => char.IsAsciiLetterOrDigit(c) || c == '-');
+
     /// <summary>Returns the format of a type.</summary>
+    /// <exception cref="ArgumentException">The type cannot be an operation.</exception>
     public static OperationFormat Of(Type operation) => Known.GetOrAdd(operation, static type =>
     {
         for (var parent = type.BaseType; parent is not null; parent = parent.BaseType)
@@ -45,12 +50,33 @@ internal sealed record OperationFormat(string Kind, Type Type)
             type = parent.IsDefined(typeof(JsonDerivedTypeAttribute), inherit: false) ? parent : type;
         }
 
-        return new(type.GetCustomAttribute<ParticipantKindAttribute>(inherit: false)?.Kind ?? type.Name, type);
+        if (type.IsInterface || (type.IsAbstract && !type.IsDefined(typeof(JsonDerivedTypeAttribute), inherit: false)))
+        {
+            throw new ArgumentException(
+                $"{type.Name} cannot be an operation: use a record, or an abstract one with [JsonDerivedType]");
+        }
+
+        var kind = type.GetCustomAttribute<ParticipantKindAttribute>(inherit: false)?.Kind ?? type.Name;
+        return IsKind(kind) ? new(kind, type) : throw new ArgumentException(
+            $"'{kind}' cannot name a kind of participants: give {type.Name} a [ParticipantKind] of 1 to 30 letters, "
+            + "digits and '-'");
     });
 
     /// <summary>Encodes an operation.</summary>
+    /// <exception cref="ArgumentException">The grain would receive other values.</exception>
     [RequiresUnreferencedCode(UsesReflection), RequiresDynamicCode(UsesReflection)]
-    public byte[] Encode(object operation) => JsonSerializer.SerializeToUtf8Bytes(operation, Type, Json);
+    public byte[] Encode(object operation)
+    {
+        var sent = JsonSerializer.SerializeToUtf8Bytes(operation, Type, Json);
+        var received = JsonSerializer.SerializeToUtf8Bytes(Decode(sent), Type, Json);
+        return sent.AsSpan().SequenceEqual(received)
+            || JsonElement.DeepEquals(JsonElement.Parse(sent), JsonElement.Parse(received))
+            ? sent
+            : throw new ArgumentException(
+                $"{operation.GetType().Name} loses values in JSON: give each member a public setter, or a parameter "
+                    + "of the constructor",
+                nameof(operation));
+    }
 
     /// <summary>Decodes an operation.</summary>
     /// <exception cref="JsonException">The bytes are no such operation.</exception>

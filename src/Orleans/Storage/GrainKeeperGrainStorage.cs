@@ -1,3 +1,5 @@
+using System.Globalization;
+using GrainKeeper.Client;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Orleans.Nodes;
 using Microsoft.Extensions.Logging;
@@ -29,6 +31,8 @@ internal sealed class GrainKeeperGrainStorage(
     private readonly NodeTable _table = new(nodes, $"storage-{NodeNameEncoder.Of(name)}", hasLargeEntries: true);
 
     private int _warned;
+    private int _serverLimit = int.MaxValue;
+    private long _serverLimitDue;
 
     public void Participate(ISiloLifecycle lifecycle) => nodes.ConnectAtSiloStart(lifecycle, $"{nameof(GrainKeeperGrainStorage)} {name}");
 
@@ -37,7 +41,8 @@ internal sealed class GrainKeeperGrainStorage(
         if (ParticipantOf<T>(grainId) is { } participant)
         {
             var writer = WriterOf<T>(stateName, grainId);
-            participant.Verify = state => Serialize(stateName, grainId, state, writer);
+            var limit = Math.Min(nodes.MaxRequestSize, await ReadServerLimitAsync());
+            participant.Verify = state => Serialize(stateName, grainId, state, writer, limit);
         }
 
         var entry = await _table.ReadAsync(EntryKey.Of(grainId, stateName));
@@ -49,7 +54,10 @@ internal sealed class GrainKeeperGrainStorage(
     public async Task WriteStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState)
     {
         var writer = WriterOf<T>(stateName, grainId);
-        var data = Serialize(stateName, grainId, grainState.State, writer);
+
+        // A participant repeats its write, and each request that is too large would close the shared connection.
+        var limit = Math.Min(nodes.MaxRequestSize, ParticipantOf<T>(grainId) is null ? int.MaxValue : _serverLimit);
+        var data = Serialize(stateName, grainId, grainState.State, writer, limit);
         var key = EntryKey.Of(grainId, stateName);
         var written = grainState.ETag is null
             ? await _table.CreateAsync(key, data, writer)
@@ -88,10 +96,24 @@ internal sealed class GrainKeeperGrainStorage(
         grainState.RecordExists = false;
     }
 
-    private ReadOnlyMemory<byte> Serialize<T>(string stateName, GrainId grainId, T state, GrainRegistration? writer)
+    /// <summary>Returns the servers' <c>jute.maxbuffer</c>, which is read at most once a minute.</summary>
+    private async ValueTask<int> ReadServerLimitAsync()
+    {
+        if (Environment.TickCount64 >= Volatile.Read(ref _serverLimitDue) && nodes.Client is GrainKeeperClient client)
+        {
+            var text = (await client.ReadSettingsAsync(CancellationToken.None)).GetValueOrDefault("jute.maxbuffer");
+            _serverLimit = int.TryParse(text, CultureInfo.InvariantCulture, out var limit) ? limit : int.MaxValue;
+            Volatile.Write(ref _serverLimitDue, Environment.TickCount64 + TimeSpan.MillisecondsPerMinute);
+        }
+
+        return _serverLimit;
+    }
+
+    private ReadOnlyMemory<byte> Serialize<T>(
+        string stateName, GrainId grainId, T state, GrainRegistration? writer, int limit)
     {
         var data = options.GrainStorageSerializer.Serialize(state).ToMemory();
-        var max = nodes.MaxRequestSize - (writer is null ? RequestOverhead : 2 * RequestOverhead);
+        var max = limit - (writer is null ? RequestOverhead : 2 * RequestOverhead);
         if (data.Length > max)
         {
             throw new OrleansException(

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Globalization;
+using System.Text.Json;
 using GrainKeeper.Grains.Transactions.Participants;
 using Orleans;
 using Orleans.Runtime;
@@ -12,9 +13,11 @@ internal sealed class SharedGrainStorage : IGrainStorage
 {
     public const string Name = "shared";
 
-    private readonly ConcurrentDictionary<GrainId, (int Version, int Balance, string[] Finished)> _rows = [];
+    private readonly ConcurrentDictionary<GrainId, (int Version, string Json)> _rows = [];
 
-    public IReadOnlyDictionary<string, int> Balances => _rows.ToDictionary(r => r.Key.Key.ToString()!, r => r.Value.Balance);
+    public IReadOnlyDictionary<string, int> Balances => _rows.ToDictionary(
+        r => r.Key.Key.ToString()!,
+        r => JsonSerializer.Deserialize<ParticipantRecord<Account>>(r.Value.Json)!.State.Balance);
 
     /// <summary>Called before each access with the account and whether it is a write. It can delay the access, or make it fail.</summary>
     public Func<string, bool, Task> BeforeAccess { get; set; } = (_, _) => Task.CompletedTask;
@@ -24,15 +27,12 @@ internal sealed class SharedGrainStorage : IGrainStorage
         await BeforeAccess(grainId.Key.ToString()!, false);
         grainState.RecordExists = _rows.TryGetValue(grainId, out var row);
         grainState.ETag = grainState.RecordExists ? row.Version.ToString(CultureInfo.InvariantCulture) : null;
-        grainState.State = (T)(object)(grainState.RecordExists
-            ? new ParticipantRecord<Account> { State = new Account { Balance = row.Balance }, Finished = [.. row.Finished] }
-            : new ParticipantRecord<Account>());
+        grainState.State = JsonSerializer.Deserialize<T>(row.Json ?? "{}")!;
     }
 
     public async Task WriteStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState)
     {
         await BeforeAccess(grainId.Key.ToString()!, true);
-        var record = (ParticipantRecord<Account>)(object)grainState.State!;
         lock (_rows)
         {
             var stored = _rows.TryGetValue(grainId, out var row) ? row.Version.ToString(CultureInfo.InvariantCulture) : null;
@@ -41,7 +41,7 @@ internal sealed class SharedGrainStorage : IGrainStorage
                 throw new InconsistentStateException($"stored {stored}, written over {grainState.ETag}");
             }
 
-            _rows[grainId] = (row.Version + 1, record.State.Balance, [.. record.Finished]);
+            _rows[grainId] = (row.Version + 1, JsonSerializer.Serialize(grainState.State));
             grainState.ETag = (row.Version + 1).ToString(CultureInfo.InvariantCulture);
             grainState.RecordExists = true;
         }

@@ -10,7 +10,9 @@ public static class GrainOperationExtensions
     /// <param name="transaction">The transaction.</param>
     /// <param name="key">The grain's key: any string.</param>
     /// <param name="operation">The operation, which is sent as JSON. Its type selects the grain's class.</param>
-    /// <exception cref="ArgumentException">The grain was already added, or key and operation are too large.</exception>
+    /// <exception cref="ArgumentException">
+    /// The grain was already added, the operation loses values in JSON, or key and operation are too large.
+    /// </exception>
     /// <exception cref="InvalidOperationException">The transaction was already submitted.</exception>
     [RequiresUnreferencedCode(OperationFormat.UsesReflection), RequiresDynamicCode(OperationFormat.UsesReflection)]
     public static TransactionBuilder Grain(this TransactionBuilder transaction, string key, object operation)

@@ -3,8 +3,6 @@ using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Grains;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Placement;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
@@ -28,7 +26,6 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
     private readonly IParticipantCode _code;
     private readonly TransactionHosts _servers;
     private readonly ParticipantCallSigner _signer;
-    private readonly IPeerLiveness _peers;
     private readonly DeepCopier _copier;
     private readonly ILogger _logger;
     private readonly ParticipantActivation _core;
@@ -47,7 +44,6 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
         var services = context.ActivationServices;
         _servers = services.GetRequiredService<TransactionHosts>();
         _signer = services.GetRequiredService<ParticipantCallSigner>();
-        _peers = services.GetRequiredService<IPeerLiveness>();
         _copier = services.GetRequiredService<DeepCopier>();
         _logger = services.GetRequiredService<ILogger<TransactionHosts>>();
         _core = new ParticipantActivation(participant.Name, this, (int)_servers.CallTimeout.TotalMilliseconds);
@@ -62,7 +58,7 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
     public List<string> Finished => _storage.State.Finished;
 
     /// <inheritdoc/>
-    public bool MayCompact => _peers.Features.Allows(PeerFeature.GrainWatermarks);
+    public bool MayCompact => _servers.AllowsWatermarks;
 
     /// <inheritdoc/>
     public Guid CreateClaim() => Guid.NewGuid();
@@ -201,6 +197,20 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
     private void Deactivate() =>
         _context.Deactivate(new(DeactivationReasonCode.ApplicationRequested, "The participant's claim has ended."));
 
+    /// <summary>Runs an action once the activation is complete. Orleans counts that as a use of the grain.</summary>
+    private void RunAsTimer(Action action)
+    {
+        IGrainTimer? timer = null;
+        timer = ((IGrainBase)_context.GrainInstance!).RegisterGrainTimer(
+            () =>
+            {
+                action();
+                timer!.Dispose();
+                return Task.CompletedTask;
+            },
+            new(TimeSpan.Zero, Timeout.InfiniteTimeSpan) { KeepAlive = true, Interleave = true });
+    }
+
     private async Task ContinueAsync(Task<ActivationInput> operation)
     {
         await ((Task)operation).ConfigureAwait(AfterStep);
@@ -236,20 +246,12 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
 
             if (_servers.HostOf(tree)?.Leadership is { } leadership)
             {
-                ended = Task.WhenAny(ended, leadership);
+                ended = ended.WaitAsync(leadership);
             }
             else if (!ended.IsCompleted)
             {
-                // The caller had an old address. Its call still runs, on a state that was just read. A timer
-                // does not fire before the activation is complete.
-                ((IGrainBase)_context.GrainInstance!).RegisterGrainTimer(
-                    () =>
-                    {
-                        Deactivate();
-                        return Task.CompletedTask;
-                    },
-                    TimeSpan.Zero,
-                    Timeout.InfiniteTimeSpan);
+                // The caller had an old address. Its call still runs, on a state that was just read.
+                RunAsTimer(Deactivate);
             }
         }
 
@@ -278,14 +280,20 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
 
     private async Task<ActivationInput> ClaimAsync(ClaimRequest request)
     {
-        if (_servers.ParticipantRegistry.LogTreeOf(_participant) is not { } tree
-            || _servers.LeaderOf(tree) is not { } leader)
-        {
-            return Unavailable("its kind is not registered on this server, or its log tree has no leader");
-        }
-
         try
         {
+            if (request is { Held.Count: > 0, NeedsBarrier: false })
+            {
+                // A locked grain must not be collected, because its own methods may rely on the holder.
+                RunAsTimer(static () => { });
+            }
+
+            if (_servers.ParticipantRegistry.LogTreeOf(_participant) is not { } tree
+                || _servers.LeaderOf(tree) is not { } leader)
+            {
+                return Unavailable("its kind is not registered on this server, or its log tree has no leader");
+            }
+
             var answer = _context.ActivationServices.GetRequiredService<IGrainFactory>()
                 .GetGrain<ITransactionGrain>(ServerGrainKey.Format(tree, leader))
                 .HoldTransactions(request.ToMessage(_signer.Call(_participant.Name, string.Empty)));

@@ -2,6 +2,7 @@ using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using Microsoft.Extensions.DependencyInjection;
 using Orleans.Core;
+using Orleans.Serialization;
 
 namespace GrainKeeper.Grains.Transactions.Participants;
 
@@ -13,7 +14,7 @@ namespace GrainKeeper.Grains.Transactions.Participants;
 /// <typeparam name="TState">The state, with <c>[GenerateSerializer]</c> and an <c>[Id]</c> on each member.</typeparam>
 /// <typeparam name="TOperation">The operation, which clients send as JSON.</typeparam>
 public abstract class ParticipantGrain<TState, TOperation>
-    : Grain, IParticipantGrain<TState>, ITransactionParticipant, IParticipantCode
+    : Grain, IGrainBase, IParticipantGrain<TState>, ITransactionParticipant, IParticipantCode
     where TState : class, new()
     where TOperation : notnull
 {
@@ -21,15 +22,21 @@ public abstract class ParticipantGrain<TState, TOperation>
 
     private static readonly OperationFormat Format = OperationFormat.Of(typeof(TOperation));
 
-    private ParticipantDriver<TState>? _driver;
-    private StateStorageBridge<ParticipantRecord<TState>> _storage = null!;
+    private ParticipantDriver<EncodedState>? _driver;
+    private StateStorageBridge<ParticipantRecord<EncodedState>> _storage = null!;
+    private Serializer<TState> _serializer = null!;
     private string _name = string.Empty;
-    private (string Transaction, TState Before, TState After)? _trial;
+    private (string Transaction, EncodedState Before, EncodedState After)? _trial;
+    private bool _isActivating;
 
-    private ParticipantDriver<TState> Driver => _driver ??= CreateDriver();
+    private ParticipantDriver<EncodedState> Driver => _driver ??= CreateDriver();
 
     /// <inheritdoc/>
-    public Task<TState> ReadAsync() => Driver.ReadAsync();
+    public async Task<TState> ReadAsync() => !_isActivating
+        ? Decode(await Driver.ReadAsync())
+        : throw new InvalidOperationException(
+            "ReadAsync may wait for a commit, which Orleans does not deliver during OnActivateAsync: call it in the "
+            + "grain's methods instead");
 
     /// <inheritdoc/>
     public Task<ParticipantAnswer> PrepareTransaction(
@@ -43,33 +50,38 @@ public abstract class ParticipantGrain<TState, TOperation>
     public Task UndoTransaction(ParticipantCall call, byte[] undo) => Driver.FinishAsync(call, Decision.Abort, []);
 
     /// <inheritdoc/>
+    async Task IGrainBase.OnActivateAsync(CancellationToken token)
+    {
+        _isActivating = true;
+        await OnActivateAsync(token);
+        _isActivating = false;
+    }
+
+    /// <inheritdoc/>
     ParticipantVote IParticipantCode.Vote(string transaction, ReadOnlyMemory<byte> operations)
     {
-        var copy = Driver.CopyState();
-        if (Run(copy, operations) is { } refusal)
+        if (Run(operations, out var next) is { } refusal)
         {
             return ParticipantVote.No(refusal);
         }
 
-        Driver.VerifyStorable(transaction, copy);
-        _trial = (transaction, _storage.State.State, copy);
+        Driver.VerifyStorable(transaction, next);
+        _trial = (transaction, _storage.State.State, next);
         return ParticipantVote.Yes(operations);
     }
 
     /// <inheritdoc/>
     void IParticipantCode.CarryOut(string transaction, Decision decision, ReadOnlyMemory<byte> data)
     {
-        (var record, var trial, _trial) = (_storage.State, _trial, null);
-        if (trial is var (id, before, after) && id == transaction && ReferenceEquals(before, record.State))
-        {
-            record.State = after;
-        }
-        else if (Run(record.State, data) is { } refusal)
+        var (id, before, next) = _trial.GetValueOrDefault();
+        if ((id != transaction || before != _storage.State.State) && Run(data, out next) is { } refusal)
         {
             throw new InvalidOperationException(
                 $"{GetType().Name}.Apply refuses an operation that it has accepted before ({refusal}): its result may "
                 + "depend only on the state and the operation");
         }
+
+        (_storage.State.State, _trial) = (next, null);
     }
 
     /// <summary>
@@ -81,18 +93,39 @@ public abstract class ParticipantGrain<TState, TOperation>
     /// <param name="operation">The operation.</param>
     protected abstract OperationVote Apply(TState state, TOperation operation);
 
-    private string? Run(TState state, ReadOnlyMemory<byte> payload) =>
-        Apply(state, (TOperation)Format.Decode(GrainKeys.Split(_name, payload).Operation.Span)).Refusal;
+    /// <summary>Applies an operation to a copy of the state, and returns the refusal or null.</summary>
+    private string? Run(ReadOnlyMemory<byte> payload, out EncodedState next)
+    {
+        var state = Decode(_storage.State.State);
+        var refusal = Apply(state, (TOperation)Format.Decode(GrainKeys.Split(_name, payload).Operation.Span)).Refusal;
+        next = refusal is null ? new() { Data = _serializer.SerializeToArray(state) } : _storage.State.State;
+        return refusal;
+    }
 
-    private ParticipantDriver<TState> CreateDriver()
+    private TState Decode(EncodedState state) => state.Data is { } data ? _serializer.Deserialize(data)! : new();
+
+    private ParticipantDriver<EncodedState> CreateDriver()
     {
         var registration = ServiceProvider.GetKeyedService<ParticipantGrainRegistration>(GetType())
             ?? throw new InvalidOperationException(
                 $"{GetType().Name} is not registered: call AddParticipantGrain<{GetType().Name}>() on every silo");
         _name = GrainKeys.NameOf(GrainContext.GrainId.Key.ToString() ?? string.Empty);
+        _serializer = ServiceProvider.GetRequiredService<Serializer<TState>>();
         _storage = new(StateName, GrainContext, registration.FindStorage(ServiceProvider));
         return new(GrainContext, new ParticipantId($"{Format.Kind}.{_name}"), _storage, this);
     }
+}
+
+/// <summary>
+/// A typed participant's state in Orleans' binary format, so that every storage returns what the grain has voted on.
+/// Orleans' default JSON omits zeros and nulls: a member with an initializer would return to its initial value.
+/// </summary>
+[GenerateSerializer, Alias("gk.EncodedState")]
+internal sealed class EncodedState
+{
+    /// <summary>The state; null before the first commit.</summary>
+    [Id(0)]
+    public byte[]? Data { get; set; }
 }
 
 /// <summary>Whether a <see cref="ParticipantGrain{TState, TOperation}"/> accepts an operation.</summary>

@@ -87,7 +87,12 @@ internal sealed class ParticipantGrainRegistration(Type grain, string logTree, s
             if (owner._arguments[0] is var state && !services.GetRequiredService<Serializer>().CanSerialize(state))
             {
                 throw new OrleansConfigurationException(
-                    $"Orleans cannot copy the state {state.Name}: add [GenerateSerializer], and [Id] to its members");
+                    $"Orleans cannot store the state {state.Name}: add [GenerateSerializer], and [Id] to its members");
+            }
+
+            if (StateMembers.FindLoss(state, []) is { } loss)
+            {
+                throw new OrleansConfigurationException($"The state {state.Name} would lose data: {loss}");
             }
         }
     }

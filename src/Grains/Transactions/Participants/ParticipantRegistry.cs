@@ -160,7 +160,7 @@ internal sealed record ParticipantKind(string Name, string LogTree, Func<IServic
     public ParticipantKind Validate()
     {
         TreeName.Require(LogTree);
-        return Name.Length is >= 1 and <= 30 && Name.All(c => char.IsAsciiLetterOrDigit(c) || c == '-') && Name is not ("tree" or "postgres")
+        return OperationFormat.IsKind(Name)
             ? this
             : throw new ArgumentException($"'{Name}' cannot name a kind of participants: use 1 to 30 letters, digits and '-', and neither 'tree' nor 'postgres'", nameof(Name));
     }
