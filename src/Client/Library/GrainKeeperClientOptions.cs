@@ -112,6 +112,9 @@ public sealed record GrainKeeperClientOptions
     /// <summary>Whether a new session tries further servers while the first one is still silent.</summary>
     internal bool OverlapsAttempts { get; init; }
 
+    /// <summary>The keys of the client's configuration section that are not settings. The session logs them.</summary>
+    internal IReadOnlyList<string> UnknownKeys { get; init; } = [];
+
     /// <summary>Checks the ranges of all options.</summary>
     /// <exception cref="ArgumentException">A value is out of range; the message names it, the range and the remedy.</exception>
     public void Validate() => Validate("client option ");

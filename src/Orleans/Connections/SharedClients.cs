@@ -144,7 +144,11 @@ internal sealed class SharedClients(IServiceProvider services, IEnumerable<Regis
             var key = JsonSerializer.Serialize(settings);
             return _clients.TryGetValue(key, out var client)
                 ? client
-                : _clients[key] = GrainKeeperClient.Start(Check(settings) with { Logger = loggers.CreateLogger<GrainKeeperClient>(), Description = $"Orleans {cluster.Value.ServiceId}" });
+                : _clients[key] = GrainKeeperClient.Start(Check(settings) with
+                {
+                    Logger = loggers.CreateLogger<GrainKeeperClient>(),
+                    Description = settings.Description ?? $"Orleans {cluster.Value.ServiceId}",
+                });
         }
     }
 

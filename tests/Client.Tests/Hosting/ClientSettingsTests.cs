@@ -20,6 +20,7 @@ public sealed class ClientSettingsTests
             ["MaxOutstanding"] = "7", ["MaxQueueDelay"] = "1h", ["MaxPendingEvents"] = "8", ["MaxFrame"] = "0x10000", ["ReadConsistency"] = "linearizable", ["GrowThreadPool"] = "no", ["Tls"] = "yes",
             ["TlsServerName"] = "keeper", ["TlsTrustFile"] = "trust", ["TlsTrustPassword"] = "1", ["TlsCertificateFile"] = "own", ["TlsCertificatePassword"] = "2", ["Credentials"] = "digest:alice:pw",
             ["ConnectAtStart"] = "off", ["RenewSession"] = "false", ["DefaultAcl"] = "inherit",
+            ["Description"] = "canary", ["MaxWritesInFlight"] = "9",
         };
         Assert.Equal(typeof(GrainKeeperClientSettings).GetProperties().Select(p => p.Name).Order(StringComparer.Ordinal), values.Keys.Order(StringComparer.Ordinal));
         var read = Read(values);
@@ -34,6 +35,34 @@ public sealed class ClientSettingsTests
         Assert.Equal(["digest:alice:pw"], read.Credentials);
         Assert.Equal("inherit", read.DefaultAcl);
         Assert.False(Read(new() { ["Servers"] = "a:1", ["RenewSession"] = "false" }).ToOptions().RenewSession);
+    }
+
+    [Fact]
+    public void Every_option_that_is_not_code_has_a_setting() => Assert.Equal(
+        ["Logger", "StateChanged", "CallbackFailed", "TimeProvider"],
+        typeof(GrainKeeperClientOptions).GetProperties().Select(p => p.Name)
+            .Except(typeof(GrainKeeperClientSettings).GetProperties().Select(p => p.Name)));
+
+    [Fact]
+    public async Task Hosted_client_has_its_description_and_logs_unknown_keys_without_their_values()
+    {
+        using var log = new RecordingLoggerProvider();
+        var builder = Host.CreateEmptyApplicationBuilder(null);
+        builder.Configuration.AddCommandLine(
+        [
+            $"GrainKeeper:Servers=127.0.0.1:{LoopbackPorts.Take()}", "GrainKeeper:description=canary",
+            "GrainKeeper:MaxWritesInFlight=9", "GrainKeeper:Credential=digest:a:b", "GrainKeeper:Second:Servers=a:1",
+        ]);
+        builder.AddGrainKeeperClient().Services.AddSingleton<Microsoft.Extensions.Logging.ILoggerProvider>(log);
+        using var host = builder.Build();
+
+        var options = host.Services.GetRequiredService<GrainKeeperClient>().Session.Options;
+
+        Assert.Equal(("canary", 9, 1), (options.Description, options.MaxWritesInFlight, options.UnknownKeys.Count));
+        await Eventually.Is(() => log.Problems.Count > 0, "the warning");
+        Assert.Equal(
+            ["The key GrainKeeper:Credential is ignored: GrainKeeperClientSettings lists the valid keys"],
+            log.Problems);
     }
 
     [Theory]

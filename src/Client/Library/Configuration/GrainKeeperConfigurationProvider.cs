@@ -71,6 +71,7 @@ internal sealed partial class GrainKeeperConfigurationProvider(
             if (_client?.Session.Log is { Target: null } log)
             {
                 (log.Target, _reported) = (logger, null);
+                _client.Session.LogUnknownKeys();
                 Report(Problem);
             }
         }

@@ -14,6 +14,7 @@ internal sealed class SettingReader
 {
     private readonly IConfiguration _section;
     private readonly List<string> _problems;
+    private readonly HashSet<string> _known = new(StringComparer.OrdinalIgnoreCase);
 
     /// <summary>Creates a reader of a section.</summary>
     public SettingReader(IConfiguration section)
@@ -26,6 +27,9 @@ internal sealed class SettingReader
     /// <summary>The section's key; null for the whole configuration.</summary>
     public string? Path => (_section as IConfigurationSection)?.Path;
 
+    /// <summary>The keys and subsections that were not read as values.</summary>
+    public IEnumerable<IConfigurationSection> Unread => _section.GetChildren().Where(c => !_known.Contains(c.Key));
+
     /// <summary>Returns a reader of a subsection, which adds its errors to those of this reader.</summary>
     public SettingReader Section(string key) => new(_section.GetSection(key), _problems);
 
@@ -33,6 +37,7 @@ internal sealed class SettingReader
     /// <returns>Null if the value is missing.</returns>
     public string? Text(string key)
     {
+        _known.Add(key);
         var found = _section.GetSection(key);
         var parts = found.GetChildren().Select(c => c.Key).ToArray();
         if (parts.Length > 0)
@@ -47,6 +52,7 @@ internal sealed class SettingReader
     /// <summary>Reads a list of texts. A single text is a list of one.</summary>
     public IReadOnlyList<string> List(string key)
     {
+        _known.Add(key);
         var found = _section.GetSection(key);
         var parts = found.GetChildren().Select(c => c.Key).ToArray();
         if (parts.Length == 0)

@@ -109,7 +109,8 @@ public static class GrainKeeperClientHosting
     {
         var settings = ReadSettings(builder.Configuration, section);
         configure?.Invoke(settings);
-        var client = settings.ToOptions() with { Description = builder.Environment.ApplicationName };
+        settings.Description ??= builder.Environment.ApplicationName;
+        var client = settings.ToOptions();
         builder.Configuration.Add(
             new GrainKeeperConfigurationSource { Client = client, Path = path, Optional = optional, IsJson = isJson });
         builder.Services.AddHostedService<ConfigurationLogging>();
@@ -183,7 +184,8 @@ public static class GrainKeeperClientHosting
         GrainKeeperClient.Start(Of(provider, name).ToOptions() with
         {
             Logger = provider.GetService<ILoggerFactory>()?.CreateLogger<GrainKeeperClient>(),
-            Description = provider.GetService<IHostEnvironment>()?.ApplicationName ?? "GrainKeeper.Client",
+            Description = Of(provider, name).Description
+                ?? provider.GetService<IHostEnvironment>()?.ApplicationName ?? "GrainKeeper.Client",
         });
 
     private static GrainKeeperClientSettings Of(IServiceProvider provider, string name) => provider.GetRequiredService<IOptionsMonitor<GrainKeeperClientSettings>>().Get(name);

@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Configuration;
+using GrainKeeper.Client.Connections;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.Options;
 
@@ -10,6 +11,8 @@ namespace GrainKeeper.Client.Hosting;
 /// </summary>
 public sealed class GrainKeeperClientSettings
 {
+    private string[] _unknownKeys = [];
+
     /// <summary>Servers and chroot, <c>host:port,host:port/chroot</c>; see <see cref="ConnectString"/>. Required, unless a server of the ensemble runs in the same host.</summary>
     public string Servers { get; set; } = string.Empty;
 
@@ -30,6 +33,12 @@ public sealed class GrainKeeperClientSettings
 
     /// <summary>See <see cref="GrainKeeperClientOptions.QueueTimeout"/>.</summary>
     public TimeSpan QueueTimeout { get; set; } = TimeSpan.FromSeconds(30);
+
+    /// <summary>See <see cref="GrainKeeperClientOptions.Description"/>. Default: the application's name.</summary>
+    public string? Description { get; set; }
+
+    /// <summary>See <see cref="GrainKeeperClientOptions.MaxWritesInFlight"/>.</summary>
+    public int MaxWritesInFlight { get; set; } = 1_024;
 
     /// <summary>See <see cref="GrainKeeperClientOptions.MaxOutstanding"/>.</summary>
     public int MaxOutstanding { get; set; } = 50_000;
@@ -112,6 +121,8 @@ public sealed class GrainKeeperClientSettings
         AttemptTimeout = values.Time(nameof(AttemptTimeout)) ?? AttemptTimeout;
         ConnectTimeout = values.Time(nameof(ConnectTimeout)) ?? ConnectTimeout;
         QueueTimeout = values.Time(nameof(QueueTimeout)) ?? QueueTimeout;
+        Description = values.Text(nameof(Description)) ?? Description;
+        MaxWritesInFlight = values.Number(nameof(MaxWritesInFlight)) ?? MaxWritesInFlight;
         MaxOutstanding = values.Number(nameof(MaxOutstanding)) ?? MaxOutstanding;
         MaxQueueDelay = values.Time(nameof(MaxQueueDelay)) ?? MaxQueueDelay;
         MaxPendingEvents = values.Number(nameof(MaxPendingEvents)) ?? MaxPendingEvents;
@@ -136,6 +147,9 @@ public sealed class GrainKeeperClientSettings
 
             Credentials.Add(credentials);
         }
+
+        // A subsection with servers belongs to another client.
+        _unknownKeys = [.. values.Unread.Where(s => !s.GetSection(nameof(Servers)).Exists()).Select(s => s.Path)];
     }
 
     /// <summary>Converts the settings to client options.</summary>
@@ -152,6 +166,9 @@ public sealed class GrainKeeperClientSettings
             AttemptTimeout = AttemptTimeout,
             ConnectTimeout = ConnectTimeout,
             QueueTimeout = QueueTimeout,
+            Description = Description ?? ProcessName.DefaultDescription,
+            MaxWritesInFlight = MaxWritesInFlight,
+            UnknownKeys = _unknownKeys,
             MaxOutstanding = MaxOutstanding,
             MaxQueueDelay = MaxQueueDelay,
             MaxPendingEvents = MaxPendingEvents,

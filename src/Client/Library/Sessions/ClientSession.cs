@@ -88,6 +88,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
             _ = _identities.Add(credentials.Scheme, credentials.Auth.ToArray()).Exception;
         }
 
+        LogUnknownKeys();
         Chroot = new Chroot(options.Servers.Chroot);
         if (options.GrowThreadPool)
         {
@@ -278,6 +279,14 @@ internal sealed partial class ClientSession : IAsyncDisposable
         {
             IsChrootMissing = true,
         };
+    }
+
+    internal void LogUnknownKeys()
+    {
+        foreach (var key in _options.UnknownKeys)
+        {
+            SessionLogMessages.UnknownKey(_log, key.ReplaceLineEndings(" "));
+        }
     }
 
     /// <inheritdoc cref="CallbackQueue.Report"/>
@@ -814,6 +823,9 @@ internal static partial class SessionLogMessages
 
     [LoggerMessage(13, LogLevel.Warning, "A cancelled dequeue may have removed the item {Path}")]
     internal static partial void ItemInDoubt(ILogger logger, string path, Exception reason);
+
+    [LoggerMessage(20, LogLevel.Warning, "The key {Key} is ignored: GrainKeeperClientSettings lists the valid keys")]
+    internal static partial void UnknownKey(ILogger logger, string key);
 
     [LoggerMessage(8, LogLevel.Error, "Session 0x{Session:x}: the watch of {Path} has failed")]
     internal static partial void WatchFailed(ILogger logger, long session, string path, Exception reason);
