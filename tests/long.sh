@@ -1,5 +1,5 @@
 # Sourced by ./test --long. Each part runs alone, and builds what it needs.
-parts=(tests moves portable browser samples clickhouse tutorial regions packages
+parts=(tests moves portable browser samples services clickhouse tutorial regions packages
   seeds combined client broken faults bench)
 
 # run_long [MINUTES] [PART...]: runs the parts, and prints the result and the time of each.
@@ -71,6 +71,11 @@ long_samples() {
   built Orleans.sln
   step build samples/Aspire
   step samples/Orders/run 30
+}
+
+# Three instances of a service behind YARP, for ten minutes.
+long_services() {
+  dotnet test tests/Client.Tests -c Release --filter Part=services --logger 'console;verbosity=detailed'
 }
 
 # ClickHouse's current engine has 550 MB.
