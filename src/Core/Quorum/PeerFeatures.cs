@@ -47,6 +47,8 @@ public sealed class PeerFeatures
     /// <summary>No server lacks a feature.</summary>
     public static PeerFeatures Complete { get; } = new();
 
+    internal IEnumerable<ServerId> Connected => _peers.Where(p => p.IsUp).Select(p => p.Id);
+
     /// <summary>Returns the servers that count for a single feature, and have not announced it, in order.</summary>
     public IReadOnlyList<ServerId> Lacking(PeerFeature feature) => _lacking[IndexOf(feature)];
 

@@ -673,7 +673,12 @@ public sealed class ReplicaCore : IZabApplication
         }
 
         _connections.CloseTimedOut(_now.Monotonic);
-        _clients.Hold.CloseTimedOut(_now.Monotonic);
+        if (_clients.Hold.NextDeadline <= _now.Monotonic)
+        {
+            var reachesQuorum = _peer.Configuration.IsQuorum([_peer.Self, .. _host.Peers.Connected]);
+            _clients.Hold.CloseTimedOut(_now.Monotonic, reachesQuorum || _peer.Phase != ZabPhase.Election);
+        }
+
         _leader?.Tick();
     }
 

@@ -21,6 +21,11 @@ internal sealed partial class RequestPreparer
             case OpCode.Create or OpCode.Create2 or OpCode.CreateContainer or OpCode.CreateTtl:
                 var create = CreateRequest.Read(ref reader, type);
                 var created = PathAt(request.Body, start, create.Path.Length);
+                if (request.IsConditional && HasRivals(created, request.Who, ref reader))
+                {
+                    return ErrorCode.NotEmpty;
+                }
+
                 return Create(type, created, create, request, writer, zxid, wall, IsTemporary(create, request, reader));
             case OpCode.Delete:
                 var delete = PathVersionRequest.Read(ref reader);
@@ -187,6 +192,21 @@ internal sealed partial class RequestPreparer
         changes.Put(path, node, created: true);
         NoteUsage(zxid, path.Span, 1, record.Data.Length);
         return ErrorCode.Ok;
+    }
+
+    /// <summary>Reads and evaluates the condition of a <see cref="ConditionalCreate"/>.</summary>
+    private bool HasRivals(ReadOnlyMemory<byte> path, Credentials caller, ref JuteReader condition)
+    {
+        const int Digits = 10;
+        var (left, text) = (condition.ReadInt(), condition.ReadBuffer().ToArray());
+        return TrySplit(path.Span, out var slash) && ParentOf(path, slash) is var queue
+            && changes.TryGet(queue.Span, out var parent) && parent.Children >= left
+            && Allows(parent.Acl, Permissions.Read, caller) && Allows(parent.Acl, Permissions.Create, caller)
+            && !changes.VisitDescendants(queue.Span, (node, _, _) => !IsRival(node[(slash + 1)..]) || --left > 0);
+
+        bool IsRival(ReadOnlySpan<byte> name) => name.Length >= Digits && !name.Contains((byte)'/')
+            && name.IndexOf(text) >= 0
+            && int.TryParse(name[^Digits..], NumberStyles.None, CultureInfo.InvariantCulture, out _);
     }
 
     /// <summary>Decodes the create mode (CreateMode.fromFlag), and checks that the operation allows the kind of node.</summary>

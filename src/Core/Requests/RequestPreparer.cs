@@ -34,6 +34,9 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
     /// <summary>What the last prepared request does to a lock with further contenders; otherwise null.</summary>
     public LockStep? LockStep { get; private set; }
 
+    /// <summary>The result of the last prepared request. After an error, it has changed nothing.</summary>
+    public ErrorCode Result { get; private set; }
+
     /// <summary>Prepares a request.</summary>
     /// <param name="request">The request; its session has been checked.</param>
     /// <param name="zxid">The zxid that its transaction will have.</param>
@@ -51,7 +54,7 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
         LockStep = null;
         var writer = new TxnWriter(_scratch);
         writer.Begin(HeaderOf(request, request.Type, wall));
-        var code = PrepareAny(request, writer, zxid, wall);
+        var code = Result = PrepareAny(request, writer, zxid, wall);
         LockStep = request.Type == OpCode.Multi ? null : LockStep;
         if (code == ErrorCode.Nothing)
         {
@@ -106,6 +109,13 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
         return !payload.IsEmpty;
     }
 
+    /// <summary>
+    /// Whether the .NET client has created a node only as an ancestor of a lock. It marks such a node by setting empty
+    /// data in the transaction that creates it. Any later change of its data or ACL makes it an ordinary node.
+    /// </summary>
+    public static bool IsAncestorOfLocks(in Stat node) =>
+        node is { Version: 1, AVersion: 0, DataLength: 0 } && node.Mzxid == node.Czxid;
+
     private ErrorCode PrepareAny(in WriteRequest request, TxnWriter writer, Zxid zxid, long wall)
     {
         try
@@ -158,6 +168,7 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
         {
             NodeKind.Container => node.CVersion > 0,
             NodeKind.Ttl => wall - node.Mtime > node.Lifetime,
+            NodeKind.Persistent => IsAncestorOfLocks(node.Stat),
             _ => false,
         };
         if (!due)

@@ -19,6 +19,9 @@ internal readonly record struct WriteRequest(
     /// <summary>The <see cref="Cxid"/> that marks a createSession as a renewal, which changes the timeout of an existing session.</summary>
     public const int Renewal = 1;
 
+    /// <summary>Whether it is a <see cref="ConditionalCreate"/>.</summary>
+    public bool IsConditional { get; init; }
+
     /// <summary>Whether the request creates a session.</summary>
     public bool BeginsSession => Type == OpCode.CreateSession && Cxid != Renewal;
 }

@@ -157,7 +157,7 @@ public sealed class RecipeOutcomeTests : RecipeTest
 
         Assert.All(await Task.WhenAll(attempts), Assert.Null);
         await client.SyncAsync();
-        Assert.InRange(Replica.Requests - before, 1_000, 1_005);
+        Assert.InRange(Replica.Requests - before, 500, 505);
     }
 
     [Fact]

@@ -235,6 +235,51 @@ public sealed class HeldConnectionTests
         Assert.Equal("this server has lost its leader", client.CloseReason);
     }
 
+    [Theory]
+    [InlineData(true, 10_000)]
+    [InlineData(false, 4_000)]
+    public void Hold_lasts_a_quarter_of_the_session_timeout_while_a_quorum_is_connected(bool staysUp, int limit)
+    {
+        void Report(bool isUp) => _ensemble[1].Step(
+            new ReplicaInput.PeersChanged(new(new PeerFeatures.Peer(new(2), PeerFeature.All, IsUp: isUp))));
+        var client = new TestClient(_ensemble[1]).Connect(40_000);
+        Report(isUp: true);
+        KillLeader();
+        _ensemble.Advance(2_000);
+
+        Report(staysUp);
+        _ensemble.Advance(limit - 2_001);
+        Assert.Null(client.CloseReason);
+        _ensemble.Advance(1);
+
+        Assert.Equal("this server has lost its leader", client.CloseReason);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Conditional_create_is_executed_once_across_an_election(bool isLogged)
+    {
+        var client = Connect(1);
+        client.Create("/l");
+        client.TakeReceived();
+        _ensemble[1].ConfirmsWrites = _ensemble[2].ConfirmsWrites = false;
+        if (!isLogged)
+        {
+            _ensemble.Hold(_ensemble[1], _ensemble[3]);
+        }
+
+        var body = ConditionalCreate.Encode(Frames.Create("/l/a-", flags: 3), 1, string.Empty).ToArray();
+        client.SendRaw(Frames.Request(12, OpCode.Sync, body), Frames.Request(13, OpCode.Sync, body));
+        _ensemble.Run();
+        Assert.Equal(isLogged ? 1 : 0, _ensemble[1].Peer.GetUnappliedTransactions().Length);
+        KillLeader();
+        _ensemble.Elect(2);
+
+        Assert.Equal(["12:Ok", "13:NotEmpty"], client.TakeReceived());
+        Assert.Equal(["a-0000000000"], client.Children("/l"));
+    }
+
     [Fact]
     public void Holds_do_not_keep_the_session_of_a_silent_client_alive()
     {

@@ -29,6 +29,12 @@ internal sealed class LibraryChecker(EventLoop loop)
     /// <summary>The zxids of the changes of <c>/settings/a</c>.</summary>
     public List<long> ChangesOfA { get; } = [];
 
+    /// <summary>The entries of the lock <c>/free</c> whose callers have received it.</summary>
+    public HashSet<string> Granted { get; } = [];
+
+    /// <summary>Whether the callers of that lock wait for other holders.</summary>
+    public bool TriesWait { get; set; }
+
     public long LastCommitted { get; private set; }
 
     /// <summary>The number of additions to the counter that have begun.</summary>
@@ -163,6 +169,13 @@ internal sealed class LibraryChecker(EventLoop loop)
         if (path == "/settings/a")
         {
             ChangesOfA.Add(change.Zxid.Value);
+        }
+        else if (path.StartsWith("/free/", StringComparison.Ordinal) && change.Type == OpCode.Delete
+            && !Granted.Contains(path))
+        {
+            var isBehind = _tree.Any(n => n.Key.AsSpan().StartsWith("/free/") && n.Value.Zxid < old.Zxid);
+            Require(isBehind, "a free lock is granted", path);
+            Require(TriesWait, "a refused try leaves no entry", path);
         }
         else if (path.StartsWith("/double/members/", StringComparison.Ordinal))
         {

@@ -41,7 +41,8 @@ internal sealed class LibraryProgram : ILogger
         Client = Connect(options, Network, seed);
         Client.Session.Observers.Add(() =>
         {
-            if (Client.State == ClientState.Expired || Client.IsSessionEnded || options.MaxWritesInFlight == 0)
+            if (expectsFailures
+                && (Client.State == ClientState.Expired || Client.IsSessionEnded || options.MaxWritesInFlight == 0))
             {
                 checker.Excuse(Client.SessionId);
             }
@@ -101,6 +102,14 @@ internal sealed class LibraryProgram : ILogger
         _calls.Add(call);
         Threads.Pool.Post(() => _ = RunAsync(call, async _ => await Client.DisposeAsync()));
         Expect(call, 4 * EventLoop.Second);
+    }
+
+    /// <summary>Cancels all calls, and closes the client when they have returned, as a host does.</summary>
+    public void Stop()
+    {
+        IsClosing = true;
+        CancelAll();
+        _world.Loop.After(EventLoop.Millisecond, _calls.Count == 0 || IsDead ? Close : Stop);
     }
 
     public void Suspend(long time)

@@ -103,6 +103,32 @@ public sealed class LibrarySimulation
 
     private void Pause() => _runner.Run(_random.Pick([0, 2, 20, 300]) * Millisecond);
 
+    private void TryFreeLock(List<LibraryWorkload> callers)
+    {
+        var timeout = _random.Pick([0, 0, 2, 20]);
+        _checker.TriesWait = timeout > 0;
+        for (var i = 0; i < 30; i++)
+        {
+            _random.Pick(callers).StartTry(TimeSpan.FromMilliseconds(timeout));
+            _runner.Run(_random.Between(0, 3 * Millisecond));
+        }
+
+        _runner.Await("every try returns", () => Programs.SelectMany(p => p.Pending(CallKind.Finite)));
+        _checker.Require(_checker.Granted.Count > 0, "a free lock is granted", "to none of 30 tries");
+    }
+
+    /// <summary>Stops a host whose other services need a second, before its consumers are cancelled.</summary>
+    private void StopUnderLoad(LibraryWorkload host)
+    {
+        host.Program.Threads.Post(host.Program.Client.Session.PrepareToStop);
+        _runner.Run(Second);
+        host.StartConsumer();
+        _runner.Run(_random.Between(0, 400 * Millisecond));
+        host.Program.Stop();
+        _runner.Await("a host stops", () => host.Program.Client.IsSessionEnded ? [] : [host.Program.Name]);
+        _runner.Await("a clean stop loses no item", () => _checker.LostItems);
+    }
+
     private void Finish()
     {
         _world.Network.Heal();
@@ -114,6 +140,12 @@ public sealed class LibrarySimulation
         _runner.Await("every cancelled call returns", () => Programs.SelectMany(p => p.Pending(CallKind.Stream)));
         _runner.Await("no node is left behind", () => _checker.Ephemerals);
         _runner.Await("a cancelled dequeue loses no item", () => _checker.LostItems);
+        if (!_hasOutages && _workloads.FindAll(w => w.Program.IsUsable) is [_, ..] usable)
+        {
+            TryFreeLock(usable);
+            StopUnderLoad(usable[0]);
+        }
+
         foreach (var program in Programs.Where(p => !p.IsDead))
         {
             var hasSession = program.IsClosing || program.Client.Session is { Generation: 0, Lease.IsValid: true };

@@ -71,7 +71,7 @@ internal sealed class LibraryWorkload
                 ("change", CallKind.Requests, ChangeSettingsAsync),
                 ("change", CallKind.Requests, ChangeSettingsAsync),
                 ("watch", CallKind.Requests, WatchBrieflyAsync),
-                ("load", Finite, LoadAsync),
+                ("load", CallKind.Requests, LoadAsync),
             ],
         ];
         program.Start("cache", CallKind.Stream, FollowAsync, mayCancel: false);
@@ -90,6 +90,34 @@ internal sealed class LibraryWorkload
         var (name, kind, work) = _random.Pick(_themes[theme % _themes.Length]);
         Program.Start(name, kind, work);
     }
+
+    /// <summary>Tries a lock that no other kind of call uses.</summary>
+    public void StartTry(TimeSpan timeout) => Program.Start(
+        "try free",
+        CallKind.Finite,
+        async token =>
+        {
+            await using var held = await new DistributedLock(_client, "/free").TryAcquireAsync(timeout, token);
+            if (held is not null)
+            {
+                _checker.Granted.Add(held.Path);
+            }
+        },
+        mayCancel: false);
+
+    /// <summary>Passes items through the queue until the program stops.</summary>
+    public void StartConsumer() => Program.Start(
+        "consume",
+        CallKind.Waiting,
+        async token =>
+        {
+            for (var queue = new DistributedQueue(_client, "/queue"); ;)
+            {
+                await queue.EnqueueAsync(NewValue(), token);
+                _checker.Delivered(Text(await queue.DequeueAsync(token)), isRemoved: true);
+            }
+        },
+        mayCancel: false);
 
     private static string Text(ReadOnlyMemory<byte> data) => Encoding.UTF8.GetString(data.Span);
 
@@ -238,7 +266,9 @@ internal sealed class LibraryWorkload
     private async Task LoadAsync(CancellationToken token)
     {
         await using var cache = new SubtreeCache(_client, "/settings");
-        _checker.Saw(await cache.GetAsync(token));
+        var loading = cache.GetAsync(token);
+        await _client.MultiAsync([new TreeOperation.SetData("/settings/b", NewValue())], token);
+        _checker.Saw(await loading);
     }
 
     private async Task FollowAsync(CancellationToken token)

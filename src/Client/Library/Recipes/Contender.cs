@@ -25,8 +25,8 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
 
     internal ReadOnlyMemory<byte> Data { get; init; }
 
-    /// <summary>Selects the earlier entries that count.</summary>
-    internal Predicate<string> Conflicts { get; init; } = static _ => true;
+    /// <summary>Only the earlier entries whose names contain this text count.</summary>
+    internal string Rivals { get; init; } = string.Empty;
 
     /// <summary>The number of holders. With several, a waiter watches all entries, so only one should wait.</summary>
     internal int Permits { get; init; } = 1;
@@ -100,6 +100,8 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
             }
             catch (GrainKeeperException e) when (call.MayRetry(e))
             {
+                // A try would take its own earlier entry for a holder.
+                await call.WaitAsync(GivesUp ? entry.RemoveAsync() : Task.CompletedTask);
                 await call.BackOffAsync();
             }
             finally
@@ -116,14 +118,27 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
     private async Task<bool?> ContendAsync(OwnedNode entry)
     {
         // The parent, the entry and the listing share one round trip.
-        if (call.Client.Recipes.IsNewParent(parent, call.Session.Time))
+        var isNewParent = call.Client.Recipes.IsNewParent(parent, call.Session.Time);
+        var isConditional = GivesUp && !call.Client.Recipes.HasEarlierServers;
+        if (isNewParent)
         {
-            _ = call.SendAsync(call.Create(parent, CreateMode.Container));
+            var container = call.Create(parent, CreateMode.Container);
+            _ = call.SendAsync(isConditional ? container.Unless(int.MaxValue, string.Empty) : container);
         }
 
-        var creating = entry.CreateAsync(call, Data);
+        var creating = entry.CreateAsync(call, Data, isConditional ? (Permits, Rivals) : null);
         var listing = QueueListing.ReadAsync(call, parent);
-        await creating;
+        switch (await creating)
+        {
+            case ErrorCode.Unimplemented:
+                call.Client.Recipes.HasEarlierServers = true;
+                return null;
+            case ErrorCode.NotEmpty:
+                return await ListAsync(listing) is { Barriers: [var barrier, ..] } queue
+                    && queue.Names.Count - queue.Barriers.Count < Permits
+                    && await TryClearAsync(Chroot.Child(parent, barrier)) ? null : false;
+        }
+
         if (entry.Created is not { Path: var path })
         {
             await call.EnsureAsync(parent, CreateMode.Container);
@@ -135,7 +150,7 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
 
     private async Task<bool?> WaitAsync(OwnedNode entry, string name, Task<QueueListing>? listing)
     {
-        for (; entry.IsCurrent; listing = null)
+        for (var leaves = 0; entry.IsCurrent; listing = null)
         {
             var watchesAll = listing is null && Permits > 1;
             var queue = watchesAll ? new(await call.ListAsync(parent, watch: true)) : await ListAsync(listing);
@@ -159,7 +174,13 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
             }
             else if (GivesUp)
             {
-                if (barriers.Count < own || !await TryClearAsync(Chroot.Child(parent, barriers[0])))
+                // The first entry must take the lock. Otherwise entries that are leaving could keep it from everyone.
+                // The holder is the most likely to stay; but if holders change quickly, the predecessor is.
+                var ahead = queue.Names[leaves++ == 0 && Permits == 1 ? queue.Names.FindIndex(Conflicts) : blocker];
+                if (barriers.Count < own
+                    ? QueueListing.IsBarrier(ahead)
+                        || await entry.TryLeaveBehindAsync(call, Chroot.Child(parent, ahead))
+                    : !await TryClearAsync(Chroot.Child(parent, barriers[0])))
                 {
                     return false;
                 }
@@ -226,6 +247,8 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
             await call.ChangedAsync();
         }
     }
+
+    private bool Conflicts(string name) => name.Contains(Rivals, StringComparison.Ordinal);
 
     private bool HasLease()
     {

@@ -172,7 +172,7 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
             {
                 claim = await new Contender(call, Claims, $"{item.Name}-")
                 {
-                    Conflicts = name => IsClaim(name, item.Name), GivesUp = true,
+                    Rivals = item.Name, GivesUp = true,
                 }.EnterAsync();
                 if (claim is not null && turn.IsCurrent && (node = await call.GetAsync(item.Path)) is not null)
                 {

@@ -35,8 +35,5 @@ public sealed class DistributedReadWriteLock(GrainKeeperClient client, string pa
 
     internal static Contender Writer(RecipeCall call, string path) => new(call, path, Write);
 
-    internal static Contender Reader(RecipeCall call, string path) => new(call, path, Read)
-    {
-        Conflicts = static name => name.Contains(Write, StringComparison.Ordinal),
-    };
+    internal static Contender Reader(RecipeCall call, string path) => new(call, path, Read) { Rivals = Write };
 }

@@ -25,11 +25,13 @@ internal sealed class OwnedNode(GrainKeeperClient client, string path, CreateMod
 
     private bool MayExist => _generation == client.Session.Generation && client.Session.EndedBy is null;
 
-    /// <summary>Sends one create.</summary>
-    /// <returns>Ok, NoNode if the parent is missing, or NodeExists.</returns>
-    internal async Task<ErrorCode> CreateAsync(RecipeCall call, ReadOnlyMemory<byte> data)
+    /// <summary>Sends one create, optionally as a <see cref="ConditionalCreate"/>.</summary>
+    /// <returns>Ok, NoNode if the parent is missing, NodeExists, or the refusal of a conditional create.</returns>
+    internal async Task<ErrorCode> CreateAsync(
+        RecipeCall call, ReadOnlyMemory<byte> data, (int Limit, string Rivals)? unless = null)
     {
         var (request, before) = (call.Create(path, mode, data), _generation);
+        request = unless is var (limit, rivals) ? request.Unless(limit, rivals) : request;
         _generation = client.Session.Generation;
         try
         {
@@ -38,7 +40,8 @@ internal sealed class OwnedNode(GrainKeeperClient client, string path, CreateMod
         }
         finally
         {
-            if (request.Sends == 0 || request.Code is ErrorCode.NoNode or ErrorCode.NodeExists or ErrorCode.NoAuth)
+            if (request.Sends == 0 || request.Code is ErrorCode.NoNode or ErrorCode.NodeExists or ErrorCode.NoAuth
+                or ErrorCode.NotEmpty or ErrorCode.Unimplemented)
             {
                 _generation = before;
             }
@@ -72,6 +75,23 @@ internal sealed class OwnedNode(GrainKeeperClient client, string path, CreateMod
 
     /// <summary>Deletes the node if it exists. The task never fails.</summary>
     internal Task RemoveAsync() => _removal ??= KeepDeletingAsync();
+
+    /// <summary>Deletes a created node, if another one still exists. The caller must remove it in any case.</summary>
+    /// <returns>False if the other node is known to be missing.</returns>
+    internal async Task<bool> TryLeaveBehindAsync(RecipeCall call, string other)
+    {
+        try
+        {
+            var result = await call.SendAsync(
+                client.MultiRequest([new TreeOperation.Check(other, -1), new TreeOperation.Delete(Created!.Path)]));
+            _generation = result.Succeeded ? null : _generation;
+            return result.Results[0].Error != ErrorCode.NoNode;
+        }
+        catch (GrainKeeperException)
+        {
+            return true;
+        }
+    }
 
     private async Task KeepDeletingAsync()
     {

@@ -272,6 +272,9 @@ internal sealed class RecipeState
     /// <summary>The counters with pending additions.</summary>
     internal Dictionary<string, CounterWriter> Counters { get; } = new(StringComparer.Ordinal);
 
+    /// <summary>Whether a server has recently ignored a conditional create.</summary>
+    internal bool HasEarlierServers { get; set; }
+
     /// <summary>Whether the client has not used a parent recently, so that it may be missing.</summary>
     internal bool IsNewParent(string path, TimeProvider time)
     {
@@ -279,6 +282,7 @@ internal sealed class RecipeState
         {
             _parentsSince = time.GetTimestamp();
             _parents.Clear();
+            HasEarlierServers = false;
         }
 
         return _parents.Add(path);

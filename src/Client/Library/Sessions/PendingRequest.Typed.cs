@@ -30,12 +30,12 @@ internal sealed class PendingRequest<T>(OpCode type, ReadOnlyMemory<byte> body, 
 
     internal override void Complete(ErrorCode error, ReadSource source, ReadOnlySpan<byte> answer)
     {
-        Code = error;
+        Code = error = IsConditional && ConditionalCreate.IsIgnored(answer.Length) ? ErrorCode.Unimplemented : error;
         if (error == ErrorCode.Ok)
         {
             SetResult(error, source, Decode(answer));
         }
-        else if (error == Accepted
+        else if (error == Accepted || (IsConditional && error is ErrorCode.NotEmpty or ErrorCode.Unimplemented)
             || (IsInternal && error is ErrorCode.NoNode or ErrorCode.NodeExists or ErrorCode.BadVersion))
         {
             SetResult(error, source, Otherwise!);
@@ -55,6 +55,13 @@ internal sealed class PendingRequest<T>(OpCode type, ReadOnlyMemory<byte> body, 
         }
     }
 
+    /// <summary>Converts a create to a <see cref="ConditionalCreate"/>.</summary>
+    internal PendingRequest<T> Unless(int limit, string rivals) =>
+        new(OpCode.Sync, ConditionalCreate.Encode(Body.Span, limit, rivals), Path, decoder)
+        {
+            IsInternal = true, IsConditional = true,
+        };
+
     internal void Cancel(CancellationToken token) => _result.TrySetCanceled(token);
 
     private T Decode(ReadOnlySpan<byte> answer)
@@ -72,7 +79,9 @@ internal sealed class PendingRequest<T>(OpCode type, ReadOnlyMemory<byte> body, 
     }
 
     /// <summary>The name of the operation in the client's interface.</summary>
-    private string Name => Type is OpCode.Create2 or OpCode.CreateContainer or OpCode.CreateTtl ? "create" : char.ToLowerInvariant(Type.ToString()[0]) + Type.ToString()[1..].TrimEnd('2');
+    private string Name => IsConditional || Type is OpCode.Create2 or OpCode.CreateContainer or OpCode.CreateTtl
+        ? "create"
+        : char.ToLowerInvariant(Type.ToString()[0]) + Type.ToString()[1..].TrimEnd('2');
 
     private void SetResult(ErrorCode error, ReadSource source, T value)
     {

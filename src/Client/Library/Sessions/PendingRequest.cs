@@ -49,6 +49,9 @@ internal abstract class PendingRequest(OpCode type, ReadOnlyMemory<byte> body, s
     /// </summary>
     internal bool IsInternal { get; init; }
 
+    /// <summary>Whether it is a <see cref="ConditionalCreate"/>, which is never sent again.</summary>
+    internal bool IsConditional { get; init; }
+
     /// <summary>Whether its answer registers a one-time watch.</summary>
     internal virtual bool SetsWatch => false;
 

@@ -270,7 +270,8 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
             _servedSince = null;
             foreach (var request in _sent.Reverse())
             {
-                if (request.IsRead || (_window.HasReplyCache && request.Type != OpCode.CloseSession))
+                if (!request.IsConditional
+                    && (request.IsRead || (_window.HasReplyCache && request.Type != OpCode.CloseSession)))
                 {
                     _waiting.AddFirst(request);
                 }

@@ -595,10 +595,12 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
 
         Invariant.That(Leader is not null, "a session that can write is open without a leader");
+        var isConditional = ConditionalCreate.TryUnwrap(ref type, ref body);
         var pending = new PendingReply(PendingReplyKind.Leader, xid, type, Body: body)
         {
             HasKeeperWrites = KeeperReplies.IsNeeded(type, body.Span),
             Who = who ?? client.Credentials,
+            IsConditional = isConditional,
         };
         _connections.Enqueue(client, pending, body.Length);
         if (type == OpCode.CloseSession)
@@ -626,7 +628,10 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
             (type, body) = (OpCode.Multi, WriteRequestFormat.ToMulti(type, body.Span));
         }
 
-        leader.Submit(client, new WriteRequest(client.SessionId, pending.Xid, type, pending.Who!, body));
+        leader.Submit(client, new WriteRequest(client.SessionId, pending.Xid, type, pending.Who!, body)
+        {
+            IsConditional = pending.IsConditional,
+        });
     }
 
     private static bool IsSync(ReadOnlySpan<byte> body)
@@ -782,6 +787,8 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
 
     private void AnswerWithOutcome(ConnectedClient client, in PendingReply pending, ErrorCode error)
     {
+        // A leader before 0.6.0 has taken it for a sync.
+        error = pending.IsConditional && error == ErrorCode.Ok ? ErrorCode.Unimplemented : error;
         if (pending.Type == OpCode.Sync && error == ErrorCode.Ok)
         {
             var reader = new JuteReader(pending.Body.Span);

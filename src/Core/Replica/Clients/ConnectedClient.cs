@@ -70,6 +70,9 @@ internal sealed class ConnectedClient(ConnectionId id, Credentials caller, int k
     /// <summary>Monotonic ms at which the client was last known to be alive.</summary>
     public long LastActive { get; set; }
 
+    /// <summary>The latest value of <see cref="HeldUntil"/> during the present hold.</summary>
+    public long HoldLimit { get; set; }
+
     /// <summary>Monotonic ms at which its <see cref="ConnectionHold"/> times out; null if it is not held.</summary>
     public long? HeldUntil { get; set; }
 
@@ -190,4 +193,7 @@ internal readonly record struct PendingReply(
 {
     /// <summary>For a request to the leader: the client's identities when it sent the request.</summary>
     public Credentials? Who { get; init; }
+
+    /// <summary>Whether the request is a <see cref="ConditionalCreate"/>.</summary>
+    public bool IsConditional { get; init; }
 }

@@ -24,7 +24,7 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// </remarks>
 internal sealed class ConnectionHold(ConnectedClients connections)
 {
-    /// <summary>The longest hold in ms. An election needs a fraction of this time.</summary>
+    /// <summary>The ms after which a hold ends, unless an election progresses. It is then checked again.</summary>
     public const int MaxTime = 2_000;
 
     private readonly PriorityQueue<ConnectedClient, (long Until, ConnectionId Id)> _ends = new();
@@ -60,8 +60,8 @@ internal sealed class ConnectionHold(ConnectedClients connections)
 
         // A leader waits for two thirds of the timeout after this server has stopped serving. If the hold fails, the
         // client needs the rest of that time to reach another server.
-        client.HeldUntil = now + Math.Min(MaxTime, client.Timeout / 4);
-        _ends.Enqueue(client, (client.HeldUntil.Value, client.Id));
+        client.HoldLimit = now + (client.Timeout / 4);
+        Continue(client, now);
         return true;
     }
 
@@ -104,12 +104,19 @@ internal sealed class ConnectionHold(ConnectedClients connections)
     }
 
     /// <summary>Closes the connections that have been held for too long.</summary>
-    public void CloseTimedOut(long now)
+    /// <param name="now">Monotonic ms.</param>
+    /// <param name="expectsLeader">Whether this server has chosen a leader, or is connected to a quorum.</param>
+    public void CloseTimedOut(long now, bool expectsLeader)
     {
         while (_ends.TryPeek(out var client, out var end) && end.Until <= now)
         {
             _ends.Dequeue();
-            if (IsCurrent(client, end.Until))
+            if (IsCurrent(client, end.Until) && expectsLeader && now < client.HoldLimit)
+            {
+                // Elections are slow when the servers are overloaded, and reconnects would add to that load.
+                Continue(client, now);
+            }
+            else if (IsCurrent(client, end.Until))
             {
                 connections.Close(client, "this server has lost its leader", CloseCause.Routine);
             }
@@ -124,6 +131,12 @@ internal sealed class ConnectionHold(ConnectedClients connections)
             Clients.ForEach(client => connections.Close(client, reason, CloseCause.Routine));
             _ends.Clear();
         }
+    }
+
+    private void Continue(ConnectedClient client, long now)
+    {
+        client.HeldUntil = Math.Min(now + MaxTime, client.HoldLimit);
+        _ends.Enqueue(client, (client.HeldUntil.Value, client.Id));
     }
 
     private static bool IsCurrent(ConnectedClient client, long until) =>

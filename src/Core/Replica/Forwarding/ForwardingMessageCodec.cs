@@ -22,11 +22,11 @@ internal static class ForwardingMessageCodec
             writer.Byte((byte)ForwardingMessageKind.Requests);
         }
 
-        writer.Byte(unchecked((byte)(sbyte)request.Type));
+        writer.Byte(unchecked((byte)(sbyte)(request.IsConditional ? OpCode.Sync : request.Type)));
         writer.Fixed64(request.SessionId);
         writer.Signed(request.Cxid);
         writer.Bytes(request.Who.Encoded);
-        writer.Bytes(request.Body.Span);
+        writer.Bytes(request.IsConditional ? ConditionalCreate.Wrap(request.Body.Span) : request.Body.Span);
     }
 
     /// <summary>Reads the next request of a batch. Its body is a slice of the batch.</summary>
@@ -44,7 +44,9 @@ internal static class ForwardingMessageCodec
         var length = reader.Bytes("request").Length;
         position += reader.Position;
         CheckType(type, message.Span.Slice(position - length, length));
-        return new WriteRequest(session, cxid, type, caller, message.Slice(position - length, length));
+        var body = message.Slice(position - length, length);
+        var isConditional = ConditionalCreate.TryUnwrap(ref type, ref body);
+        return new WriteRequest(session, cxid, type, caller, body) { IsConditional = isConditional };
     }
 
     private static void CheckType(OpCode type, ReadOnlySpan<byte> body)

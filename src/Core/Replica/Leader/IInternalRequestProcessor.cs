@@ -53,9 +53,7 @@ internal sealed class ExpiredNodeCollector(ReplicaOptions options, ReplicaState 
 
         while (_collected < _collectable.Count && requests.HasCapacity)
         {
-            _body.Clear();
-            new JuteWriter(_body).WriteBuffer(_collectable[_collected++]);
-            requests.Submit(new WriteRequest(0, 0, OpCode.DeleteContainer, Credentials.Server, _body.Written.ToArray()));
+            Delete(_collectable[_collected++]);
         }
 
         if (_collected < _collectable.Count || (_hasMoreToCheck && _found < options.ContainerMaxPerCheck))
@@ -66,6 +64,19 @@ internal sealed class ExpiredNodeCollector(ReplicaOptions options, ReplicaState 
 
         _found = 0;
         NextDeadline = now.Monotonic + options.ContainerCheckInterval;
+    }
+
+    /// <summary>Deletes a node, and the ancestors that exist only for locks. Those with other children stay.</summary>
+    private void Delete(ReadOnlySpan<byte> path)
+    {
+        do
+        {
+            _body.Clear();
+            new JuteWriter(_body).WriteBuffer(path);
+            requests.Submit(new(0, 0, OpCode.DeleteContainer, Credentials.Server, _body.Written.ToArray()));
+            path = path[..path.LastIndexOf((byte)'/')];
+        }
+        while (!path.IsEmpty && state.Tree.TryFind(path, out var node) && RequestPreparer.IsAncestorOfLocks(node.Stat));
     }
 }
 

@@ -536,6 +536,13 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
             return;
         }
 
+        // Other failures become transactions, so that the audit log has them.
+        if (request.IsConditional && _preparer.Result is ErrorCode.NotEmpty or ErrorCode.NoNode or ErrorCode.NodeExists)
+        {
+            Refuse(held with { Refusal = _preparer.Result });
+            return;
+        }
+
         if (request.Type == OpCode.Reconfig && _votes.TakeWaiting() && !_waiters.IsOutOfTime(held))
         {
             // The refusal has changed nothing, so it can be dropped.

@@ -79,7 +79,7 @@ internal sealed class SessionRequestValidator(SessionTracker sessions)
         }
 
         sessions.Touch(request.SessionId, now);
-        if (lastWrite is not { } last || !WriteRequestFormat.IsWrite(request.Type))
+        if (lastWrite is not { } last || !WriteRequestFormat.IsWrite(request.Type) || request.IsConditional)
         {
             return null;
         }

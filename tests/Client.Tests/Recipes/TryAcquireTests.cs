@@ -1,0 +1,98 @@
+using GrainKeeper.Client.Recipes;
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Tree;
+using Medallion.Threading;
+
+namespace GrainKeeper.Client.Tests.Recipes;
+
+/// <summary>Tests what tries write, and what locks leave behind.</summary>
+public sealed class TryAcquireTests : RecipeTest
+{
+    [Theory]
+    [InlineData("lock", 1)]
+    [InlineData("writer", 1)]
+    [InlineData("permit", 3)]
+    [InlineData("reader", 20)]
+    public async Task Only_the_winners_of_concurrent_tries_write_to_the_log(string kind, int winners)
+    {
+        var clients = await ConnectAsync(2);
+        var locks = Array.ConvertAll(clients, client => new GrainKeeperLockProvider(client, "/l"));
+        ValueTask<IDistributedSynchronizationHandle?> Try(GrainKeeperLockProvider provider) => kind switch
+        {
+            "lock" => provider.TryAcquireLockAsync("a"),
+            "writer" => provider.TryAcquireWriteLockAsync("a"),
+            "permit" => provider.TryAcquireSemaphoreAsync("a", 3),
+            _ => provider.TryAcquireReadLockAsync("a"),
+        };
+        await using (var first = (GrainKeeperLockHandle)(await Try(locks[0]))!)
+        {
+            await clients[0].CreateAsync(first.Holding.Path[..first.Holding.Path.LastIndexOf('/')] + "/not-an-entry");
+        }
+
+        await clients[0].SyncAsync();
+        var before = clients[0].LastZxid;
+
+        var handles = await Task.WhenAll(Enumerable.Range(0, 20).Select(i => Try(locks[i % 2]).AsTask()));
+
+        await clients[0].SyncAsync();
+        Assert.Equal((winners, before + winners), (handles.Count(h => h is not null), clients[0].LastZxid));
+    }
+
+    [Fact]
+    public async Task Try_works_with_a_server_that_takes_it_for_a_sync()
+    {
+        var client = await ConnectAsync();
+        Replica.OnFrames = batch =>
+        {
+            while (batch.AsSpan().IndexOf("create-if-free"u8) is >= 0 and var at)
+            {
+                batch[at] = (byte)'/';
+            }
+
+            return true;
+        };
+
+        await using var held = await new DistributedLock(client, "/l").TryAcquireAsync(TimeSpan.Zero);
+
+        Assert.Null(await new DistributedLock(client, "/l").TryAcquireAsync(TimeSpan.Zero));
+        Assert.Equal([held!.Path["/l/".Length..]], (await client.GetChildrenAsync("/l")).Names);
+    }
+
+    [Fact]
+    public async Task Try_whose_answer_is_lost_is_not_refused_because_of_its_own_entry()
+    {
+        var (client, syncs) = (await ConnectAsync(), 0);
+        await client.CreateAsync("/l");
+        Replica.OnFrames = batch =>
+        {
+            Replica.DropsReplies = RequestsIn(batch).Contains(OpCode.Sync) && syncs++ == 0;
+            return true;
+        };
+        Replica.OnProcessed = _ => !Replica.DropsReplies;
+
+        await using var held = await new DistributedLock(client, "/l").TryAcquireAsync(TimeSpan.Zero);
+
+        Assert.EndsWith("0000000001", held!.Path, StringComparison.Ordinal);
+        Assert.Single((await client.GetChildrenAsync("/l")).Names);
+    }
+
+    [Fact]
+    public async Task Ancestors_disappear_with_their_locks_unless_a_program_has_used_them()
+    {
+        var client = await ConnectAsync();
+        await client.CreateAsync("/o");
+        await client.CreateAsync("/o/older");
+        string[] names = ["gone/deep/a", "gone/deep/b", "older/a", "data/a", "acl/a", "child/a"];
+        var held = await Task.WhenAll(names.Select(name => new DistributedLock(client, $"/o/{name}").AcquireAsync()));
+        await client.SetDataAsync("/o/data", "kept");
+        await client.SetAclAsync("/o/acl", AclList.Open);
+        await client.CreateAsync("/o/child/own");
+
+        await Task.WhenAll(held.Select(holding => holding.DisposeAsync().AsTask()));
+
+        await Eventually.Is(async () => (await client.GetSubtreePageAsync("/o")).Paths.Count <= 5, "the collection");
+        Assert.Equal(
+            ["/o/acl", "/o/child", "/o/child/own", "/o/data", "/o/older"],
+            (await client.GetSubtreePageAsync("/o")).Paths);
+    }
+}
