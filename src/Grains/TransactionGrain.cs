@@ -97,7 +97,7 @@ internal sealed class TransactionGrain(
             return Refused(e.Message);
         }
 
-        var until = Environment.TickCount64 + Math.Min(waitMilliseconds, TransactionSubmission.MaxWait);
+        var until = Environment.TickCount64 + waitMilliseconds;
         var onDecided = audit.Watch(caller, id, request.Descriptor);
         var answer = Host is { } host
             ? await host.Submissions.SubmitAsync(
@@ -106,7 +106,8 @@ internal sealed class TransactionGrain(
         if (answer.Status == TransactionStatus.Committed && submission.Awaited is [_, ..])
         {
             string[] awaited = [.. submission.Participants.Intersect(submission.Awaited)];
-            var waiting = Host?.Submissions.AwaitAsync(id, awaited, until - Environment.TickCount64);
+            var wait = Math.Min(until - Environment.TickCount64, TransactionSubmission.MaxApplyWait);
+            var waiting = Host?.Submissions.AwaitAsync(id, awaited, wait);
             var unfinished = (waiting is null ? null : await waiting) ?? submission.Participants;
             answer = answer with { Unfinished = unfinished, IsFinished = unfinished is [] };
         }

@@ -18,7 +18,10 @@ public sealed class ReadConsistencyTests
     public async Task Only_linearizable_reads_request_confirmation_and_all_reads_report_their_source()
     {
         var replica = new LoopbackReplica();
-        await using var client = await replica.ConnectAsync(LoopbackReplica.Options("one:1"));
+
+        // The locks of other tests in an ensemble of the same name would make a read linearizable.
+        var options = LoopbackReplica.Options("one:1") with { ClusterId = nameof(ReadConsistencyTests) };
+        await using var client = await replica.ConnectAsync(options);
         await client.CreateAsync("/a", "x"u8.ToArray());
         List<(OpCode Type, bool IsLinearizable)> asked = [];
         replica.OnFrames = batch => Note(batch, asked);

@@ -346,7 +346,7 @@ internal sealed partial class NodeStore
         _orders?.Added(parent, child);
         _lists?.Forget(parent);
         if (_paths.LengthOf(child) > MinBarrierName && NameOf(child) is { Length: >= MinBarrierName } name
-            && IsBarrierName(name))
+            && IsBarrierName(name) && name[36] == '-' && Guid.TryParse(name[4..36], out _))
         {
             Barriers.Add(child);
         }

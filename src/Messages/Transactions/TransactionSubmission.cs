@@ -21,6 +21,9 @@ public sealed record TransactionSubmission(
     /// <summary>The maximum time to wait for an outcome in one call, in milliseconds.</summary>
     public const int MaxWait = 20_000;
 
+    /// <summary>The maximum time in ms for which <see cref="Awaited"/> delays the answer to a commit.</summary>
+    internal const int MaxApplyWait = 200;
+
     /// <summary>The caller's proofs of identity, for the ACLs of trees and for participants with restricted access; at most <see cref="TransactionProof.MaxCount"/>. Without any, the caller has the permissions of <c>world</c>.</summary>
     public TransactionProof[] Proofs { get; init; } = [];
 

@@ -244,17 +244,23 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
     }
 
     [Fact]
-    public async Task Cancelled_wait_loses_the_holding_but_not_the_transaction()
+    public async Task Cancelled_wait_for_a_database_loses_the_holding_and_the_disposal_finishes_the_commit()
     {
+        var failures = 2;
         using var cancel = new CancellationTokenSource();
         await using var held = await AcquireAsync("lock", workers.Client);
         await using var transaction = (await workers.Client.Transactions.BeginAsync()).Require(held);
-        transaction.Enlist(new SlowDatabase(
-            () => held.Lost.IsCancellationRequested ? Task.CompletedTask : throw new IOException("it is down"),
-            cancel.CancelAsync));
-        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => transaction.CommitAsync(cancel.Token));
+        transaction.Enlist(new SlowDatabase(async () =>
+        {
+            await cancel.CancelAsync();
+            if (!held.Lost.IsCancellationRequested || failures-- > 0)
+            {
+                throw new IOException("it is down");
+            }
+        }));
+        await transaction.CommitOrThrowAsync(cancel.Token);
         Assert.True(held.Lost.IsCancellationRequested);
-        await transaction.CommitOrThrowAsync();
+        await transaction.DisposeAsync();
         Assert.False(await HasBarrierAsync(Queue));
     }
 

@@ -21,15 +21,21 @@ internal sealed class Applications
     private const long Millisecond = EventLoop.Millisecond;
     private readonly ApplicationSimulation _world;
     private readonly SimRandom _random;
+    private readonly GrainKeeperClient _locks;
 
     public Applications(LibraryProgram program, ApplicationSimulation world, SimRandom random)
     {
         (Program, _world, _random) = (program, world, random);
         var options = program.Client.Session.Options with { RenewSession = true };
-        Sessions = world.Cluster.Trees.ToDictionary(t => t.Key, t => t.Key == "root" ? program.Client : program.Connect(
-            options with { Tree = t.Key },
-            new VirtualDialer(t.Value, random.Fork(), options.MaxWritesInFlight),
-            random.Below(int.MaxValue)));
+        Sessions = world.Cluster.Trees.Keys.ToDictionary(t => t, t => t == "root" ? program.Client : Connect(t));
+
+        // Some programs take their locks through a second session.
+        _locks = random.Chance(0.3) ? Connect("root") : program.Client;
+
+        GrainKeeperClient Connect(string tree) => program.Connect(
+            options with { Tree = tree },
+            new VirtualDialer(world.Cluster.Trees[tree], random.Fork(), options.MaxWritesInFlight),
+            random.Below(int.MaxValue));
     }
 
     public LibraryProgram Program { get; }
@@ -87,7 +93,7 @@ internal sealed class Applications
     /// <summary>Increments several times in one holding, and never looks at <see cref="Holding.Lost"/>.</summary>
     private async Task CountAsync(CancellationToken stop)
     {
-        await using var held = await new DistributedLock(Client, $"/locks/{Counter}").AcquireAsync(stop);
+        await using var held = await new DistributedLock(_locks, $"/locks/{Counter}").AcquireAsync(stop);
         for (var left = _random.Between(2, 4); left > 0; left--)
         {
             await TryAsync(() => IncrementAsync(Counter, held, stop));
@@ -97,7 +103,7 @@ internal sealed class Applications
     private async Task IssueInvoiceAsync(CancellationToken stop)
     {
         var wait = TimeSpan.FromSeconds(_random.Pick([0, 2]));
-        await using var held = await new DistributedLock(Client, $"/locks/{Invoices}").TryAcquireAsync(wait, stop);
+        await using var held = await new DistributedLock(_locks, $"/locks/{Invoices}").TryAcquireAsync(wait, stop);
         await (held is null ? Task.CompletedTask : IncrementAsync(Invoices, held, stop));
     }
 
@@ -148,6 +154,9 @@ internal sealed class Applications
             var read = new List<int>();
             foreach (var place in places)
             {
+                var isOld = _world.Databases.GetValueOrDefault(place)?.IsCommitting(key) == true;
+                _world.Checker.Require(
+                    !isOld || held.Lost.IsCancellationRequested, "a holder sees every commit", $"{key} in {place}");
                 read.Add((await ReadAsync(place, key)).Value);
             }
 

@@ -15,9 +15,14 @@ internal sealed class ModelDatabase(string name, EventLoop loop) : IRecoverableD
 
     public IEnumerable<string> Prepared => _prepared.Keys;
 
+    /// <summary>The branches that a participant or a program has begun to commit.</summary>
+    public HashSet<string> Decided { get; } = [];
+
     private bool IsUp => loop.Now >= DownUntil;
 
     public (int Value, int Writes) Read(string key) => _rows.GetValueOrDefault(key);
+
+    public bool IsCommitting(string key) => _prepared.Any(p => p.Value.Key == key && Decided.Contains(p.Key));
 
     public bool TryPrepare(string branch, string key, int value) =>
         IsUp && !_ended.Contains(branch) && _prepared.Values.All(p => p.Key != key)
@@ -72,8 +77,11 @@ internal sealed class ModelDatabase(string name, EventLoop loop) : IRecoverableD
             return null;
         }
 
-        public Task CommitAsync(string branch, CancellationToken cancellationToken) =>
-            RunAsync(() => database.TryFinish(branch, commit: true));
+        public Task CommitAsync(string branch, CancellationToken cancellationToken)
+        {
+            database.Decided.Add(branch);
+            return RunAsync(() => database.TryFinish(branch, commit: true));
+        }
 
         public Task RollbackAsync(string? branch, CancellationToken cancellationToken) =>
             RunAsync(() => branch is null || database.TryFinish(branch, commit: false));

@@ -154,6 +154,7 @@ internal sealed class TransactionServer : SimServer
             }
 
             var branch = Encoding.ASCII.GetString(data.Span);
+            _cluster.Ledger.Decided.UnionWith(decision == Decision.Commit ? [branch] : []);
             Later(_cluster.NextDelay(), () => done(_cluster.Ledger.TryFinish(branch, decision == Decision.Commit)));
         }
     }

@@ -118,6 +118,7 @@ internal sealed class VirtualRpcClient(VirtualDialer network, TransactionServer 
                 if (outcome is SubmissionOutcome.Committed && submission.Awaited is [_, ..])
                 {
                     roles.Environment.After(0, () => roles.Find(key)?.Await(submission.Awaited, applied));
+                    roles.Environment.After(TransactionSubmission.MaxApplyWait, EndWait);
                     return;
                 }
 
@@ -125,7 +126,7 @@ internal sealed class VirtualRpcClient(VirtualDialer network, TransactionServer 
             };
             roles.Environment.After(wait, () =>
             {
-                (_isAnswered ? null : roles.Find(key))?.EndWaits(applied);
+                EndWait();
                 Answer(AnswerOf(null));
             });
             var request = new TransactionRequest((CommitProtocol)submission.Protocol, operations);
@@ -134,6 +135,8 @@ internal sealed class VirtualRpcClient(VirtualDialer network, TransactionServer 
             {
                 Complete(known.Outcome);
             }
+
+            void EndWait() => (_isAnswered ? null : roles.Find(key))?.EndWaits(applied);
         }
 
         private Task<TransactionAnswer> SendAsync(Action<HostIncarnation> handle)

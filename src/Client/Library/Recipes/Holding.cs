@@ -25,7 +25,7 @@ public sealed class Holding : IAsyncDisposable
     {
         (_client, _entry, _lost) = (client, entry, _sources[0].Token);
         Session.Lease.Add(_sources[0]);
-        Session.FreshReads.MarkOtherTrees();
+        Session.FreshReads.MarkOthers();
         _watch = Session.DeferredWatches.Add(() => _ = MonitorAsync());
     }
 

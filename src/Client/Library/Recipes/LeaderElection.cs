@@ -46,7 +46,8 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
     /// <exception cref="GrainKeeperException">The session has ended permanently, or the operation is not permitted.</exception>
     /// <remarks>
     /// An exception of the work ends the candidacy, and is thrown. If it only reports an outage or a lost lock, it goes
-    /// to <see cref="GrainKeeperClientOptions.CallbackFailed"/> instead, and the client campaigns again.
+    /// to <see cref="GrainKeeperClientOptions.CallbackFailed"/> instead, and the client campaigns again. So does a
+    /// <see cref="CommitAbortedException"/>, because outages and conflicts abort transactions too.
     /// </remarks>
     public async Task RunAsync(ReadOnlyMemory<byte> name, Func<Holding, CancellationToken, Task> lead, CancellationToken cancellationToken)
     {
@@ -63,8 +64,7 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
                 hasFailed = false;
             }
             catch (Exception e) when (!client.IsSessionEnded && e is LockLostException or SessionExpiredException
-                or ThrottledException or GrainKeeperException { IsOutcomeUnknown: true }
-                or CommitAbortedException { IsOutageOrLostLock: true })
+                or ThrottledException or GrainKeeperException { IsOutcomeUnknown: true } or CommitAbortedException)
             {
                 hasFailed = true;
                 client.ReportCallbackFailure(e);

@@ -18,7 +18,8 @@ internal abstract class ProgramContext : SynchronizationContext
 
     internal static Random Random => Active?.Numbers ?? Random.Shared;
 
-    internal TreeMarks Marks { get; } = new();
+    /// <summary>The marks of <see cref="FreshReads"/> that the sessions of the process share.</summary>
+    internal StrongBox<long> Marks { get; } = new();
 
     internal abstract SessionScheduler Scheduler { get; }
 

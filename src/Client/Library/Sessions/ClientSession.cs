@@ -73,7 +73,7 @@ internal sealed partial class ClientSession : IAsyncDisposable
     {
         _options = options;
         Scheduler = scheduler;
-        FreshReads = new FreshReads(options.ClusterId, options.Tree);
+        FreshReads = new FreshReads(options);
         DeferredWatches = new DeferredWatches(scheduler);
         _time = scheduler.Adopt(options.TimeProvider);
         _connector = new SessionConnector(options, dialer, random, _identities, scheduler, _time);

@@ -14,10 +14,6 @@ public sealed class CommitAbortedException(TransactionOutcome.Aborted outcome, E
 {
     /// <summary>The outcome, with the participants that have voted No.</summary>
     public TransactionOutcome.Aborted Outcome { get; } = outcome;
-
-    /// <summary>Whether a leader campaigns again after it. Without a No vote, a server has failed.</summary>
-    internal bool IsOutageOrLostLock => Outcome.Votes.Count == 0 || InnerException is LockLostException
-        or SessionExpiredException or ThrottledException or GrainKeeperException { IsOutcomeUnknown: true };
 }
 
 /// <summary>

@@ -204,6 +204,11 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         {
             return await committing.WaitAsync(token).OnPool();
         }
+        catch (OperationCanceledException)
+            when (_committed is not null && Required.Paths.Count > 0 && !WaitsForParticipants)
+        {
+            return new TransactionOutcome.Committed(Id);
+        }
         finally
         {
             await _gate.CloseAsync().OnPool();
@@ -484,10 +489,12 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     }
 
     /// <summary>Repeats failed commits of connections, and waits for the servers' participants.</summary>
-    /// <returns>False after the timeout or the disposal.</returns>
+    /// <returns>False if some have not finished in time.</returns>
     private async Task<bool> FinishEverywhereAsync(string id)
     {
-        using var limit = CancellationTokenSource.CreateLinkedTokenSource(_disposing.Token);
+        // The disposal ends only the wait for the servers, which finish by themselves.
+        using var limit = new CancellationTokenSource();
+        using var serverLimit = CancellationTokenSource.CreateLinkedTokenSource(limit.Token, _disposing.Token);
         client.CancelAfter(limit, timeout);
         try
         {
@@ -500,7 +507,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
 
             if (WaitForServers is not null)
             {
-                if (!await WaitForServers(limit.Token).OnPool())
+                if (!await WaitForServers(serverLimit.Token).OnPool())
                 {
                     return false;
                 }
@@ -509,6 +516,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
                 Required.DeleteBarriers(client);
             }
 
+            (WaitsForParticipants ? client as GrainKeeperClient : null)?.Session.FreshReads.MarkAll();
             return true;
         }
         catch (Exception e) when (e is not OutOfMemoryException)

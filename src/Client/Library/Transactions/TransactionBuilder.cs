@@ -252,16 +252,20 @@ public sealed class TransactionBuilder : IAsyncDisposable
                 ? CommitWithChecksAsync(grace.Token)
                 : CommitEnlistedAsync(_enlisted, grace.Token);
             await commit.EndedOnPool();
-            token.ThrowIfCancellationRequested();
+
+            // A cancellation of the wait for a slow participant does not hide the decision.
+            if (_required.IsFinished
+                || commit is not { IsCompletedSuccessfully: true, Result: TransactionOutcome.Committed })
+            {
+                token.ThrowIfCancellationRequested();
+            }
+
             return await commit.OnPool();
         }
         finally
         {
             _required.NoteWaitEnded();
-            foreach (var held in _required.All.Where(h => h.Session != _client.Session!.Session))
-            {
-                held.Session.FreshReads.Mark();
-            }
+            _client.Session!.Session.FreshReads.MarkAll();
         }
     }
 
@@ -329,6 +333,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
                 && (unfinished ?? (_settings.WaitForParticipants ? promised : [])).Intersect(promised).ToList()
                     is [_, ..] late)
             {
+                cancellationToken.ThrowIfCancellationRequested();
                 return TransactionOutcome.NotApplied(Id, string.Join(", ", late));
             }
 

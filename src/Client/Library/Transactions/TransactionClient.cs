@@ -16,6 +16,9 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan MaxAskTimeout = TimeSpan.FromDays(1);
     private static readonly TimeSpan ServerTimeout = TimeSpan.FromSeconds(3);
+
+    // How long older servers may make a commit wait for participants that its caller does not need.
+    private static readonly TimeSpan UnawaitedWait = TimeSpan.FromSeconds(1);
     private readonly ConcurrentDictionary<string, int> _leaders = new(StringComparer.Ordinal);
     private readonly ConcurrentDictionary<string, TicketSupply> _supplies = new(StringComparer.Ordinal);
     private readonly GrainKeeperClientOptions _options;
@@ -219,7 +222,12 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
             trace?.End(ticket.Id, participants.Count, result.Outcome.GetType().Name);
             if (result.Outcome is TransactionOutcome.Committed && awaited.Length > 0)
             {
-                MarkReads(awaited);
+                var reads = _session?.Session.FreshReads ?? new FreshReads(_options);
+                reads.Mark();
+                if (settings.WaitForParticipants)
+                {
+                    reads.MarkAll();
+                }
             }
 
             return result;
@@ -287,16 +295,6 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         return new TransactionBuilder(this, AdaptTo(ticket, settings), ticket) { Flow = flow };
     }
 
-    private void MarkReads(string[] applied)
-    {
-        var reads = _session?.Session.FreshReads ?? new FreshReads(_options.ClusterId, string.Empty);
-        reads.Mark();
-        if (_session is null || applied is not [var only] || only != OwnTree)
-        {
-            reads.MarkOtherTrees();
-        }
-    }
-
     private async Task<CommitResult> SubmitAsync(
         TransactionTicket ticket,
         TransactionSettings settings,
@@ -308,8 +306,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         var until = ProgramContext.Ticks + (long)settings.Timeout.TotalMilliseconds;
         var calls = new LeaderRpcClient(_servers, _leaders, settings.Home, until);
         await using var callsEnd = calls.OnPool();
-        while (await calls.CallAsync(Call, TransactionSettings.MaxPollDuration, cancellationToken).OnPool()
-            is { } answer)
+        while (await NextAsync().OnPool() is { } answer)
         {
             if (OutcomeOf(ticket.Id, answer) is { } outcome and not TransactionOutcome.InDoubt)
             {
@@ -321,7 +318,9 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
                 if (answer is { IsFinished: false, Unfinished: [] })
                 {
                     // Servers up to 0.5.0 do not wait, and report only whether all participants have finished.
-                    var waiting = WaitUntilFinishedAsync(ticket.Id, calls.TimeRemaining, cancellationToken);
+                    var needsAll = submission.Awaited.Length == submission.Participants.Length;
+                    var time = needsAll || calls.TimeRemaining < UnawaitedWait ? calls.TimeRemaining : UnawaitedWait;
+                    var waiting = WaitUntilFinishedAsync(ticket.Id, time, cancellationToken);
                     return new(outcome, await waiting.OnPool() ? [] : null);
                 }
 
@@ -344,13 +343,25 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
             mayRun = true;
             if (answer.Status != TransactionStatus.Running)
             {
-                await ProgramContext.DelayAsync(50, cancellationToken).OnPool();
+                await ProgramContext.DelayAsync(50, cancellationToken).EndedOnPool();
             }
         }
 
         return committed ?? new(new TransactionOutcome.InDoubt(ticket.Id, reason.Length > 0 ? reason
             : $"no outcome within {settings.Timeout.TotalSeconds:0.###} s ({calls.LastError}): "
                 + "commit it again with the same ticket, or query it by its id"));
+
+        async ValueTask<TransactionAnswer?> NextAsync()
+        {
+            try
+            {
+                return await calls.CallAsync(Call, TransactionSettings.MaxPollDuration, cancellationToken).OnPool();
+            }
+            catch (OperationCanceledException) when (committed is not null)
+            {
+                return null;
+            }
+        }
 
         Task<TransactionAnswer> Call(ITransactionCoordinator grain, int wait) =>
             grain.SubmitTransaction(submission, wait);

@@ -26,6 +26,7 @@ internal sealed class BarrierCollector(
     TransactionRole self, ReplicaState state, IInternalRequestProcessor requests, List<Effect> effects, long since)
 {
     private const int Interval = 250;
+    private const int UnreadablePause = 60_000;
     private const int StepPause = 5;
     private const int MaxPerStep = 64;
 
@@ -63,7 +64,7 @@ internal sealed class BarrierCollector(
 
         if (_round.Count == 0)
         {
-            BeginRound();
+            BeginRound(now);
         }
 
         for (var i = 0; i < MaxPerStep && requests.HasCapacity && _round.TryDequeue(out var barrier); i++)
@@ -88,14 +89,14 @@ internal sealed class BarrierCollector(
     }
 
     // A running program deletes its barrier within milliseconds, so new ones are only noted.
-    private void BeginRound()
+    private void BeginRound(long now)
     {
         var (seen, asked) = (_seen, _asked);
         (_seen, _asked) = ([], []);
         foreach (var node in Store.Barriers.Where(Store.IsLive))
         {
             var key = (node, new NodeRef(Store, node).Mzxid);
-            if (seen.TryGetValue(key, out var known))
+            if (seen.TryGetValue(key, out var known) && !(now < known.IgnoredUntil))
             {
                 _round.Enqueue(known);
             }
@@ -110,8 +111,10 @@ internal sealed class BarrierCollector(
 
     private bool IsOver(Sighting barrier, NodeRef node, long now)
     {
-        if (BarrierWait.Read(state.Tree, node) is not { IsOpen: false } wait)
+        var wait = BarrierWait.Read(state.Tree, node);
+        if (wait is not { IsOpen: false })
         {
+            barrier.IgnoredUntil = wait is null ? now + UnreadablePause : null;
             return false;
         }
 
@@ -151,6 +154,8 @@ internal sealed class BarrierCollector(
 
     private sealed record Sighting(int Node, Zxid Changed)
     {
+        public long? IgnoredUntil { get; set; }
+
         public long? DecidedAt { get; set; }
 
         public TransactionId? Transaction { get; set; }
