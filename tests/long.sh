@@ -119,7 +119,7 @@ long_seeds() {
 
 long_combined() { built tests/Simulation && simulate --combined --seeds 5000; }
 
-long_client() { built tests/Simulation && simulate --client --seeds 5000; }
+long_client() { built tests/Simulation && simulate --client --seeds 5000 && simulate --applications --seeds 2000; }
 
 long_broken() { tests/BrokenRules/run; }
 
