@@ -65,7 +65,8 @@ public sealed partial class ProtectedDataTests
                 return await http.GetStringAsync(new Uri($"http://127.0.0.1:{port}{entry}"));
             }
 
-            var (_, output, error) = await Gk.RunAsync(silo.Address(["--auth", "digest:" + login, .. entry.Split(' ')]));
+            var (_, output, error) =
+                await Gk.RunAsync(silo.Address(["--auth", "digest:" + login, .. entry.Split(' ')]));
             return output + error;
         }
     }
