@@ -38,7 +38,25 @@ public sealed class EnlistedSnapshotTests(ShopDatabases shop, ShopWorkers worker
     }
 
     [Theory]
+    [InlineData(IsolationLevel.ReadCommitted)]
+    [InlineData(IsolationLevel.RepeatableRead)]
+    [InlineData(IsolationLevel.Serializable)]
+    public async Task Transaction_commits_after_the_program_has_reset_all_settings(IsolationLevel level)
+    {
+        var order = shop.NextOrder();
+        await using var orders = shop.Orders.CreateConnection();
+        await using var transaction = await workers.Client.Transactions.BeginAsync();
+        await transaction.EnlistAsync(orders, level);
+        await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({order}); RESET ALL");
+        await transaction.CommitOrThrowAsync();
+        await using var query = shop.Orders.CreateCommand($"SELECT count(*) FROM orders WHERE id = {order}");
+        Assert.Equal(1L, await query.ExecuteScalarAsync());
+    }
+
+    [Theory]
     [InlineData("COMMIT")]
+    [InlineData("RESET ALL; COMMIT AND CHAIN")]
+    [InlineData("ROLLBACK; BEGIN ISOLATION LEVEL REPEATABLE READ; RESET ALL")]
     [InlineData("ROLLBACK AND CHAIN")]
     public async Task Transaction_that_the_program_has_ended_aborts(string statement)
     {

@@ -1,4 +1,6 @@
 using System.Data;
+using System.Diagnostics;
+using System.Globalization;
 using Npgsql;
 
 namespace GrainKeeper.Client.Transactions;
@@ -7,12 +9,19 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed class NpgsqlResource : ITransactionResource, IPoolerResource
 {
     private const string Mark = "grainkeeper.transaction";
+
+    // RESET ALL removes the mark, but skips this setting. Its source shows that it was set, although its value stays.
+    private const string Kept = "transaction_deferrable";
     private const int MaxAttempts = 20;
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
     private static readonly string _beforePrepare =
         $"SELECT pg_current_xact_id()::text, {PreparedTransactionCommands.TransactionStart}, "
-        + $"current_setting('{Mark}', true), "
         + $"{PreparedTransactionCommands.HasStandby}, {PreparedTransactionCommands.DurableSettings(isLocal: true)}";
+
+    // The subquery is slow, and runs only without the mark.
+    private static readonly string _beforeMarkedPrepare =
+        $"{_beforePrepare}, coalesce(nullif(current_setting('{Mark}', true), ''), "
+        + $"(SELECT source FROM pg_settings WHERE name = '{Kept}'))";
 
     private readonly NpgsqlConnection _connection;
     private readonly NpgsqlTransaction _transaction;
@@ -47,6 +56,9 @@ internal sealed class NpgsqlResource : ITransactionResource, IPoolerResource
     /// <summary>Decides which code may open the connection after it was closed.</summary>
     public ReopeningRule Reopening { get; set; } = new(null);
 
+    /// <summary>The server's time in seconds by which a marked transaction had begun; null without a mark.</summary>
+    private double? MarkedBy { get; init; }
+
     /// <summary>The connection still has its session with the server. Otherwise the pool has replaced it, and the transaction was rolled back.</summary>
     private bool IsSameSession =>
         !_wasClosed && _connection.State == ConnectionState.Open && _connection.ProcessID == _session;
@@ -59,16 +71,22 @@ internal sealed class NpgsqlResource : ITransactionResource, IPoolerResource
         // Above READ COMMITTED the query takes the snapshot, perhaps before the program has acquired its lock. So a
         // second transaction follows. Reading its start time would take a snapshot too, but SET does not.
         var mark = transaction.IsolationLevel is IsolationLevel.ReadCommitted ? null : Guid.NewGuid().ToString();
-        string[] further = mark is null ? [] : ["COMMIT AND CHAIN", $"SET LOCAL {Mark} = '{mark}'"];
+        string[] further = mark is null
+            ? []
+            : ["COMMIT AND CHAIN", $"SET LOCAL {Mark} = '{mark}'", $"SET LOCAL {Kept} FROM CURRENT"];
         if (lockWait is { } wait)
         {
             further = [.. further, $"SET LOCAL lock_timeout = {TransactionSettings.Milliseconds(wait)}"];
         }
 
+        var sent = Stopwatch.GetTimestamp();
         var (databaseId, server, begun) = await PreparedTransactionCommands
             .IdentifyAsync(connection, PreparedTransactionCommands.TransactionStart, token, further)
             .ConfigureAwait(false);
-        return new NpgsqlResource(connection, transaction, databaseId, server, mark ?? begun);
+        return new NpgsqlResource(connection, transaction, databaseId, server, mark ?? begun)
+        {
+            MarkedBy = mark is null ? null : SecondsOf(begun) + Stopwatch.GetElapsedTime(sent).TotalSeconds,
+        };
     }
 
     /// <summary>Allows the program to open the connection again.</summary>
@@ -89,13 +107,14 @@ internal sealed class NpgsqlResource : ITransactionResource, IPoolerResource
         (_mayBePrepared, _holdsPlace) = (true, _isBehindPooler);
         try
         {
-            string[] prepare = [_beforePrepare, $"PREPARE TRANSACTION '{branch}'"];
+            string[] prepare =
+                [MarkedBy is null ? _beforePrepare : _beforeMarkedPrepare, $"PREPARE TRANSACTION '{branch}'"];
             var row = (await PreparedTransactionCommands.QueryAsync(
                 _connection,
                 _isBehindPooler ? [.. prepare, "BEGIN READ ONLY"] : prepare,
                 cancellationToken).ConfigureAwait(false))[0][0];
-            (_xid, _hasStandby) = ((string)row[0], (bool)row[3]);
-            isEnlisted = _begun.Equals(row[1]) || _begun.Equals(row[2]);
+            (_xid, _hasStandby) = ((string)row[0], (bool)row[2]);
+            isEnlisted = IsEnlisted((string)row[1], row[^1]);
         }
         catch (NpgsqlOperationInProgressException e)
         {
@@ -173,6 +192,13 @@ internal sealed class NpgsqlResource : ITransactionResource, IPoolerResource
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }
+
+    private static double SecondsOf(string time) => double.Parse(time, CultureInfo.InvariantCulture);
+
+    // The program's own SET TRANSACTION DEFERRABLE leaves the same source, so the start time must fit too.
+    private bool IsEnlisted(string start, object mark) => MarkedBy is null
+        ? _begun == start
+        : _begun.Equals(mark) || (mark is "session" && SecondsOf(start) <= MarkedBy);
 
     /// <summary>Returns whether the caller's next request must end the transaction that holds the place.</summary>
     private bool TakePlace(CancellationToken token)
