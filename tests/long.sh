@@ -71,6 +71,7 @@ long_samples() {
   built Orleans.sln
   step build samples/Aspire
   step samples/Orders/run 30
+  step tests/Bank/try
 }
 
 # Three instances of a service behind YARP, for ten minutes.
@@ -111,6 +112,7 @@ long_seeds() {
   step simulate --damage --seeds 5000
   step simulate --bare --damage --seeds 5000
   step simulate --bare --witness --damage --seeds 5000
+  step simulate --grains --seeds 5000
   step simulate --liveness --seeds 5000
   for protocol in TwoPhase ThreePhase PaxosCommit; do
     step simulate --commit $protocol --seeds 20000

@@ -29,7 +29,7 @@ public static class DefaultSeeds
     public const int Applications = 400;
 
     /// <summary>A bank of participant grains.</summary>
-    public const int Grains = 600;
+    public const int Grains = 150;
 
     /// <summary>Migrations from ZooKeeper.</summary>
     public const int Migration = 80;

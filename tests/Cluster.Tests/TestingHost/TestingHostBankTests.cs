@@ -95,14 +95,19 @@ public sealed class TestingHostBankTests : IAsyncLifetime
         }
     }
 
-    private async Task LeadAsync(string tree, int server)
+    // A transfer right after an election may end at another server, and is then repeated.
+    private Task LeadAsync(string tree, int server) => _ensemble.WaitUntilAsync(async () =>
     {
-        if (await _ensemble.WaitForLeaderAsync(tree) != server)
+        var isLeader = await _ensemble.WaitForLeaderAsync(tree) == server;
+        if (!isLeader)
         {
+            var epoch = (await _ensemble.StatusAsync(tree))[0].CurrentEpoch;
             await _client.Administration.HandOverAsync(tree, server);
-            await _ensemble.WaitUntilAsync(async () => await _ensemble.WaitForLeaderAsync(tree) == server);
+            await _ensemble.WaitUntilAsync(async () => (await _ensemble.StatusAsync(tree))[0].CurrentEpoch > epoch);
         }
-    }
+
+        return isLeader;
+    });
 }
 
 internal sealed record Payment(int Amount);
