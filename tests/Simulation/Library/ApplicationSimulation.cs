@@ -6,7 +6,7 @@ namespace GrainKeeper.Simulation.Library;
 
 /// <summary>
 /// Runs <see cref="Applications"/> on the real .NET client, against real cores and modelled databases, and checks what
-/// they compute. Every fifth seed has no faults, only deadlines.
+/// they compute. Every fifth seed has no faults, only deadlines, and must finish without a recovery worker.
 /// </summary>
 public sealed class ApplicationSimulation
 {
@@ -93,7 +93,7 @@ public sealed class ApplicationSimulation
         _runner.Await("the servers start", () => Absent);
         RunOnce("the nodes are created", CreateNodesAsync);
         Cluster.IsFaulty = hasFaults;
-        var (faults, hasWorker) = (hasFaults ? _random.Pick([0.05, 0.15, 0.3]) : 0, _random.Chance(0.7));
+        var (faults, hasWorker) = hasFaults ? (_random.Pick([0.05, 0.15, 0.3]), _random.Chance(0.7)) : (0, false);
         var end = _loop.Now + ((hasFaults ? 12 : 4) * Second);
         for (; _loop.Now < end; _runner.Run(_random.Between(0, 300 * Millisecond)))
         {
@@ -123,7 +123,7 @@ public sealed class ApplicationSimulation
 
         void Await(string property, Func<IEnumerable<string>> outstanding) => _runner.Await(property, () =>
         {
-            Supervise(hasWorker: true, stop.Token, stopWorker.Token);
+            Supervise(hasWorker: hasFaults, stop.Token, stopWorker.Token);
             return outstanding();
         });
     }

@@ -130,11 +130,7 @@ internal sealed class Applications
                 : Write(transaction, place, key, value + 1);
         }
 
-        using var deadline = new CancellationTokenSource(
-            _world.HasDeadlines && _random.Chance(0.3)
-                ? TimeSpan.FromMilliseconds(_random.Between(1, 60))
-                : Timeout.InfiniteTimeSpan,
-            Program.Threads.Clock);
+        using var deadline = AnyDeadline();
         using var registration = stop.Register(deadline.Cancel);
         TransactionOutcome? outcome = null;
         await TryAsync(async () => outcome = await transaction.CommitAsync(deadline.Token));
@@ -176,7 +172,8 @@ internal sealed class Applications
                 : Write(transaction, place, key, 1);
         }
 
-        if (await transaction.CommitAsync(stop) is TransactionOutcome.Committed)
+        using var deadline = AnyDeadline();
+        if (await transaction.CommitAsync(deadline.Token) is TransactionOutcome.Committed)
         {
             foreach (var place in places.Where(p => p == "root" || settings.WaitForParticipants))
             {
@@ -190,10 +187,16 @@ internal sealed class Applications
         }
     }
 
+    private CancellationTokenSource AnyDeadline() => new(
+        _world.HasDeadlines && _random.Chance(0.3)
+            ? TimeSpan.FromMilliseconds(_random.Between(1, 60))
+            : Timeout.InfiniteTimeSpan,
+        Program.Threads.Clock);
+
     private TransactionSettings AnySettings() => new()
     {
         Home = _random.Pick(Sessions.Keys.ToList()),
-        Timeout = TimeSpan.FromSeconds(_random.Pick([0.3, 2, 30])),
+        Timeout = TimeSpan.FromSeconds(_world.Cluster.IsFaulty ? _random.Pick([0.3, 2, 30]) : 30),
     };
 
     private TransactionBuilder Write(TransactionBuilder transaction, string place, string key, int value) =>

@@ -23,6 +23,9 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     private static readonly TimeSpan MaxRetryDelay = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan PoolerGrace = TimeSpan.FromSeconds(1);
 
+    // How long the disposal of a transaction without locks waits for an outcome that is being read.
+    private static readonly TimeSpan DisposalWait = TimeSpan.FromSeconds(3);
+
     // Long enough for several recovery rounds of the workers.
     private static readonly TimeSpan ScopeLifetime = TimeSpan.FromSeconds(15);
     private readonly EnlistedTransactionStore _store = client.EnlistedTransactions;
@@ -683,8 +686,12 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     /// <returns>Whether it succeeded, and the final state.</returns>
     private async Task<(bool Succeeded, EnlistedTransactionState? State)> EndAsync(string id, bool mayBeLocked)
     {
-        using var limit = CancellationTokenSource.CreateLinkedTokenSource(_disposing.Token);
+        // Without the outcome, the connections stay prepared, and a required lock blocked, until a worker runs.
+        using var limit = new CancellationTokenSource();
         client.CancelAfter(limit, timeout);
+        using var disposal = Required.Paths.Count > 0 || timeout < DisposalWait
+            ? default
+            : _disposing.Token.UnsafeRegister(_ => client.CancelAfter(limit, DisposalWait), null);
         IProgramSession? other = null;
         try
         {
