@@ -41,6 +41,9 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name, bool hasLa
     /// <summary>The session that reads and writes the entries.</summary>
     public IGrainKeeperClient Client => nodes.Client;
 
+    /// <summary>The servers' limit for the size of a write.</summary>
+    public ServerRequestLimit ServerLimit { get; } = new(nodes);
+
     /// <summary>Returns the path of an entry's node.</summary>
     public string PathOf(EntryKey key) => $"{_path}/{key.Path}";
 
@@ -462,7 +465,9 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name, bool hasLa
                 checks = current;
             }
 
-            var result = await nodes.Client.MultiAsync([.. operations, .. checks], cancellationToken);
+            TreeOperation[] request = [.. operations, .. checks];
+            await ServerLimit.CheckAsync(request, key, cancellationToken);
+            var result = await nodes.Client.MultiAsync(request, cancellationToken);
             var at = result.FailedAt;
             if (at < 0)
             {

@@ -1,5 +1,3 @@
-using System.Globalization;
-using GrainKeeper.Client;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Orleans.Nodes;
 using Microsoft.Extensions.Logging;
@@ -31,8 +29,6 @@ internal sealed class GrainKeeperGrainStorage(
     private readonly NodeTable _table = new(nodes, $"storage-{NodeNameEncoder.Of(name)}", hasLargeEntries: true);
 
     private int _warned;
-    private int _serverLimit = int.MaxValue;
-    private long _serverLimitDue;
 
     public void Participate(ISiloLifecycle lifecycle) => nodes.ConnectAtSiloStart(lifecycle, $"{nameof(GrainKeeperGrainStorage)} {name}");
 
@@ -41,7 +37,7 @@ internal sealed class GrainKeeperGrainStorage(
         if (ParticipantOf<T>(grainId) is { } participant)
         {
             var writer = WriterOf<T>(stateName, grainId);
-            var limit = Math.Min(nodes.MaxRequestSize, await ReadServerLimitAsync());
+            var limit = Math.Min(nodes.MaxRequestSize, await _table.ServerLimit.GetAsync(CancellationToken.None));
             participant.Verify = state => Serialize(stateName, grainId, state, writer, limit);
         }
 
@@ -54,10 +50,7 @@ internal sealed class GrainKeeperGrainStorage(
     public async Task WriteStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState)
     {
         var writer = WriterOf<T>(stateName, grainId);
-
-        // A participant repeats its write, and each request that is too large would close the shared connection.
-        var limit = Math.Min(nodes.MaxRequestSize, ParticipantOf<T>(grainId) is null ? int.MaxValue : _serverLimit);
-        var data = Serialize(stateName, grainId, grainState.State, writer, limit);
+        var data = Serialize(stateName, grainId, grainState.State, writer, nodes.MaxRequestSize);
         var key = EntryKey.Of(grainId, stateName);
         var written = grainState.ETag is null
             ? await _table.CreateAsync(key, data, writer)
@@ -94,19 +87,6 @@ internal sealed class GrainKeeperGrainStorage(
 
         grainState.State = New<T>();
         grainState.RecordExists = false;
-    }
-
-    /// <summary>Returns the servers' <c>jute.maxbuffer</c>, which is read at most once a minute.</summary>
-    private async ValueTask<int> ReadServerLimitAsync()
-    {
-        if (Environment.TickCount64 >= Volatile.Read(ref _serverLimitDue) && nodes.Client is GrainKeeperClient client)
-        {
-            var text = (await client.ReadSettingsAsync(CancellationToken.None)).GetValueOrDefault("jute.maxbuffer");
-            _serverLimit = int.TryParse(text, CultureInfo.InvariantCulture, out var limit) ? limit : int.MaxValue;
-            Volatile.Write(ref _serverLimitDue, Environment.TickCount64 + TimeSpan.MillisecondsPerMinute);
-        }
-
-        return _serverLimit;
     }
 
     private ReadOnlyMemory<byte> Serialize<T>(
