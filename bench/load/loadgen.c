@@ -700,8 +700,8 @@ static void measure_reconnection(void) {
     static int turn;
     for (int checked = 0; checked < clients && attempts < limit; checked++, turn = (turn + 1) % clients) {
       struct session *session = &sessions[turn];
-      // Like ZooKeeper's Java client, a session gives each server a share of its timeout. While the generator is behind,
-      // the reply may only be unread.
+      // Like ZooKeeper's Java client, a session gives each server a share of its timeout. While the generator is
+      // behind, the reply may only be unread.
       bool is_late = session->began + session_timeout * 1000000ull / host_count < time;
       if (session->state == CONNECTING && is_late && !is_behind) lose(session);
       if (session->state == LOST && session->began <= time) begin_connection(session, &worker);

@@ -57,6 +57,35 @@ public sealed class ImageTests : IDisposable
         Assert.Contains(c.Warnings, w => w.Key == "ZOO_SERVERS");
     }
 
+    [Theory]
+    [InlineData("secureClientPort=2281", "")]
+    [InlineData("clientPort=2182\nsecureClientPort=2281", "2182")]
+    [InlineData("tickTime=2000", null)]
+    public void Mounted_file_with_only_a_port_for_TLS_closes_the_default_port(string text, string? port)
+    {
+        using var mounted = new TemporaryConfiguration(text);
+        var variables = new ImageVariables(new Dictionary<string, string> { ["ZOO_CONF_DIR"] = mounted.Directory }, []);
+
+        Assert.Equal(port, variables.Read([]).FindLast(s => s.NormalizedKey == "clientport")?.Value);
+    }
+
+    [Fact]
+    public void Properties_in_a_mounted_java_env_apply_or_are_reported()
+    {
+        using var mounted = new TemporaryConfiguration(
+            """
+            export SERVER_JVMFLAGS="-Dzookeeper.enforce.auth.enabled=true -Xmx1g \
+                -Dzookeeper.enforce.auth.schemes='digest' -Djute.maxbuffer=$SIZE"
+            # JVMFLAGS=-Dzookeeper.enforce.auth.enabled=false
+            """,
+            "java.env");
+
+        var c = Load($"ZOO_CONF_DIR={mounted.Directory}");
+
+        Assert.Equal(["digest"], c.Replica.RequiredSchemes);
+        Assert.Contains(c.Warnings, w => w.Key == "jute.maxbuffer" && w.Where == mounted.File);
+    }
+
     [Fact]
     public void Existing_data_keeps_its_directory()
     {

@@ -1,3 +1,5 @@
+using System.Text.RegularExpressions;
+
 namespace GrainKeeper.Silo.Configuration;
 
 /// <summary>
@@ -17,6 +19,7 @@ internal sealed class ImageVariables(
     private const string ConfigurationDirectory = "ZOO_CONF_DIR";
 
     private static readonly string[] Lists = ["ZOO_SERVERS", "ZOO_CFG_EXTRA"];
+    private static readonly string[] Scripts = ["zookeeper-env.sh", "java.env"];
     private static readonly string[] JavaFlags = ["JAVA_TOOL_OPTIONS", "SERVER_JVMFLAGS", "JVMFLAGS"];
     private static readonly string[] OtherJavaFlags = ["KAFKA_OPTS", "EXTRA_ARGS", "JAVA_OPTS", "_JAVA_OPTIONS"];
     private static readonly string[] Properties =
@@ -49,7 +52,8 @@ internal sealed class ImageVariables(
         string? Given(string key) => given.LastOrDefault(s => s.NormalizedKey == Setting.Normalize(key))?.Value;
 
         // A list from another source stays whole: a mixture of two lists would have other quorums.
-        var settings = JavaFlags.SelectMany(name => Parse(name, PropertiesOf(Take(name)))).Concat(ReadFile()).ToList();
+        var settings = JavaFlags.SelectMany(name => Parse(name, PropertiesOf(Take(name))))
+            .Concat(ReadJavaEnv()).Concat(ReadFile()).ToList();
         if (given.Any(IsServer))
         {
             Drop(settings, IsServer, "the server list is already set");
@@ -134,7 +138,7 @@ internal sealed class ImageVariables(
         try
         {
             return File.Exists(file)
-                ? PropertiesFile.Read(file)
+                ? WithOwnPorts(PropertiesFile.Read(file))
                 : Keys.Select(k => Take(k.Key) is { } value ? new Setting(k.Value, value, WhereOf(k.Key)) : null)
                     .OfType<Setting>()
                     .Concat(Lists.SelectMany(name => Parse(name, WordsOf(Take(name)))));
@@ -144,6 +148,42 @@ internal sealed class ImageVariables(
             problems.Add(new(true, "config", file, null, $"the file cannot be read: {e.Message}", "make it readable"));
             return [];
         }
+    }
+
+    // A file with only a port for TLS must not get the image's port, which admits clients without a certificate.
+    private static IEnumerable<Setting> WithOwnPorts(IReadOnlyList<Setting> file) =>
+        file.LastOrDefault(s => s.NormalizedKey == Setting.Normalize(ClientKeys.SecurePort)) is { Value: not "" } secure
+            ? file.Prepend(new Setting(ClientKeys.Port, string.Empty, secure.Where))
+            : file;
+
+    // ZooKeeper's start script runs these files, whose properties may require authentication. They are only read here.
+    private List<Setting> ReadJavaEnv()
+    {
+        var (directory, settings) = (Take(ConfigurationDirectory) ?? "/conf", new List<Setting>());
+        foreach (var file in Scripts.Select(name => Path.Combine(directory, name)).Where(File.Exists))
+        {
+            try
+            {
+                var code = Regex.Replace(File.ReadAllText(file), @"(^|\s)#.*|=(?=[""']?-D)", " ");
+                foreach (var pair in PropertiesOf(Regex.Replace(code, @"[""'\\]", "")).Select(p => p.Split('=', 2)))
+                {
+                    if (pair[1].AsSpan().ContainsAny('$', '`'))
+                    {
+                        problems.Add(new(
+                            false, pair[0], file, null, "ignored, because it needs a shell", "write a literal value"));
+                        continue;
+                    }
+
+                    settings.Add(new Setting(pair[0], pair[1], file));
+                }
+            }
+            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+            {
+                problems.Add(new(true, "config", file, null, $"it cannot be read: {e.Message}", "make it readable"));
+            }
+        }
+
+        return settings;
     }
 
     private List<Setting> Parse(string name, IEnumerable<string> words)
