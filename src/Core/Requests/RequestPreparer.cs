@@ -168,7 +168,11 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
         {
             NodeKind.Container => node.CVersion > 0,
             NodeKind.Ttl => wall - node.Mtime > node.Lifetime,
-            NodeKind.Persistent => IsAncestorOfLocks(node.Stat),
+
+            // Below a parent that was protected later, its clients might be unable to create it again.
+            NodeKind.Persistent => IsAncestorOfLocks(node.Stat) && TrySplit(path.Span, out var slash)
+                && changes.TryGet(ParentOf(path, slash).Span, out var parent)
+                && (parent.AVersion == 0 || parent.Acl.SequenceEqual(node.Acl)),
             _ => false,
         };
         if (!due)

@@ -38,6 +38,12 @@ public sealed class ClientSettingsTests
     }
 
     [Fact]
+    public void Invalid_value_of_a_key_that_was_ignored_earlier_only_warns() => Assert.EndsWith(
+        "MaxWritesInFlight",
+        Assert.Single(Read(new() { ["Servers"] = "a:1", ["MaxWritesInFlight"] = "4096" }).ToOptions().UnknownKeys),
+        StringComparison.Ordinal);
+
+    [Fact]
     public void Every_option_that_is_not_code_has_a_setting() => Assert.Equal(
         ["Logger", "StateChanged", "CallbackFailed", "TimeProvider"],
         typeof(GrainKeeperClientOptions).GetProperties().Select(p => p.Name)
@@ -61,7 +67,7 @@ public sealed class ClientSettingsTests
         Assert.Equal(("canary", 9, 1), (options.Description, options.MaxWritesInFlight, options.UnknownKeys.Count));
         await Eventually.Is(() => log.Problems.Count > 0, "the warning");
         Assert.Equal(
-            ["The key GrainKeeper:Credential is ignored: GrainKeeperClientSettings lists the valid keys"],
+            ["The key GrainKeeper:Credential is ignored: see GrainKeeperClientSettings for valid settings"],
             log.Problems);
     }
 

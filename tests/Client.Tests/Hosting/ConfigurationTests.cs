@@ -176,15 +176,17 @@ public sealed class ConfigurationTests : IAsyncLifetime
         await Eventually.Is(() => provider.TryGet("a", out var a) && a == "3" && provider.Problem is null, "a reload");
     }
 
-    [Fact]
+    [Theory]
+    [InlineData("one:1,two:2,three:3")]
+    [InlineData("all:1")]
     [Trait("Tier", "Full")]
-    public async Task Optional_source_loads_although_the_first_server_hangs()
+    public async Task Optional_source_loads_although_the_first_server_hangs(string servers)
     {
         await using var writer = await _replica.ConnectAsync();
         await writer.CreateAsync("/app", """{ "a": 1 }""");
-        var (hanging, never) = (default(int?), new TaskCompletionSource().Task);
-        var link = new LateDialer(_replica) { Delay = port => port == (hanging ??= port) ? never : Task.Delay(100) };
-        var client = LoopbackReplica.Options() with { AttemptTimeout = TimeSpan.FromSeconds(6) };
+        var (answers, never) = (0, new TaskCompletionSource().Task);
+        var link = new LateDialer(_replica) { Delay = _ => answers++ == 0 ? never : Task.Delay(100) };
+        var client = LoopbackReplica.Options(servers) with { AttemptTimeout = TimeSpan.FromSeconds(6) };
         using var provider = new GrainKeeperConfigurationProvider(
             new() { Client = client, Path = "/app", IsJson = true, Optional = true },
             options => GrainKeeperClient.Start(options, link, new Random(1)));

@@ -39,6 +39,21 @@ public sealed class DiscoveryTests : RecipeTest
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Last_instance_stays_listed_for_one_session_timeout()
+    {
+        var writer = await StoreAsync("http://127.0.0.1:1");
+        await using var caller = await CallerAsync();
+        var first = await ResolveAsync(caller, "http://orders");
+
+        await writer.DeleteAsync("/services/orders/a");
+        await Eventually.Is(() => first.ChangeToken.HasChanged, "the notification");
+
+        Assert.Equal("http://127.0.0.1:1/", await FindAsync(caller, "http://orders"));
+        await Eventually.Is(async () => (await FindAsync(caller, "http://orders")).Contains("orders"), "DNS");
+    }
+
+    [Fact]
     public async Task Node_without_a_url_is_logged()
     {
         using var log = new RecordingLoggerProvider();
@@ -83,7 +98,9 @@ public sealed class DiscoveryTests : RecipeTest
         var (status, checks) = (HealthStatus.Unhealthy, 0);
         await using var site = await StartSiteAsync(
             o => (o.HealthChecks, o.HealthCheckInterval) = (_ => true, TimeSpan.FromMilliseconds(10)),
-            builder => builder.Services.AddHealthChecks().AddCheck("own", () => new(status, $"check {++checks}")));
+            builder => builder.Services.AddHealthChecks().AddCheck("own", () => new(status)).Add(new(
+                "created late", _ => ++checks > 1 ? new GrainKeeperHealthCheck(null, []) : throw new IOException(),
+                null, null)));
         await Eventually.Is(() => checks > 3, "several checks");
         await InstancesAsync(0);
 

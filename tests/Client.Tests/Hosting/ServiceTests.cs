@@ -98,6 +98,20 @@ public sealed class ServiceTests : RecipeTest
         Assert.Equal(["starting", "start", "started", "stopping", "stop on its own thread", "stopped"], service.Calls);
     }
 
+    [Theory]
+    [InlineData("starting")]
+    [InlineData("starting", "start")]
+    public async Task Leadership_that_ends_during_the_start_omits_its_further_steps(params string[] steps)
+    {
+        using var end = new CancellationTokenSource();
+        var service = new Lifecycle { Interruption = (steps[^1], end) };
+
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(
+            () => LeaderServiceHosting.RunAsync(service, untilCancelled: true, end.Token));
+
+        Assert.Equal([.. steps, "stopping", "stop on its own thread", "stopped"], service.Calls);
+    }
+
     [Fact]
     public async Task Callbacks_have_the_ambient_values_of_the_creator_of_their_client()
     {
@@ -143,14 +157,15 @@ public sealed class ServiceTests : RecipeTest
     }
 
     [Theory]
-    [InlineData("0 3 * * *", false)]
-    [InlineData("0 4 * * *", true)]
-    public void Change_is_noticed_in_a_state_without_a_definition(string cron, bool isChanged)
+    [InlineData("0 3 * * *", 24, null)]
+    [InlineData("0 4 * * *", 24, 24)]
+    [InlineData("0 5 * * *", 4, 5)]
+    public void Change_is_noticed_in_a_state_without_a_definition(string cron, int deployed, int? start)
     {
         var state = new ScheduleState(Midnight.AddHours(3), OccurrenceStatus.Failed, null);
-        var now = Midnight.AddDays(1);
+        var (now, expected) = (Midnight.AddHours(deployed), Midnight + (start * TimeSpan.FromHours(1)));
 
-        Assert.Equal(isChanged ? now : null, new CronSchedule(cron, new()).StartAfterChange(state, now));
+        Assert.Equal(expected, new CronSchedule(cron, new()).StartAfterChange(state, now));
     }
 
     [Theory]
@@ -277,6 +292,8 @@ public sealed class ServiceTests : RecipeTest
     {
         public List<string> Calls { get; } = [];
 
+        public (string? During, CancellationTokenSource End) Interruption { get; init; }
+
         public Task StartingAsync(CancellationToken cancellationToken) => Note("starting");
 
         public Task StartAsync(CancellationToken cancellationToken) => Note("start");
@@ -293,7 +310,7 @@ public sealed class ServiceTests : RecipeTest
         private Task Note(string call)
         {
             Calls.Add(call);
-            return Task.CompletedTask;
+            return call == Interruption.During ? Interruption.End.CancelAsync() : Task.CompletedTask;
         }
     }
 

@@ -39,6 +39,22 @@ public sealed class TryAcquireTests : RecipeTest
     }
 
     [Fact]
+    public async Task Writes_continue_after_any_number_of_refusals()
+    {
+        var client = await ConnectAsync();
+        var permits = new GrainKeeperLockProvider(client).CreateSemaphore("a", 100);
+
+        var held = await Task.WhenAll(Enumerable.Range(0, 100).Select(_ => permits.TryAcquireAsync().AsTask()));
+        for (var i = 0; i < 600; i++)
+        {
+            Assert.Null(await permits.TryAcquireAsync());
+        }
+
+        Assert.DoesNotContain(null, held);
+        await SoonAsync(client.CreateAsync("/written"));
+    }
+
+    [Fact]
     public async Task Try_works_with_a_server_that_takes_it_for_a_sync()
     {
         var client = await ConnectAsync();
@@ -82,17 +98,18 @@ public sealed class TryAcquireTests : RecipeTest
         var client = await ConnectAsync();
         await client.CreateAsync("/o");
         await client.CreateAsync("/o/older");
-        string[] names = ["gone/deep/a", "gone/deep/b", "older/a", "data/a", "acl/a", "child/a"];
+        string[] names = ["gone/deep/a", "gone/deep/b", "older/a", "data/a", "acl/below/a", "child/a"];
         var held = await Task.WhenAll(names.Select(name => new DistributedLock(client, $"/o/{name}").AcquireAsync()));
         await client.SetDataAsync("/o/data", "kept");
-        await client.SetAclAsync("/o/acl", AclList.Open);
+        await client.SetAclAsync(
+            "/o/acl", new(AclList.Open.Select(e => e with { Permissions = Permissions.Read })));
         await client.CreateAsync("/o/child/own");
 
         await Task.WhenAll(held.Select(holding => holding.DisposeAsync().AsTask()));
 
-        await Eventually.Is(async () => (await client.GetSubtreePageAsync("/o")).Paths.Count <= 5, "the collection");
+        await Eventually.Is(async () => (await client.GetSubtreePageAsync("/o")).Paths.Count <= 6, "the collection");
         Assert.Equal(
-            ["/o/acl", "/o/child", "/o/child/own", "/o/data", "/o/older"],
+            ["/o/acl", "/o/acl/below", "/o/child", "/o/child/own", "/o/data", "/o/older"],
             (await client.GetSubtreePageAsync("/o")).Paths);
     }
 }

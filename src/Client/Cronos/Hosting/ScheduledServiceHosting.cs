@@ -94,10 +94,14 @@ internal sealed class CronSchedule
     public DateTimeOffset? StartAfterChange(ScheduleState state, DateTimeOffset now)
     {
         var (last, isNew) = (state.Last, state.Status == OccurrenceStatus.Created);
+        var next = After(last);
         if (state is not { Schedule: { } definition, Next: { } planned })
         {
             // Version 0.5.0 stores no definition. The last run shows a change if it is not an occurrence.
-            return isNew || last <= DateTimeOffset.UnixEpoch || After(last.AddSeconds(-1)) == last ? null : now;
+            // The old period is unknown, so only a small shift counts as a moved run.
+            return isNew || last <= DateTimeOffset.UnixEpoch || After(last.AddSeconds(-1)) == last ? null
+                : next > now && next < DateTimeOffset.MaxValue && next - last < (After(next) - next) / 4 ? next
+                : now;
         }
 
         if (definition == Definition)
@@ -110,7 +114,6 @@ internal sealed class CronSchedule
         var start = planned <= now ? middle : now;
 
         // A run was only moved if it and an occurrence of this schedule are nearer to each other than to any other.
-        var next = After(last);
         var isMoved = !isNew && next < middle && After(last - (next - last)) == next;
         return isMoved && next > start ? next : start;
     }

@@ -41,7 +41,8 @@ public sealed class GrainKeeperLockProvider(IGrainKeeperClient client, string pa
             _client,
             "Semaphore.Acquire",
             node,
-            call => new Contender(call, node) { Permits = maxCount }.TryAcquireAsync(timeout, new(call, queue)),
+            call => new Contender(call, node) { Permits = maxCount, KeepsAncestors = true }
+                .TryAcquireAsync(timeout, new(call, queue) { KeepsAncestors = true }),
             token));
     }
 
@@ -68,7 +69,13 @@ public sealed class GrainKeeperLockProvider(IGrainKeeperClient client, string pa
     {
         var node = PathOf(kind, name);
         return new NamedLock(this, name, 1, (timeout, token) =>
-            RecipeCall.RunAsync(_client, operation, node, call => contend(call, node).TryAcquireAsync(timeout), token));
+            RecipeCall.RunAsync(_client, operation, node, call => AcquireAsync(contend(call, node), timeout), token));
+
+        static Task<Holding?> AcquireAsync(Contender contender, TimeSpan timeout)
+        {
+            contender.KeepsAncestors = true;
+            return contender.TryAcquireAsync(timeout);
+        }
     }
 }
 

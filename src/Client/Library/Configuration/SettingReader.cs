@@ -33,6 +33,14 @@ internal sealed class SettingReader
     /// <summary>Returns a reader of a subsection, which adds its errors to those of this reader.</summary>
     public SettingReader Section(string key) => new(_section.GetSection(key), _problems);
 
+    /// <summary>Reads a key that earlier versions ignored. An invalid value is no error, but stays unread.</summary>
+    public T? IfValid<T>(string key, Func<SettingReader, string, T?> read)
+    {
+        var value = read(new SettingReader(_section), key);
+        _ = value is not null && _known.Add(key);
+        return value;
+    }
+
     /// <summary>Reads a text.</summary>
     /// <returns>Null if the value is missing.</returns>
     public string? Text(string key)

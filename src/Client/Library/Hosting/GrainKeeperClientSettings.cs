@@ -121,8 +121,10 @@ public sealed class GrainKeeperClientSettings
         AttemptTimeout = values.Time(nameof(AttemptTimeout)) ?? AttemptTimeout;
         ConnectTimeout = values.Time(nameof(ConnectTimeout)) ?? ConnectTimeout;
         QueueTimeout = values.Time(nameof(QueueTimeout)) ?? QueueTimeout;
-        Description = values.Text(nameof(Description)) ?? Description;
-        MaxWritesInFlight = values.Number(nameof(MaxWritesInFlight)) ?? MaxWritesInFlight;
+        Description = values.IfValid(nameof(Description), (reader, key) => reader.Text(key)) ?? Description;
+        MaxWritesInFlight = values.IfValid<int?>(
+            nameof(MaxWritesInFlight), (reader, key) => reader.Number(key) is >= 0 and <= 1_024 and var n ? n : null)
+            ?? MaxWritesInFlight;
         MaxOutstanding = values.Number(nameof(MaxOutstanding)) ?? MaxOutstanding;
         MaxQueueDelay = values.Time(nameof(MaxQueueDelay)) ?? MaxQueueDelay;
         MaxPendingEvents = values.Number(nameof(MaxPendingEvents)) ?? MaxPendingEvents;

@@ -53,17 +53,24 @@ public static class LeaderServiceHosting
     internal static async Task RunAsync(IHostedService service, bool untilCancelled, CancellationToken end)
     {
         var lifecycle = service as IHostedLifecycleService;
-        await (lifecycle?.StartingAsync(end) ?? Task.CompletedTask).ConfigureAwait(false);
-        await service.StartAsync(end).ConfigureAwait(false);
-        var work = (service as BackgroundService)?.ExecuteTask ?? Task.CompletedTask;
+        await (lifecycle?.StartingAsync(end) ?? service.StartAsync(end)).ConfigureAwait(false);
 
         // The stop begins on its own thread, because a busy thread pool could delay it until another instance leads.
         var stop = new Lazy<Task>(() => Task.Factory.StartNew(
             StopAsync, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default).Unwrap());
-        using var loss = end.Register(() => _ = stop.Value);
         try
         {
-            await (lifecycle?.StartedAsync(end) ?? Task.CompletedTask).ConfigureAwait(false);
+            if (lifecycle is not null)
+            {
+                end.ThrowIfCancellationRequested();
+                await lifecycle.StartAsync(end).ConfigureAwait(false);
+                end.ThrowIfCancellationRequested();
+                await lifecycle.StartedAsync(end).ConfigureAwait(false);
+            }
+
+            // Only now may the stop begin: it would miss what a step of the start begins after it.
+            using var loss = end.Register(() => _ = stop.Value);
+            var work = (service as BackgroundService)?.ExecuteTask ?? Task.CompletedTask;
             await work.WaitAsync(end).ConfigureAwait(false);
 
             // Work that returns because of the stop has not completed.

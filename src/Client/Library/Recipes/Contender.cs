@@ -31,6 +31,9 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
     /// <summary>The number of holders. With several, a waiter watches all entries, so only one should wait.</summary>
     internal int Permits { get; init; } = 1;
 
+    /// <summary>Whether the ancestors are few and fixed, so that creating them again would only cost time.</summary>
+    internal bool KeepsAncestors { get; set; }
+
     /// <summary>Whether to leave the queue instead of waiting. After a change, signal the call.</summary>
     internal bool GivesUp { get; set; }
 
@@ -141,6 +144,7 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
 
         if (entry.Created is not { Path: var path })
         {
+            await (KeepsAncestors ? call.EnsureAsync(Chroot.Parent(parent)) : Task.CompletedTask);
             await call.EnsureAsync(parent, CreateMode.Container);
             return null;
         }

@@ -824,7 +824,7 @@ internal static partial class SessionLogMessages
     [LoggerMessage(13, LogLevel.Warning, "A cancelled dequeue may have removed the item {Path}")]
     internal static partial void ItemInDoubt(ILogger logger, string path, Exception reason);
 
-    [LoggerMessage(20, LogLevel.Warning, "The key {Key} is ignored: GrainKeeperClientSettings lists the valid keys")]
+    [LoggerMessage(20, LogLevel.Warning, "The key {Key} is ignored: see GrainKeeperClientSettings for valid settings")]
     internal static partial void UnknownKey(ILogger logger, string key);
 
     [LoggerMessage(8, LogLevel.Error, "Session 0x{Session:x}: the watch of {Path} has failed")]

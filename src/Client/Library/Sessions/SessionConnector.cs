@@ -157,10 +157,13 @@ internal sealed class SessionConnector(
         using var end = CancellationTokenSource.CreateLinkedTokenSource(token);
         var attempts = new List<Task>();
         SessionConnection? first = null;
-        while (attempts.Count < _rotation.Count && !end.IsCancellationRequested)
+
+        // One name or load balancer may stand for all servers.
+        var count = Math.Max(_rotation.Count, 3);
+        while (attempts.Count < count && !end.IsCancellationRequested)
         {
             attempts.Add(AttemptAsync(_rotation.Next()));
-            await attempts[^1].WaitAsync(options.AttemptTimeout / (2 * _rotation.Count), time, token).Ended();
+            await attempts[^1].WaitAsync(options.AttemptTimeout / (2 * count), time, token).Ended();
         }
 
         await Task.WhenAll(attempts).Ended();

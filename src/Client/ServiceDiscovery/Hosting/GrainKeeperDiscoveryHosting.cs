@@ -93,7 +93,7 @@ public sealed class ServiceInstanceOptions
     /// </summary>
     public Func<HealthCheckRegistration, bool>? HealthChecks { get; set; }
 
-    /// <summary>The time between two runs of the health checks. 10 ms to 1 h; default 5 s.</summary>
+    /// <summary>The time between health checks, at most 1 s while they fail. 10 ms to 1 h; default 5 s.</summary>
     public TimeSpan HealthCheckInterval { get; set; } = TimeSpan.FromSeconds(5);
 
     /// <summary>

@@ -3,6 +3,7 @@ using GrainKeeper.Client.Recipes;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
 using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;
 
 namespace GrainKeeper.Client.Hosting;
@@ -11,6 +12,8 @@ namespace GrainKeeper.Client.Hosting;
 internal sealed class InstanceRegistration(IServiceProvider services, string service, ServiceInstanceOptions options)
     : BackgroundService, IHostedLifecycleService
 {
+    private static readonly TimeSpan MaxStartPause = TimeSpan.FromSeconds(1);
+
     private readonly GrainKeeperClient _client = GrainKeeperClient.Of(services.GetClient());
     private readonly TaskCompletionSource<byte[]> _ready = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
@@ -59,7 +62,7 @@ internal sealed class InstanceRegistration(IServiceProvider services, string ser
         try
         {
             var data = await _ready.Task.WaitAsync(stoppingToken).ConfigureAwait(false);
-            while (!stoppingToken.IsCancellationRequested)
+            while (true)
             {
                 await WaitForHealthAsync(isHealthy: true, stoppingToken).ConfigureAwait(false);
                 using var end = CancellationTokenSource.CreateLinkedTokenSource(stoppingToken);
@@ -68,6 +71,8 @@ internal sealed class InstanceRegistration(IServiceProvider services, string ser
                 await Task.WhenAny(registration, WaitForHealthAsync(isHealthy: false, end.Token)).ConfigureAwait(false);
                 await end.CancelAsync().ConfigureAwait(false);
                 await registration.ConfigureAwait(false);
+                stoppingToken.ThrowIfCancellationRequested();
+                _client.Session.Log.LogWarning("This instance of {Service} has left until it is healthy", service);
             }
         }
         catch (OperationCanceledException) when (stoppingToken.IsCancellationRequested)
@@ -92,10 +97,12 @@ internal sealed class InstanceRegistration(IServiceProvider services, string ser
         // In an outage a check of the servers fails on all instances. They would all be removed when it ends.
         bool Counts() => isHealthy || _client.State == ClientState.Connected;
 
+        // A deployment may stop the old instance as soon as this one is healthy, and that one drains only briefly.
+        var pause = isHealthy && options.HealthCheckInterval > MaxStartPause ? MaxStartPause
+            : options.HealthCheckInterval;
         while (!(Counts() && await IsHealthyAsync(token).ConfigureAwait(false) == isHealthy && Counts()))
         {
-            await Task.Delay(_health is null ? Timeout.InfiniteTimeSpan : options.HealthCheckInterval, token)
-                .ConfigureAwait(false);
+            await Task.Delay(_health is null ? Timeout.InfiniteTimeSpan : pause, token).ConfigureAwait(false);
         }
     }
 
@@ -109,8 +116,9 @@ internal sealed class InstanceRegistration(IServiceProvider services, string ser
                 || await _health.CheckHealthAsync(options.HealthChecks, limit.Token).WaitAsync(limit.Token)
                     .ConfigureAwait(false) is { Status: not HealthStatus.Unhealthy };
         }
-        catch (OperationCanceledException) when (!token.IsCancellationRequested)
+        catch (Exception e) when (!token.IsCancellationRequested)
         {
+            _client.Session.Log.LogWarning(e, "The health checks of service {Service} have not completed", service);
             return false;
         }
     }

@@ -18,6 +18,12 @@ internal sealed partial class ServiceWatch : IAsyncDisposable
     private readonly Task<bool> _firstLoad;
     private ConfigurationReloadToken _change = new();
 
+    /// <summary>
+    /// The last snapshot with instances, until a session timeout after they have gone. The last instance may still
+    /// serve while its successor registers, and after an outage the callers may reconnect before the instances.
+    /// </summary>
+    private SubtreeSnapshot? _lastListed;
+
     public ServiceWatch(GrainKeeperClient client, string path, ILogger logger)
     {
         (_client, _path, _logger, _cache) = (client, path, logger, new SubtreeCache(client, path));
@@ -38,7 +44,8 @@ internal sealed partial class ServiceWatch : IAsyncDisposable
             LogIncomplete(_path, snapshot.Problem?.Message ?? $"the session may not read {snapshot.Unreadable[0]}");
         }
 
-        return ([.. snapshot.ChildrenOf(_path).SelectMany(InstanceAddress.Parse).Distinct()], change);
+        snapshot = AddressesIn(snapshot).Any() ? snapshot : Volatile.Read(ref _lastListed) ?? snapshot;
+        return ([.. AddressesIn(snapshot).Distinct()], change);
     }
 
     /// <summary>Stops following, and makes those who wait for a change resolve the service again.</summary>
@@ -77,6 +84,15 @@ internal sealed partial class ServiceWatch : IAsyncDisposable
                     LogForeign(foreign.Path);
                 }
 
+                if (AddressesIn(snapshot).Any())
+                {
+                    Volatile.Write(ref _lastListed, snapshot);
+                }
+                else if (_lastListed is { } listed)
+                {
+                    _ = ForgetLaterAsync(listed);
+                }
+
                 reported = snapshot.Zxid;
                 Notify(Interlocked.Exchange(ref _change, new()));
                 _loaded.TrySetResult();
@@ -92,6 +108,18 @@ internal sealed partial class ServiceWatch : IAsyncDisposable
         }
 
         _loaded.TrySetResult();
+    }
+
+    private IEnumerable<InstanceAddress> AddressesIn(SubtreeSnapshot snapshot) =>
+        snapshot.ChildrenOf(_path).SelectMany(InstanceAddress.Parse);
+
+    private async Task ForgetLaterAsync(SubtreeSnapshot listed)
+    {
+        await Task.Delay(_client.Session.Options.SessionTimeout).ConfigureAwait(false);
+        if (!_cache.Current.IsStale && Interlocked.CompareExchange(ref _lastListed, null, listed) == listed)
+        {
+            Notify(Interlocked.Exchange(ref _change, new()));
+        }
     }
 
     private void Notify(ConfigurationReloadToken change)

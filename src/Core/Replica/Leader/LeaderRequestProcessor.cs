@@ -477,7 +477,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
             return;
         }
 
-        var work = _changes.Work;
+        var (work, proposed) = (_changes.Work, _proposals.LastProposed);
         var mustWait = request.Type == OpCode.CloseSession
             ? TryTrimSession(request.SessionId)
             : held.Origin is not null && _logSpace.MustWait(request, _waiters.IsOutOfTime(held));
@@ -490,7 +490,11 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
             Prepare(held);
         }
 
-        _proposals.AddWork(_changes.Work - work);
+        // Only an applied proposal releases work. Without one, it would add up until no write could be prepared.
+        if (_proposals.LastProposed != proposed)
+        {
+            _proposals.AddWork(_changes.Work - work);
+        }
     }
 
     /// <summary>Whether a request needs a locked path. If so, the request is queued, or refused if it has waited for too long.</summary>
