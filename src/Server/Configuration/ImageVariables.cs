@@ -165,17 +165,13 @@ internal sealed class ImageVariables(
             try
             {
                 var code = Regex.Replace(File.ReadAllText(file), @"(^|\s)#.*|=(?=[""']?-D)", " ");
-                foreach (var pair in PropertiesOf(Regex.Replace(code, @"[""'\\]", "")).Select(p => p.Split('=', 2)))
-                {
-                    if (pair[1].AsSpan().ContainsAny('$', '`'))
-                    {
-                        problems.Add(new(
-                            false, pair[0], file, null, "ignored, because it needs a shell", "write a literal value"));
-                        continue;
-                    }
-
-                    settings.Add(new Setting(pair[0], pair[1], file));
-                }
+                var found = PropertiesOf(Regex.Replace(code, @"[""'\\]", "")).Select(p => p.Split('=', 2))
+                    .ToLookup(pair => pair[1].AsSpan().ContainsAny('$', '`'), p => new Setting(p[0], p[1], file));
+                settings.AddRange(found[false]);
+                problems.AddRange(found[true].Select(s => new ConfigurationProblem(
+                    false, s.Key, file, null, "ignored, because it needs a shell", "write a literal value")));
+                problems.Add(new(false, "config", file, null, "this script is not run: only its -D properties apply",
+                    "move them to zoo.cfg"));
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
