@@ -97,7 +97,9 @@ internal sealed class GrainKeeperGrainStorage(
         if (data.Length > max)
         {
             throw new OrleansException(
-                $"The state {stateName} of grain {grainId} has {data.Length} bytes, but GrainKeeper stores at most {max} in one node: reduce the state, or raise jute.maxbuffer on all servers, then MaxFrame in the settings that contain the client's Servers");
+                $"The state {stateName} of grain {grainId} has {data.Length} bytes, but GrainKeeper stores at most "
+                    + $"{max} in one node: reduce the state, or raise jute.maxbuffer on all servers, then MaxFrame "
+                    + "in the settings that contain the client's Servers");
         }
 
         return data;

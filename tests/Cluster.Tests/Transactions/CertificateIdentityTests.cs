@@ -85,7 +85,7 @@ public sealed class CertificateIdentityTests : IDisposable
         Assert.Equal(0, (await RunAsync("admin", "move-leader")).Code);
         await cluster.WaitForLeaderAsync();
         var status = await RunAsync("bob", "status");
-        Assert.Contains(": gateway.portUnification: is not set; set it", status.Error, StringComparison.Ordinal);
+        Assert.Contains(": gateway.portUnification: is not set. Set it.", status.Error, StringComparison.Ordinal);
 
         IEnumerable<string> AuditLog() => cluster.Running.SelectMany(s => s.Log.ToString().Split('\n'))
             .Where(line => line.Contains("\ttransaction=", StringComparison.Ordinal))

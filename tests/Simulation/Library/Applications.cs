@@ -178,7 +178,7 @@ internal sealed class Applications
             foreach (var place in places.Where(p => p == "root" || settings.WaitForParticipants))
             {
                 var isVisible = Sessions.TryGetValue(place, out var session)
-                    ? await session.ExistsAsync($"/{key}") is not null
+                    ? await session.ExistsAsync($"/{key}", cancellationToken: CancellationToken.None) is not null
                     : _world.Databases[place].Read(key).Value == 1;
                 _world.Checker.Require(isVisible, "a session reads its own transactions", $"{key} in {place}");
             }
