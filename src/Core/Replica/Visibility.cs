@@ -142,15 +142,23 @@ internal sealed class PastVisibility(ReplicaState state, Visibility caller)
     {
         var since = caller.KnownSince(state) > page.Oldest ? caller.KnownSince(state) : page.Oldest;
         var visible = new List<LoggedChange>();
+        var ephemerals = new HashSet<ReadOnlyMemory<byte>>(_listings.Comparer);
         foreach (var change in page.Changes.Where(c => c.Zxid > since))
         {
             // A change of the ACL is judged by the new ACL.
             var at = change.Type == OpCode.SetAcl ? change.At with { Ordinal = change.At.Ordinal + 1 } : change.At;
             var path = change.Path.Span;
+            var isEphemeral = change.Type switch
+            {
+                OpCode.Create => change.Kind == NodeKind.Ephemeral && ephemerals.Add(change.Path),
+                OpCode.Delete => ephemerals.Remove(change.Path),
+                _ => ephemerals.Contains(change.Path),
+            };
             if (OfChange(path, at, page.Top.Length, change.Type == OpCode.Delete) != ChangeVisibility.Visible)
             {
-                LastWithheld = change.Zxid;
-                LastGap = caller.IsRefused(state.Tree, path) ? LastGap : change.Zxid;
+                // An undo never restores ephemeral nodes, so other clients' lock entries must not prevent it.
+                LastWithheld = isEphemeral ? LastWithheld : change.Zxid;
+                LastGap = isEphemeral || caller.IsRefused(state.Tree, path) ? LastGap : change.Zxid;
             }
             else if (change.Acl is null || (caller.Allows(change.Acl, Permissions.Admin)
                 && caller.Allows(state.AclHistory.Find(state.Tree, path, at, out _).Last, Permissions.Admin)))

@@ -126,6 +126,24 @@ public sealed class VisibilityTests
         Assert.Equal(300, History("bob", "/").Count);
     }
 
+    [Fact]
+    public void Hidden_ephemeral_node_is_no_gap_but_a_persistent_one_of_that_name_is()
+    {
+        foreach (var flags in new[] { 1, 0 })
+        {
+            _writer.Ask(OpCode.Create, Frames.Create("/a", "secret", flags: flags, AclOf("anna")));
+            _writer.Ask(OpCode.SetData, Frames.SetData("/a", "other"));
+            _writer.Ask(OpCode.Delete, Frames.PathVersion("/a"));
+            var last = Server.State.LastApplied;
+            var page = new HistoryPageBuilder(new(0, "/"u8.ToArray(), true, default, last, 1_000), Zxid.Zero);
+            Server.Log.ToList().ForEach(page.Add);
+            var past = new PastVisibility(Server.State, new Visibility(CredentialsOf("bob")));
+            Assert.Empty(past.Filter(page).Changes);
+            var expected = flags == 1 ? Zxid.Zero : last;
+            Assert.Equal((expected, expected), (past.LastWithheld, past.LastGap));
+        }
+    }
+
     private static Credentials CredentialsOf(string user) =>
         AuthSchemes.Authenticate("digest", Encoding.UTF8.GetBytes(user + ":pw"), Credentials.None, null)!;
 
