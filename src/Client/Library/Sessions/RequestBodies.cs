@@ -115,6 +115,9 @@ internal static class RequestBodies
     {
         var body = new ArrayBufferWriter<byte>(32 + path.Length);
         new HistoryRequest(path, recursive, after, upTo, max).Write(new JuteWriter(body));
+
+        // This client reads the gaps at the end of the reply.
+        new JuteWriter(body).WriteBool(true);
         return body.WrittenMemory;
     }
 

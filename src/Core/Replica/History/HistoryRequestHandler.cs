@@ -31,14 +31,14 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
 
         try
         {
+            var reader = new JuteReader(pending.Body.Span);
+            var request = HistoryRequest.Read(ref reader);
             if (client.PendingHistoryRead is { Page: { } page })
             {
-                Answer(client, pending.Xid, page);
+                Answer(client, pending.Xid, page, knowsGaps: reader.Remaining > 0);
             }
             else
             {
-                var reader = new JuteReader(pending.Body.Span);
-                var request = HistoryRequest.Read(ref reader);
                 if (!new Visibility(client.Credentials, skipAcl).IsRefused(state.Tree, request.Path))
                 {
                     RequestHistory(client, request);
@@ -100,7 +100,7 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
         }
     }
 
-    private void Answer(ConnectedClient client, int xid, HistoryPageBuilder page)
+    private void Answer(ConnectedClient client, int xid, HistoryPageBuilder page, bool knowsGaps)
     {
         var visibility = new Visibility(client.Credentials, skipAcl);
         var past = new PastVisibility(state, visibility);
@@ -108,7 +108,9 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
         var output = connections.BeginFrame(client, out var start);
         var writer = new JuteWriter(output);
         new ReplyHeader(xid, state.LastApplied.Value, ErrorCode.Ok).Write(writer);
-        writer.WriteLong(since.Value);
+
+        // An undo of 0.5.0 would take a node whose creation is hidden for a new one, and delete it.
+        writer.WriteLong(knowsGaps ? since.Value : Math.Max(since.Value, past.LastGap.Value));
         writer.WriteLong(page.Position.Value);
         writer.WriteLong(state.LastApplied.Value);
         writer.WriteInt(visible.Count);
