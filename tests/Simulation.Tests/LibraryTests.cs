@@ -21,7 +21,7 @@ public sealed class LibraryTests
 
         Assert.Equal(
             "add, barrier, change, close, dequeue, double barrier, enqueue, find, get leader, load, lock, "
-                + "move barrier, order, permit, process, read, read latest, register, try, watch, write",
+                + "move barrier, order, permit, process, read, read latest, register, try, try free, watch, write",
             string.Join(", ", succeeded));
     }
 

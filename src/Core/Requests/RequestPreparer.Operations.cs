@@ -32,7 +32,8 @@ internal sealed partial class RequestPreparer
                 return Delete(PathAt(request.Body, start, delete.Path.Length), delete.Version, request.Who, writer, zxid);
             case OpCode.SetData:
                 var setData = SetDataRequest.Read(ref reader);
-                return SetData(PathAt(request.Body, start, setData.Path.Length), setData, request.Who, writer, zxid, wall);
+                var changed = PathAt(request.Body, start, setData.Path.Length);
+                return SetData(changed, setData, request.Who, writer, zxid, wall, request.Type == OpCode.SetData);
             case OpCode.SetAcl:
                 var setAcl = SetAclRequest.Read(ref reader);
                 return SetAcl(PathAt(request.Body, start, setAcl.Path.Length), setAcl, request.Who, writer, zxid);
@@ -282,7 +283,8 @@ internal sealed partial class RequestPreparer
     }
 
     private ErrorCode SetData(
-        ReadOnlyMemory<byte> path, SetDataRequest record, Credentials caller, TxnWriter writer, Zxid zxid, long wall)
+        ReadOnlyMemory<byte> path, SetDataRequest record, Credentials caller, TxnWriter writer, Zxid zxid, long wall,
+        bool mayMark = false)
     {
         var code = Find(path.Span, Permissions.Write, caller, out var node);
         if (code != ErrorCode.Ok && (code != ErrorCode.NoAuth || !MayWriteFloor(path.Span, record.Data, caller, wall)))
@@ -296,7 +298,11 @@ internal sealed partial class RequestPreparer
             return ErrorCode.QuotaExceeded;
         }
 
-        if (record.Version != -1 && record.Version != node.Version)
+        var marksAncestor = mayMark && record is { Version: LockAncestor.MarkingVersion, Data.IsEmpty: true }
+            && node is { Version: 0, DataLength: 0, Kind: NodeKind.Persistent }
+            && TrySplit(path.Span, out var slash) && changes.TryGet(ParentOf(path, slash).Span, out var parent)
+            && Allows(parent.Acl, Permissions.Delete, caller);
+        if (record.Version != -1 && record.Version != node.Version && !marksAncestor)
         {
             return ErrorCode.BadVersion;
         }
@@ -308,7 +314,7 @@ internal sealed partial class RequestPreparer
 
         NoteUsage(zxid, path.Span, 0, growth);
         node.DataLength = record.Data.Length;
-        node.Version = After(node.Version);
+        node.Version = marksAncestor ? 0 : After(node.Version);
         node.Mtime = wall;
         node.Mzxid = zxid.Value;
         node.Zxid = zxid;

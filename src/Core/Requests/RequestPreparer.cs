@@ -109,13 +109,6 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
         return !payload.IsEmpty;
     }
 
-    /// <summary>
-    /// Whether the .NET client has created a node only as an ancestor of a lock. It marks such a node by setting empty
-    /// data in the transaction that creates it. Any later change of its data or ACL makes it an ordinary node.
-    /// </summary>
-    public static bool IsAncestorOfLocks(in Stat node) =>
-        node is { Version: 1, AVersion: 0, DataLength: 0 } && node.Mzxid == node.Czxid;
-
     private ErrorCode PrepareAny(in WriteRequest request, TxnWriter writer, Zxid zxid, long wall)
     {
         try
@@ -170,7 +163,7 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
             NodeKind.Ttl => wall - node.Mtime > node.Lifetime,
 
             // Below a parent that was protected later, its clients might be unable to create it again.
-            NodeKind.Persistent => IsAncestorOfLocks(node.Stat) && TrySplit(path.Span, out var slash)
+            NodeKind.Persistent => LockAncestor.IsMarked(node.Stat) && TrySplit(path.Span, out var slash)
                 && changes.TryGet(ParentOf(path, slash).Span, out var parent)
                 && (parent.AVersion == 0 || parent.Acl.SequenceEqual(node.Acl)),
             _ => false,

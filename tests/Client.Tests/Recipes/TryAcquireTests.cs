@@ -100,7 +100,7 @@ public sealed class TryAcquireTests : RecipeTest
         await client.CreateAsync("/o/older");
         string[] names = ["gone/deep/a", "gone/deep/b", "older/a", "data/a", "acl/below/a", "child/a"];
         var held = await Task.WhenAll(names.Select(name => new DistributedLock(client, $"/o/{name}").AcquireAsync()));
-        await client.SetDataAsync("/o/data", "kept");
+        await client.SetDataAsync("/o/data", "kept", version: 0);
         await client.SetAclAsync(
             "/o/acl", new(AclList.Open.Select(e => e with { Permissions = Permissions.Read })));
         await client.CreateAsync("/o/child/own");

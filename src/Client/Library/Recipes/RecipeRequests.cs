@@ -33,7 +33,8 @@ internal static class RecipeRequests
 
     /// <summary>Creates a node if it is missing, and its ancestors. Those of a container disappear with it.</summary>
     internal static async Task EnsureAsync(
-        this RecipeCall call, string path, CreateMode mode = CreateMode.Persistent, ReadOnlyMemory<byte> data = default)
+        this RecipeCall call, string path, CreateMode mode = CreateMode.Persistent, ReadOnlyMemory<byte> data = default,
+        bool isLockAncestor = false)
     {
         PendingRequest<CreatedNode?>? last = null;
         while (await call.RetryAsync(() => last = call.Create(path, mode, data)) is null
@@ -41,8 +42,13 @@ internal static class RecipeRequests
         {
             var parent = Chroot.Parent(path);
             await (parent.Length <= 1 ? throw call.Session.DescribeMissingChroot(path)
-                : mode == CreateMode.Container ? call.CreateAncestorAsync(parent)
-                : call.EnsureAsync(parent));
+                : call.EnsureAsync(parent, isLockAncestor: isLockAncestor || mode == CreateMode.Container));
+        }
+
+        // If the mark is refused, the node only stays.
+        if (isLockAncestor && last!.Code == ErrorCode.Ok)
+        {
+            _ = call.Session.Enqueue(call.Set(path, default, LockAncestor.MarkingVersion));
         }
     }
 
@@ -72,28 +78,6 @@ internal static class RecipeRequests
 
     internal static PendingRequest<bool> Delete(this RecipeCall call, string path, int version = -1) =>
         Write(OpCode.Delete, path, RequestBodies.PathVersion(call.Session.Chroot.ToServer(path), version));
-
-    /// <summary>
-    /// Creates a node that the servers delete with the last container below it. The write in the same transaction marks
-    /// it for that. A container would not do, because it is deleted even if the program has stored data in it.
-    /// </summary>
-    private static async Task CreateAncestorAsync(this RecipeCall call, string path)
-    {
-        var empty = ReadOnlyMemory<byte>.Empty;
-        TreeOperation[] marked = [new TreeOperation.Create(path, empty), new TreeOperation.SetData(path, empty)];
-        MultiResult result;
-        while ((result = await call.RetryAsync(() => call.Client.MultiRequest(marked))).Results[0].Error
-            == ErrorCode.NoNode && Chroot.Parent(path) is { Length: > 1 } parent)
-        {
-            await call.CreateAncestorAsync(parent);
-        }
-
-        if (!result.Succeeded && result.Results[0].Error != ErrorCode.NodeExists)
-        {
-            // This reports the error, or succeeds if the client only lacks the permission to write.
-            await call.EnsureAsync(path);
-        }
-    }
 
     private static PendingRequest<bool> Write(OpCode type, string path, ReadOnlyMemory<byte> body) =>
         new(type, body, path, ReplyBodies.Nothing) { IsInternal = true };

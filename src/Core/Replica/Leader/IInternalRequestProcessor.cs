@@ -76,7 +76,7 @@ internal sealed class ExpiredNodeCollector(ReplicaOptions options, ReplicaState 
             requests.Submit(new(0, 0, OpCode.DeleteContainer, Credentials.Server, _body.Written.ToArray()));
             path = path[..path.LastIndexOf((byte)'/')];
         }
-        while (!path.IsEmpty && state.Tree.TryFind(path, out var node) && RequestPreparer.IsAncestorOfLocks(node.Stat));
+        while (!path.IsEmpty && state.Tree.TryFind(path, out var node) && LockAncestor.IsMarked(node.Stat));
     }
 }
 
