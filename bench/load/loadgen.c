@@ -686,24 +686,18 @@ static void measure_reconnection(void) {
   }
   uint64_t begin = now(), back = begin, scanned = 0;
   for (uint64_t time = begin; time < begin + hold * 1e9; time = now()) {
-    // Reads all replies before it sends again: each round sends all pings that are due, however long it has taken.
     bool is_behind = poll_sessions(&worker, 10) == EVENTS;
-    for (int read = EVENTS; is_behind && read < clients; read += EVENTS)
-      is_behind = poll_sessions(&worker, 0) == EVENTS;
     keep_alive(clients);
     if (connections == clients) continue;
     back = now();
-    if (time - scanned < 10000000) continue;
-    // Reconnects only a few sessions for each 10 ms, so that the replies for the others are not read late.
-    int limit = attempts + CONCURRENT_CONNECTS * (time - scanned > 160000000 ? 16 : (time - scanned) / 10000000);
+    if (is_behind || time - scanned < 10000000) continue;
     scanned = time;
+    // Reconnects only a few sessions at a time, so that the replies for the others are not read late.
     static int turn;
-    for (int checked = 0; checked < clients && attempts < limit; checked++, turn = (turn + 1) % clients) {
+    for (int checked = 0, before = attempts; checked < clients && attempts - before < CONCURRENT_CONNECTS; checked++, turn = (turn + 1) % clients) {
       struct session *session = &sessions[turn];
-      // Like ZooKeeper's Java client, a session gives each server a share of its timeout. While the generator is
-      // behind, the reply may only be unread.
-      bool is_late = session->began + session_timeout * 1000000ull / host_count < time;
-      if (session->state == CONNECTING && is_late && !is_behind) lose(session);
+      // Like ZooKeeper's Java client, a session gives each server a share of its timeout.
+      if (session->state == CONNECTING && session->began + session_timeout * 1000000ull / host_count < time) lose(session);
       if (session->state == LOST && session->began <= time) begin_connection(session, &worker);
     }
   }
