@@ -1,4 +1,5 @@
 using System.Net;
+using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Silo.Configuration;
 using Microsoft.AspNetCore.Connections;
@@ -18,12 +19,8 @@ internal sealed class GrainCallConnections(
     // Mutual TLS already authenticates both sides.
     private bool RequiresProof => configuration.RequiresSecret && configuration.PeerTls is null;
 
-    private IEnumerable<SiloAddress> ListedSilos =>
-        membership.CurrentSnapshot.Members.Values.Where(m => m.Status != SiloStatus.Dead).Select(m => m.SiloAddress);
-
-    // In an external table, a silo without a hello connection is either not a server, or a server that is joining.
-    private bool ExpectsSiloWithoutProof => peers.HasPeerWithoutProof || (!RequiresProof && ListedSilos.Any(
-        silo => !silo.Equals(self.SiloAddress) && !silo.Equals(peers.FindRoute(silo.Endpoint)?.Silo)));
+    private IEnumerable<ClusterMember> ListedSilos =>
+        membership.CurrentSnapshot.Members.Values.Where(m => m.Status != SiloStatus.Dead);
 
     /// <summary>Connects to a silo where its hello connection reached it, or else at its announced address.</summary>
     public async ValueTask<ConnectionContext> ConnectAsync(
@@ -78,14 +75,14 @@ internal sealed class GrainCallConnections(
             return;
         }
 
-        if (!RequiresProof && !ExpectsSiloWithoutProof && ListedSilos.Any())
+        if (!RequiresProof && !ExpectsNoProof(context) && ListedSilos.Any())
         {
             // A new silo enters itself in the table before it connects. While the store is down, none can start.
             await membership.Refresh().AsTask().WaitAsync(HelloProtocol.HandshakeTimeout)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
 
-        if (!ExpectsSiloWithoutProof)
+        if (!ExpectsNoProof(context))
         {
             if (!MayHaveDialledBeforeHello(context))
             {
@@ -98,7 +95,7 @@ internal sealed class GrainCallConnections(
         var running = next(context);
         while (await Task.WhenAny(running, Task.Delay(HelloProtocol.PingInterval)) != running)
         {
-            if (!ExpectsSiloWithoutProof && !MayHaveDialledBeforeHello(context))
+            if (!ExpectsNoProof(context) && !MayHaveDialledBeforeHello(context))
             {
                 context.Abort();
             }
@@ -107,9 +104,18 @@ internal sealed class GrainCallConnections(
         await running;
     }
 
+    private static bool ComesFrom(ConnectionContext context, ClusterMember silo) =>
+        context.RemoteEndPoint is IPEndPoint remote
+        && silo.SiloAddress.Endpoint.Address.MapToIPv6().Equals(remote.Address.MapToIPv6());
+
+    // In an external table, a silo without a hello connection is not a server, or a server that is joining or down.
+    // A server that dials from another address gives a proof after its hello.
+    private bool ExpectsNoProof(ConnectionContext context) => peers.HasPeerWithoutProof || (!RequiresProof
+        && ListedSilos.Any(silo => !silo.SiloAddress.Equals(self.SiloAddress)
+            && !silo.SiloAddress.Equals(peers.FindRoute(silo.SiloAddress.Endpoint)?.Silo)
+            && (!SiloNames.TryParse(silo.Name, out _) || ComesFrom(context, silo))));
+
     // With an external table, a server gives no proof until a hello shows that the target expects one.
     private bool MayHaveDialledBeforeHello(ConnectionContext context) =>
-        !RequiresProof && context.RemoteEndPoint is IPEndPoint remote
-        && (!ListedSilos.Any()
-            || ListedSilos.Any(s => s.Endpoint.Address.MapToIPv6().Equals(remote.Address.MapToIPv6())));
+        !RequiresProof && (!ListedSilos.Any() || ListedSilos.Any(silo => ComesFrom(context, silo)));
 }

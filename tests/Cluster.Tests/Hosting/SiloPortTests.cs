@@ -1,5 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
+using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Membership;
@@ -64,6 +65,33 @@ public sealed class SiloPortTests
                 return !await ReceivesAsync(late);
             },
             "the port requires the proof again");
+    }
+
+    [Fact]
+    public async Task Server_that_is_listed_but_down_does_not_open_the_port_to_other_addresses()
+    {
+        using var redis = await ExternalStoreProcess.StartRedisAsync();
+        await using var cluster = await MiniCluster.StartAsync(
+            1, c => c with { Clustering = new(ClusteringKind.Redis, $"127.0.0.1:{redis.Port}") });
+        var table = cluster[1].Services.GetRequiredService<IMembershipTable>();
+        var down = new MembershipEntry
+        {
+            SiloAddress = SiloAddress.New(IPAddress.Parse("127.0.0.2"), LoopbackPorts.Take(), 1),
+            SiloName = SiloNames.Of(new(2)),
+            HostName = "down",
+            Status = SiloStatus.Joining,
+            StartTime = DateTime.UtcNow,
+            IAmAliveTime = DateTime.UtcNow,
+        };
+        await Eventually.Is(
+            async () => await table.InsertRowAsync(down, (await table.ReadAllAsync(default)).Version.Next(), default),
+            "the row is written");
+        await cluster[1].Services.GetRequiredService<IClusterMembershipService>().Refresh();
+        await Eventually.Is(() => cluster[1].Members.Members.ContainsKey(down.SiloAddress), "the row is read");
+
+        using var stranger = await BeginOrleansAsync(cluster[1]);
+
+        Assert.False(await ReceivesAsync(stranger));
     }
 
     [Theory]
