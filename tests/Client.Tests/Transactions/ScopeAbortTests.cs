@@ -449,22 +449,30 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
     }
 
     [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public async Task Abort_stops_a_COPY_without_a_trace_on_a_connection_that_was_not_passed(bool enlists)
+    [InlineData(true, false)]
+    [InlineData(false, false)]
+    [InlineData(true, true)]
+    public async Task Abort_stops_a_COPY_without_a_trace_on_a_connection_that_was_not_passed(
+        bool enlists, bool isComplete)
     {
         var client = await ConnectAsync();
         await using var source = new NpgsqlDataSourceBuilder($"{shop.TextOfPrimary("gk")};Enlist={enlists}")
             .ConfigureTracing(t => t.ConfigureCopyOperationFilter(_ => false)).Build();
         await using NpgsqlConnection passed = shop.Stock.CreateConnection(), own = source.CreateConnection();
-        using (new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        using (var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
         {
             await client.Transactions.EnlistScopeAsync([passed]);
             await own.OpenAsync();
             own.EnlistTransaction(Transaction.Current);
             await RollBackWithoutContextAsync(null);
+            if (isComplete)
+            {
+                scope.Complete();
+            }
+
             await Assert.ThrowsAsync<TransactionAbortedException>(() => TakeAsync(own));
             Assert.NotNull(await Record.ExceptionAsync(() => CopyAsync(own)));
+            Assert.Equal(isComplete, Record.Exception(scope.Dispose) is TransactionAbortedException);
         }
 
         Assert.Equal((false, false), await shop.FindAsync(_order));

@@ -305,12 +305,28 @@ internal static class ScopeGuard
     {
         try
         {
-            return GetAmbient() is { } ambient && _scopes.TryGetValue(ambient.TransactionInformation, out var found)
-                ? found
-                : null;
+            return GetAmbient() is { } ambient ? TryFind(ambient) : null;
         }
-        catch (Exception e) when (e is TransactionException or InvalidOperationException)
+        catch (TransactionException)
         {
+            // After Complete, .NET does not reveal a transaction that has aborted.
+            return _entered.Value?.Select(TryFind).LastOrDefault(scope => scope is { HasAborted: true });
+        }
+        catch (InvalidOperationException)
+        {
+            return null;
+        }
+    }
+
+    private static ScopeCommitter? TryFind(Transaction transaction)
+    {
+        try
+        {
+            return _scopes.TryGetValue(transaction.TransactionInformation, out var found) ? found : null;
+        }
+        catch (ObjectDisposedException)
+        {
+            // Its scope has ended.
             return null;
         }
     }
