@@ -111,7 +111,8 @@ public sealed class PairPrograms : IDisposable
 
         var timeout = TimeSpan.FromSeconds(_random.Pick([1, 10]));
         var name = _random.Chance(0.3) ? null : "transaction";
-        await using var coordinator = new EnlistedTransactionCoordinator(process, name, timeout);
+        await using var coordinator =
+            new EnlistedTransactionCoordinator(process, name, timeout) { DetectsRollbacks = name is null };
         coordinator.Enlist(new Connection(0, process, this));
 
         // A task with two waiting continuations would run the second one on another thread.
