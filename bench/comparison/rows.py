@@ -146,7 +146,7 @@ class Deployed:
 DEPLOYED = {row.name: row for row in (
     *(Deployed(f'tls-{op}-16x{pipeline}', f'{op} 16x{pipeline}', op, 16, pipeline, (Goal('ops_s', 0.8, PLAIN),), 'TLS')
       for op in ('get', 'set') for pipeline in (1, 32)),
-    Deployed('tls-lock', 'handoffs of one lock among 16 clients', 'lock', 16, 1,
+    Deployed('tls-lock', 'handovers of one lock among 16 clients', 'lock', 16, 1,
              (Goal('ops_s', 3, ZOOKEEPER),), 'Locks'),
     Deployed('tls-steady', '1,000 writes/s at random times', 'steady', 16, 256,
              (Goal('p50_us', 0.5, ZOOKEEPER), Goal('p99_us', 0.5, ZOOKEEPER)), 'Writes at a steady rate'),
