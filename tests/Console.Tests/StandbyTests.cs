@@ -257,6 +257,43 @@ public sealed class StandbyTests
     }
 
     [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    [Trait("Tier", "Full")]
+    public async Task Restarted_standby_needs_consent_only_if_its_trees_had_not_caught_up_with_a_full_copy(bool isCut)
+    {
+        var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
+        await using var first = await starting[0];
+        await using var second = await starting[1];
+        var (eu, mark) = ($"localhost:{first.GatewayPort}", Path.Combine(second.DataDirectory, "standby-copy"));
+        Assert.Equal(0, (await Gk.RunAsync(first, ["--auth", TestSilo.Administrator, "trees", "create", "t"])).Code);
+        var removed = new TaskCompletionSource();
+        using var watcher = new FileSystemWatcher(second.DataDirectory, "standby-copy");
+        watcher.Deleted += (_, _) => removed.TrySetResult();
+        watcher.EnableRaisingEvents = true;
+        await SucceedAsync(second, "follow", eu);
+        await Eventually.Is(() => removed.Task.IsCompleted && !File.Exists(mark), "the mark to be set and removed");
+        await second.StopAsync();
+        await first.StopAsync();
+        if (isCut)
+        {
+            await File.WriteAllTextAsync(mark, string.Empty);
+        }
+
+        await second.StartAsync(isStandby: true);
+
+        string[] promote = ["promote", "--stopped", eu, "--timeout", "2s"];
+        if (isCut)
+        {
+            await IsRefusedAsync(second, "add --accept-mixed-trees", promote);
+            promote = [.. promote, "--accept-mixed-trees"];
+        }
+
+        await SucceedAsync(second, promote);
+        await Eventually.Is(() => !File.Exists(mark), "a serving ensemble to have no mark");
+    }
+
+    [Theory]
     [InlineData(-5, "0.0")]
     [InlineData(40, "0.1")]
     [InlineData(300, "0.3")]

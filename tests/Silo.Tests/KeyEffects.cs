@@ -34,6 +34,7 @@ internal static class KeyEffects
             ["admin.hostNames"] = ("a.test, b.test", c => string.Join(' ', c.Admin.HostNames), "a.test b.test"),
             ["maxTrees"] = ("7", c => c.MaxTrees, 7),
             ["standby.lease"] = ("10000", c => c.StandbyLease, 10_000),
+            ["standby.required"] = ("true", c => c.Replica.RequiresPair, true),
             ["balanceLeaders"] = ("false", c => c.BalanceLeaders, false),
             ["clientPort"] = ("2181", c => c.Clients.ClientPort, 2181),
             ["clientPortAddress"] = ("10.1.2.3", c => c.Clients.ClientAddress, "10.1.2.3"),

@@ -102,7 +102,16 @@ internal static class StandbyCommands
                 }
             }
 
-            return own.Leader;
+            // A promotion needs no consent once all trees have caught up with the last copy.
+            var (complete, until) = (own.Leader, Environment.TickCount64 + (long)_catchUp.TotalMilliseconds);
+            while (own.Servers.Any(s => s.Report?.Inconsistency == MixedHistories.NewerTree)
+                && Environment.TickCount64 < until)
+            {
+                await Task.Delay(_pause, token);
+                await own.RefreshAsync(token);
+            }
+
+            return complete;
         }
         catch (Exception e) when (e is GrainKeeperException or OperationCanceledException)
         {

@@ -144,7 +144,7 @@ public sealed class ReplicaCore : IZabApplication
         _reports = new ReplicaReportBuilder(options.Tree, state, _connections, options.SkipAcl);
         Queries = new ReplicaQueries(state, _connections, options.SkipAcl);
         _followsZooKeeper = options.Standby;
-        _clients.IsRestoring = () => _lineage.IsRestoring;
+        _clients.FindRefusal = () => _standby.ClientRefusal;
         _clients.Service = Service;
         if (_followsZooKeeper)
         {
@@ -189,6 +189,7 @@ public sealed class ReplicaCore : IZabApplication
         LeadershipObstacle = _peer.LeadershipObstacle ?? _peer.Survey.FindLackOfCopies(),
         CommonEpoch = _isServing ? _lineage.CommonEpoch : default,
         IsRestoring = _lineage.IsRestoring,
+        ClientRefusal = _standby.ClientRefusal,
         StateDifference = _peer.StateDifference,
         Rollback = _clients.Evidence.Alarm,
         Standby = _standby.Member?.Describe(),
@@ -859,10 +860,10 @@ public sealed class ReplicaCore : IZabApplication
         StartTransactions(effects);
     }
 
-    /// <summary>Starts atomic commit on a leader. It needs no session, so it must wait for a restore too.</summary>
+    /// <summary>Starts atomic commit on a leader. It needs no session, so it must wait as clients do.</summary>
     private void StartTransactions(List<Effect> effects)
     {
-        if (_leader is null || _hostsTransactions || _lineage.IsRestoring)
+        if (_leader is null || _hostsTransactions || _standby.ClientRefusal is not null)
         {
             return;
         }

@@ -147,6 +147,12 @@ public sealed record ReplicaOptions
     /// </summary>
     public bool Standby { get; init; }
 
+    /// <summary>
+    /// Whether clients are refused until the ensemble has joined a pair (<c>standby.required</c>). So an ensemble that
+    /// has lost all its disks does not serve beside the other one of its pair. Default false.
+    /// </summary>
+    public bool RequiresPair { get; init; }
+
     /// <summary>The maximum number of atomic commit roles with records in the tree. Default 10,000,000.</summary>
     public int MaxCommits { get; init; } = 10_000_000;
 

@@ -65,6 +65,9 @@ public sealed record ReplicaStatus(
     /// <inheritdoc cref="ReplicaSummary.IsRestoring"/>
     public bool IsRestoring { get; init; }
 
+    /// <summary>Why only a <see cref="RestoreSession"/> may be opened, with the remedy; otherwise null.</summary>
+    internal string? ClientRefusal { get; init; }
+
     /// <inheritdoc cref="ZabPeer.StateDifference"/>
     public string? StateDifference { get; init; }
 

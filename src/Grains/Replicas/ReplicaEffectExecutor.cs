@@ -74,7 +74,12 @@ internal sealed class ReplicaEffectExecutor(
     {
         switch (effect)
         {
-            case ZabEffect.TruncateLog or ZabEffect.WriteAcceptedEpoch or ZabEffect.WriteCurrentEpoch or ZabEffect.BeginSnapshotInstall
+            case ZabEffect.BeginSnapshotInstall begin:
+                context.Standby.CopyMark?.Change(
+                    mark => mark.OnStateReceived(core.Status.Standby, MonotonicClock.Milliseconds), logger);
+                storage.Execute(begin);
+                break;
+            case ZabEffect.TruncateLog or ZabEffect.WriteAcceptedEpoch or ZabEffect.WriteCurrentEpoch
                 or ZabEffect.WriteHistoryId or ZabEffect.WriteLoss
                 or ZabEffect.SnapshotInstallChunk or ZabEffect.CommitSnapshotInstall or ZabEffect.AbandonSnapshotInstall:
                 storage.Execute((ZabEffect)effect);

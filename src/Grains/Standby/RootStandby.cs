@@ -41,6 +41,9 @@ internal sealed class RootStandby
         set => _listedTrees = value;
     }
 
+    /// <summary>Whether one tree may be newer than others; null in a host with only one replica.</summary>
+    public StoredCopyMark? CopyMark { get; init; }
+
     /// <summary>Connections to the other ensemble; null if the host does not provide them.</summary>
     public IRemoteEnsemble? Remote { get; set; }
 

@@ -301,10 +301,47 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
             return report;
         }
 
+        var marked = UpdateCopyMarkAsync();
         report = !report.Leads ? report
             : report.IsActive ? await AddReplacedTreesAsync(report)
             : await AddTreesAsync(report);
-        return report with { Inconsistency = MixedHistories.Find(_trees.Standby.Statuses()) ?? report.Inconsistency };
+        await marked;
+        return report with
+        {
+            Inconsistency = MixedHistories.Find(_trees.Standby.Statuses())
+                ?? _trees.Standby.CopyMark?.Describe(_trees.Standby.ListedTrees.Count) ?? report.Inconsistency,
+        };
+    }
+
+    /// <summary>The replicas' samples may be a second old, so they only decide whether to ask the replicas.</summary>
+    private async Task UpdateCopyMarkAsync()
+    {
+        var pair = _trees.Standby;
+        if (pair.CopyMark is not { } stored
+            || !(stored.IsPresent || (pair.IsPaired && FullCopyMark.ShowsNewerTree([.. pair.Statuses()]))))
+        {
+            return;
+        }
+
+        var askedAt = MonotonicClock.Milliseconds;
+        var root = await FindStatusAsync(TreeName.Root);
+        var others = await Task.WhenAll(pair.ListedTrees.Select(t => FindStatusAsync(t.Name)));
+        StandbyStatus?[] trees = [root?.Standby, .. others.Select(s => s?.Standby)];
+        stored.Change(mark => mark.Update(trees, root is { Serving: true }, askedAt), _logger);
+    }
+
+    private async Task<ReplicaStatus?> FindStatusAsync(string tree)
+    {
+        try
+        {
+            return _trees.Find(tree)?.Replica is { Latest: not null } replica
+                ? await replica.InspectAsync(static core => core.Status).WaitAsync(ReportTimeout / 4)
+                : null;
+        }
+        catch (TimeoutException)
+        {
+            return null;
+        }
     }
 
     /// <summary>Adds whether an ensemble that was active last has already replaced some of its trees.</summary>
@@ -361,6 +398,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
         {
             var interval = _trees.Standby.IsPaired ? MonitorInterval : UnpairedInterval;
             await Task.Delay(interval, CoalescingTimeProvider.Instance, _stopping.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await UpdateCopyMarkAsync();
             if (!_trees.Standby.IsPaired || _stopping.IsCancellationRequested)
             {
                 AlignEpochs();

@@ -43,7 +43,7 @@ internal sealed class TreeHosts(GrainKeeperServerOptions options) : IReplicaConn
     public WallClock Clock { get; } = new();
 
     /// <summary>The state of the pair of ensembles.</summary>
-    public RootStandby Standby { get; } = new();
+    public RootStandby Standby { get; } = new() { CopyMark = new(options.DataDirectory) };
 
     /// <summary>The names, sorted.</summary>
     public string[] Names => _names;

@@ -88,6 +88,11 @@ internal static class HealthEvaluator
             return new HealthReport(ServerHealth.CatchingUp, RestoreSession.Unfinished, status.Role);
         }
 
+        if (status is { ClientRefusal: { } refusal, Phase: ZabPhase.Broadcast })
+        {
+            return new HealthReport(ServerHealth.Standby, refusal, status.Role);
+        }
+
         if (status is { Serving: true })
         {
             return new HealthReport(ServerHealth.Ready, status.Role == ReplicaRole.Leading ? $"leads tree {tree}" : $"follows server {status.Leader} in tree {tree}", status.Role);

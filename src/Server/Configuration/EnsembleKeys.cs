@@ -48,6 +48,11 @@ internal static class EnsembleKeys
                 "standby.lease", "ms", MinLease, StandbyRecord.MaxLease, null,
                 "time after which the servers stop serving without a majority of the [standby](standby.md)'s. Applies to the next `gk standby follow`. Ensemble-wide",
                 (c, v) => c with { StandbyLease = (int)v }) { Absent = 0 },
+            KeyFactories.Replica.Switch(
+                "standby.required", o => o.RequiresPair,
+                "refuse clients until the ensemble has joined a pair, as a "
+                    + "[rebuilt region](standby.md#rebuild-a-region) must. Set it on all servers",
+                (o, on) => o with { RequiresPair = on }),
         ],
         Read);
 

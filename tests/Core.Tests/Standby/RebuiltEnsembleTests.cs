@@ -44,6 +44,29 @@ public class RebuiltEnsembleTests
     }
 
     [Fact]
+    public void Ensemble_that_requires_a_pair_admits_nobody_before_its_first_pair_and_everybody_after_it()
+    {
+        var server = new TestEnsemble(1, elect: false)[1];
+        server.Options = server.Ensemble.Options with { RequiresPair = true };
+        server.Restart();
+        server.Run(new ReplicaInput.Tick());
+
+        Assert.Contains("standby.required", new TestClient(server).Connect().CloseReason);
+        Assert.Empty(server.TransactionLogEvents);
+
+        server.Join(server.CreateRecord());
+        Assert.Null(new TestClient(server).Connect().CloseReason);
+        Assert.NotEmpty(server.TransactionLogEvents);
+
+        server.Command(new StandbyCommand.LeavePair(7, PairRole.Active, PairRole.Alone));
+        Assert.Null(new TestClient(server).Connect().CloseReason);
+        server.Restart();
+        server.Run(new ReplicaInput.Tick());
+        Assert.Equal((null, true), StateOf(server));
+        Assert.Null(new TestClient(server).Connect().CloseReason);
+    }
+
+    [Fact]
     public void Old_claim_is_ignored()
     {
         var ensemble = new TestEnsemble(1, elect: false);

@@ -212,12 +212,15 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         _busyUntil = Loop.Now + (8 * Second);
         var procedure = new PromoteProcedure(random.Between(1, long.MaxValue - 1), isStated: needsWord)
         {
-            AcceptsMixedHistories = random.Chance(0.5),
+            // After an older backup, only a promotion brings the service back.
+            AcceptsMixedHistories = random.Chance(0.5) || (_inDisaster && Destroyed is not null),
         };
         var until = standby.Leader?.Status!.Standby is { Record.IsActive: false } ? world.Trees.Min(t => t[world.IndexOf(standby)].Leader?.CompleteUntil ?? 0) : 0;
         var (isWarned, isCalm, sent, accepted) = (IsWarned(), false, 0, 0);
-        new PairProcedureHost(world, standby, procedure) { ReachesOther = false, Before = Before, Accepted = Accepted }
-            .Start();
+        new PairProcedureHost(world, standby, procedure)
+        {
+            ReachesOther = false, ReadsCopyMarks = true, Before = Before, Accepted = Accepted,
+        }.Start();
 
         void Before(PairStep step, Action proceed)
         {
@@ -278,7 +281,7 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
             if (++accepted == 1)
             {
                 _promotions.Add(new Promotion(dead.Name, generation, until, Loop.Now / EventLoop.Millisecond, isFalse));
-                AcceptsInconsistency |= isWarned && world.Has(Features.Trees);
+                AcceptsInconsistency |= isWarned && procedure.AcceptsMixedHistories && world.Has(Features.Trees);
                 world.Used |= Features.Promotion;
             }
 

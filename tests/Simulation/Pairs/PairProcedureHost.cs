@@ -17,6 +17,9 @@ public sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, Pa
     /// <summary>Whether the operator can reach the other ensemble.</summary>
     public bool ReachesOther { get; init; } = true;
 
+    /// <summary>Whether the servers report their marks of full copies, which those of 0.5.0 do not.</summary>
+    public bool ReadsCopyMarks { get; init; }
+
     /// <summary>Called before each step with the action that carries it out. Omitting that is an interrupt.</summary>
     public Action<PairStep, Action> Before { get; init; } = (_, proceed) => proceed();
 
@@ -99,7 +102,8 @@ public sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, Pa
             HasEqualVotes = !server.Home.Servers[^1].IsWitness,
             HighestEpoch = server.Replicas.Max(r => r.Status?.AcceptedEpoch.Value ?? 0),
             NextGeneration = status.Standby?.FindNextGeneration(server.Replicas.Select(r => r.Status?.Standby)) ?? 0,
-            Inconsistency = MixedHistories.Find(server.Replicas.Select(r => r.Status?.Standby)) ?? string.Empty,
+            Inconsistency = MixedHistories.Find(server.Replicas.Select(r => r.Status?.Standby))
+                ?? (ReadsCopyMarks ? server.UpdateCopyMark() : null) ?? string.Empty,
             Lease = world.Lease,
             LeaseWait = status.Standby?.LeaseWait ?? 0,
 

@@ -276,6 +276,9 @@ public sealed class PairServer : SimServer
     /// <summary>The replica of the root tree, which starts and ends together with this one.</summary>
     public PairServer Process => _root ?? this;
 
+    /// <summary>The mark of this process. Whether it is set survives a restart.</summary>
+    internal FullCopyMark CopyMark { get; private set; } = new(wasSet: false, 0);
+
     /// <summary>For the root tree: the server's replica of the other tree.</summary>
     public PairServer? OtherTree { get; private set; }
 
@@ -386,6 +389,7 @@ public sealed class PairServer : SimServer
         }
 
         (Acceptor.Log, Acceptor.Horizon, _membership) = ([], AcceptorHorizon.Unknown, null);
+        CopyMark = new(wasSet: false, 0);
         _directories.Clear();
         _configured = _ensemble.FileOf(Id);
     }
@@ -493,6 +497,14 @@ public sealed class PairServer : SimServer
         OtherTree?._survey?.Poll();
         Acceptor.LearnHorizon();
         (_trees ??= new TreesMonitor(_world, this)).Poll();
+        UpdateCopyMark();
+    }
+
+    /// <summary>Updates the mark of this process, and returns its inconsistency, or null.</summary>
+    public string? UpdateCopyMark()
+    {
+        CopyMark.Update([.. Replicas.Select(r => r.Status?.Standby)], Status is { Serving: true }, Clock.Now.Monotonic);
+        return CopyMark.Describe(Replicas.Count - 1);
     }
 
     /// <summary>Sets the deviation of its machine's wall clock, in ms.</summary>
@@ -574,6 +586,7 @@ public sealed class PairServer : SimServer
     protected override void Starting()
     {
         _world.Trace.Write(Name, $"starts, log to {Disk.Image.Last}");
+        CopyMark = new(CopyMark.IsSet, Clock.Now.Monotonic);
         _treeSet = _root is null ? new TreeSetHost(this, _world, _directories) : null;
     }
 
@@ -644,6 +657,11 @@ public sealed class PairServer : SimServer
         if (effect is ReplicaEffect.SaveAlone or ZabEffect.CommitSnapshotInstall || (effect is ReplicaEffect.StandbyChanged { State.Generation: var generation } && generation != _rootState.Generation))
         {
             _world.AtStep(this);
+        }
+
+        if (effect is ZabEffect.BeginSnapshotInstall)
+        {
+            Process.CopyMark.OnStateReceived(Status?.Standby, Clock.Now.Monotonic);
         }
 
         if (effect is ZabEffect.RoleChanged changed)

@@ -95,8 +95,8 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     /// </summary>
     public long? CopyAge { get; set; }
 
-    /// <summary>Whether only a <see cref="RestoreSession"/> may be opened.</summary>
-    public Func<bool> IsRestoring { get; set; } = static () => false;
+    /// <inheritdoc cref="ReplicaStatus.ClientRefusal"/>
+    public Func<string?> FindRefusal { get; set; } = static () => null;
 
     private bool IsStandby => Service.Mode == ServiceMode.ReadOnlyCopy;
 
@@ -414,9 +414,9 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
 
     private void OpenSession(ConnectedClient client, ReadOnlyMemory<byte> connectRequest, Now now)
     {
-        if (IsRestoring() && client.Name?.Application != RestoreSession.Application)
+        if (FindRefusal() is { } refusal && client.Name?.Application != RestoreSession.Application)
         {
-            _connections.Close(client, RestoreSession.Unfinished, CloseCause.Unavailable);
+            _connections.Close(client, refusal, CloseCause.Unavailable);
         }
         else if (_opener.Begin(client, connectRequest, Leader, now, IsStandby, CopyAge is not null))
         {

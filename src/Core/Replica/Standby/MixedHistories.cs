@@ -13,6 +13,10 @@ public static class MixedHistories
     /// <summary>Part of the result of <see cref="DescribeFuzzy"/>.</summary>
     internal const string Fuzzy = "has a full copy, but not all writes that were made during the copy";
 
+    /// <summary>The inconsistency of a server with a <see cref="FullCopyMark"/>.</summary>
+    internal const string NewerTree = Prefix + "one tree was copied as a whole, and may be newer than the others, "
+        + "so transactions over trees may be partially applied";
+
     /// <summary>The start of <see cref="StandbyStatus.Inconsistency"/> in this case. Part of the protocol.</summary>
     private const string Prefix = "the trees have different histories: ";
 

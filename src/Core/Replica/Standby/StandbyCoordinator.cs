@@ -24,6 +24,10 @@ internal sealed class StandbyCoordinator
 {
     private const string NoPair = "this ensemble belongs to no pair: check 'gk standby status'";
 
+    private const string AwaitsPair = "this ensemble refuses clients until it has joined a pair: "
+        + "run 'gk standby follow', or remove standby.required";
+
+    private readonly bool _requiresPair;
     private readonly ReplicaState _state;
     private readonly ZabPeer _peer;
     private readonly TreeLineage _lineage;
@@ -60,6 +64,7 @@ internal sealed class StandbyCoordinator
     {
         (_state, _peer, _lineage, _host, _knownRecord) = (state, peer, lineage, host, state.Standby);
         _pair = new(options.Tree, state, peer, () => _inputs, () => _member?.Permission.HigherGeneration ?? 0);
+        _requiresPair = options.RequiresPair;
         _calls = new RemoteCalls(firstTicket);
         _commands = new PendingCommands(_pair, peer, propose);
         _reconfiguration = new DetachedReconfiguration(options, state, peer, host, _commands);
@@ -80,6 +85,11 @@ internal sealed class StandbyCoordinator
     public PairLeadership? Leadership => Member?.Leadership;
 
     public StepDownRequest StepDown { get; }
+
+    /// <summary>See <see cref="ReplicaStatus.ClientRefusal"/>. The lineage keeps the id of an ended pair.</summary>
+    public string? ClientRefusal => _lineage.IsRestoring ? RestoreSession.Unfinished
+        : _requiresPair && !_pair.IsPaired && _lineage.Lineage.Id == 0 ? AwaitsPair
+        : null;
 
     /// <summary>The rules for changes of the active ensemble's servers.</summary>
     public PairServerLists ServerLists { get; }

@@ -1,0 +1,46 @@
+using GrainKeeper.Core.Standby;
+
+namespace GrainKeeper.Core.Replica.Standby;
+
+/// <summary>
+/// States that one tree of a standby's server may be newer than the others. A full copy contains finished transactions
+/// without their records, so the other trees cannot complete them. The mark lasts until all trees have caught up. The
+/// host stores <see cref="IsSet"/>, because the trees themselves do not show it after a restart.
+/// </summary>
+/// <param name="wasSet">The stored value.</param>
+/// <param name="startedAt">Monotonic ms of the server's start.</param>
+internal sealed class FullCopyMark(bool wasSet, long startedAt)
+{
+    private long? _since = wasSet ? startedAt : null;
+
+    public bool IsSet => _since is not null;
+
+    /// <summary>Whether the leaders' reports show a newer tree. An abandoned wait causes that without a copy.</summary>
+    public static bool ShowsNewerTree(IReadOnlyList<StandbyStatus?> trees) =>
+        trees.Min(t => t is { CompleteUntil: > 0 } ? t.CompleteUntil : (long?)null)
+            < trees.Max(t => t?.InconsistentUntil);
+
+    /// <summary>Call it, and store the mark, before a replica writes a received state.</summary>
+    public void OnStateReceived(StandbyStatus? tree, long now) =>
+        _since = tree?.Role == PairRole.Standby ? now : _since;
+
+    /// <summary>Sets or removes the mark.</summary>
+    /// <param name="trees">This server's replicas of all listed trees; null for one that does not answer.</param>
+    /// <param name="serves">Whether its root tree serves clients.</param>
+    /// <param name="askedAt">Monotonic ms before these values were read.</param>
+    public void Update(IReadOnlyList<StandbyStatus?> trees, bool serves, long askedAt)
+    {
+        if (!serves && ShowsNewerTree(trees))
+        {
+            _since ??= askedAt;
+        }
+        else if (serves ? askedAt > _since : trees.All(t => t?.CompleteAt >= _since))
+        {
+            _since = null;
+        }
+    }
+
+    /// <summary>Returns the inconsistency that needs the operator's consent, or null.</summary>
+    /// <param name="otherTrees">The number of trees that the root tree lists.</param>
+    public string? Describe(int otherTrees) => IsSet && otherTrees > 0 ? MixedHistories.NewerTree : null;
+}

@@ -1,0 +1,55 @@
+using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
+
+namespace GrainKeeper.Core.Tests.Standby;
+
+/// <summary>Tests when a server of a standby demands consent because one tree may be newer than others.</summary>
+public class FullCopyMarkTests
+{
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Mark_lasts_until_all_trees_have_reached_the_copy_or_the_restart(bool isRestarted)
+    {
+        var mark = new FullCopyMark(isRestarted, startedAt: isRestarted ? 100 : 0);
+        mark.OnStateReceived(isRestarted ? null : Tree(50), 100);
+
+        foreach (var other in new[] { null, Tree(null), Tree(99) })
+        {
+            mark.Update([Tree(150), other], serves: false, 200);
+            Assert.True(MixedHistories.IsDescribedBy(mark.Describe(otherTrees: 1)));
+        }
+
+        Assert.Null(mark.Describe(otherTrees: 0));
+        mark.Update([Tree(150), Tree(100)], serves: false, 200);
+        Assert.False(mark.IsSet);
+    }
+
+    [Fact]
+    public void Restart_and_states_outside_a_standby_set_no_mark()
+    {
+        var mark = new FullCopyMark(wasSet: false, 0);
+
+        mark.OnStateReceived(Tree(null) with { Role = PairRole.Active }, 100);
+        mark.Update([Tree(150) with { CopiedAt = 10 }, Tree(null), null], serves: false, 200);
+
+        Assert.False(mark.IsSet);
+    }
+
+    [Fact]
+    public void Transaction_that_did_not_wait_sets_the_mark_and_service_removes_it()
+    {
+        var mark = new FullCopyMark(wasSet: false, 0);
+        StandbyStatus[] trees = [Tree(150) with { PassedAt = 100 }, Tree(99)];
+
+        mark.Update(trees, serves: false, 200);
+        Assert.True(mark.IsSet);
+        mark.Update(trees, serves: true, 300);
+        Assert.False(mark.IsSet);
+    }
+
+    private static StandbyStatus Tree(long? completeAt) => new(StandbyRecordTests.Record, StandbyMode.Following, false)
+    {
+        Role = PairRole.Standby, CompleteAt = completeAt, CompleteUntil = completeAt ?? 0,
+    };
+}
