@@ -165,5 +165,16 @@ public sealed class CommandLineTests(SharedSilo silo) : IClassFixture<SharedSilo
         Assert.Contains("not of 'another'", other.Output, StringComparison.Ordinal);
     }
 
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Connect_string_has_the_client_port_that_the_server_lines_omit()
+    {
+        await using var own = await TestSilo.StartNewAsync(withClientPort: true);
+
+        var (code, output, _) = await SharedSilo.RunAsync($"localhost:{own.GatewayPort}", ["config", "-c"]);
+
+        Assert.Equal((0, $"localhost:{own.ClientPort}\n"), (code, output));
+    }
+
     private Task<(int Code, string Output, string Error)> GkAsync(params string[] args) => SharedSilo.RunAsync(_servers, args);
 }

@@ -32,7 +32,8 @@ internal static class ReconfigCommands
             {
                 var found = await client.GetConfigurationAsync(limited);
                 var json = OutputFormat.IsJson(parsed, output);
-                if ((await client.ReadSettingsAsync(limited)).GetValueOrDefault("reconfigured") == "true")
+                var settings = await client.ReadSettingsAsync(limited);
+                if (settings.GetValueOrDefault("reconfigured") == "true")
                 {
                     await context.Terminal.Error.WriteLineAsync(
                         "gk: this list is stored in ensemble.dynamic, which overrides the configured server lines");
@@ -41,6 +42,14 @@ internal static class ReconfigCommands
                 if (parsed.GetValue(clients))
                 {
                     var addresses = string.Join(',', Read(found).Servers.Where(s => s.ClientPort is not null).Select(s => $"{AddressOf(s)}:{s.ClientPort}"));
+                    if (addresses.Length == 0 && settings.GetValueOrDefault("clientPort") is { } port and not "-1")
+                    {
+                        var serving = Read(found).Servers.Where(s => s.Role != MemberRole.Witness);
+                        addresses = string.Join(',', serving.Select(s => $"{s.Host}:{port}").Distinct());
+                        await context.Terminal.Error.WriteLineAsync(
+                            "gk: the list has no client ports, so this assumes the same clientPort on all servers");
+                    }
+
                     if (json)
                     {
                         context.Terminal.Json(new { connectString = addresses });

@@ -150,7 +150,11 @@ internal sealed class CommandContext
     /// <exception cref="ArgumentException">Another option is not valid.</exception>
     internal GrainKeeperClientOptions ClientOptions(ParseResult parsed)
     {
-        var servers = Value(parsed, _server) ?? (Environment.GetEnvironmentVariable(ServerVariable) is { Length: > 0 } named ? named : $"localhost:{ConnectString.DefaultPort}");
+        var tls = _tls.Read(o => Value(parsed, o), o => Value(parsed, o));
+        var servers = Value(parsed, _server)
+            ?? TlsOptions.Variable(ServerVariable)
+            ?? (tls is null ? TlsOptions.Variable("GK_PLAINTEXT_SERVER") : null)
+            ?? $"localhost:{ConnectString.DefaultPort}";
         try
         {
             var timeout = TimeoutOf(parsed);
@@ -165,7 +169,7 @@ internal sealed class CommandContext
                 MaxFrame = Value(parsed, _maxFrame),
                 Description = "gk",
                 DefaultAcl = AclList.Open,
-                Tls = _tls.Read(o => Value(parsed, o), o => Value(parsed, o)),
+                Tls = tls,
             };
             options.Validate();
             return options;
@@ -394,7 +398,7 @@ internal sealed class TlsOptions
             : null;
     }
 
-    private static string? Variable(string name) =>
+    internal static string? Variable(string name) =>
         Environment.GetEnvironmentVariable(name) is { Length: > 0 } value ? value : null;
 }
 

@@ -78,6 +78,7 @@ public static class GrainKeeperServer
         CultureInfo.InvariantCulture,
         $"""
         maxClientCnxns={clients.MaxConnectionsPerAddress}
+        clientPort={clients.ClientPort ?? -1}
         secureClientPort={clients.SecureClientPort ?? -1}
         4lw.commands.whitelist={string.Join(',', clients.FourLetterWords)}
         """);
