@@ -58,6 +58,15 @@ public sealed class ClientTlsTests : IDisposable
     }
 
     [Theory]
+    [InlineData("127.0.0.1", true)]
+    [InlineData("0.0.0.0", false)]
+    public void Plaintext_gateway_warns_if_the_plaintext_client_port_is_local(string address, bool warns)
+    {
+        var configuration = _temporaryConfiguration.Load(With("clientPort=2181", $"clientPortAddress={address}"));
+        Assert.Equal(warns, TlsKeys.FindPlaintextWarning(configuration) is not null);
+    }
+
+    [Theory]
     [InlineData("TLS_AES_128_GCM_SHA256", true, null)]
     [InlineData("TLS_AES_128_GCM_SHA256, 4866,AES256-SHA", true, "this system does not support 4866, AES256-SHA")]
     [InlineData("AES256-SHA", false, "has no effect, because this system supports none of these suites")]

@@ -98,6 +98,22 @@ public sealed class ImageTests : IDisposable
     }
 
     [Theory]
+    [InlineData("server.1=a:1:2;127.0.0.1:3", "false")]
+    [InlineData("clientPort=3\nclientPortAddress=localhost", "false")]
+    [InlineData("server.1=a:1:2;3", null)]
+    [InlineData("server.1=a:1:2;127.0.0.1:3\nadmin.remoteReads=true", "true")]
+    [InlineData("server.1=a:1:2;127.0.0.1:3\nadmin.forceHttps=true\nadmin.needClientAuth=true", null)]
+    public void Admin_port_shows_nodes_only_where_the_plaintext_port_does(string lines, string? remoteReads)
+    {
+        using var mounted = new TemporaryConfiguration($"secureClientPort=2281\n{lines}");
+
+        var settings = SettingSet.Collect(Sources($"ZOO_CONF_DIR={mounted.Directory}"), []);
+
+        Assert.Equal(remoteReads, settings["admin.remoteReads"]?.Value);
+        Assert.Null(settings["enforce.auth.enabled"]);
+    }
+
+    [Theory]
     [InlineData(1, 4242, "ZOO_SERVERS=server.1=a:1:2;4242")]
     [InlineData(3, 5, Servers, "GRAINKEEPER_ID=3")]
     [InlineData(3, 5, Servers, "GRAINKEEPER_ID=3", "ZOO_MY_ID=2")]

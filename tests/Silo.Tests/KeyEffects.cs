@@ -55,6 +55,7 @@ internal static class KeyEffects
             ["admin.rateLimiterIntervalInMS"] = ("2000", c => c.Admin.SnapshotInterval, 2000),
             ["admin.snapshot.enabled"] = ("false", c => c.Admin.SnapshotEnabled, false),
             ["admin.restore.enabled"] = ("false", c => c.Admin.RestoreEnabled, false),
+            ["admin.remoteReads"] = ("false", c => c.Admin.RemoteReads, false),
             ["jute.maxbuffer"] = ("0x400000", c => c.Replica.MaxFrame, 4_194_304),
             ["globalOutstandingLimit"] = ("1000", c => c.Replica.MaxOutstandingRequests, 1000),
             ["transactions.voteTimeout"] = ("20000", c => c.Transactions.Commit.VoteTimeout, 20_000),

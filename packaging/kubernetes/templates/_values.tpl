@@ -151,8 +151,11 @@ if restarts changed the voters, the old and the new list could each have a major
   {{- $own := print (keys $all) (toJson .env | upper) | regexMatch "ENFORCE_+AUTH|REQUIRECLIENTSASL" -}}
   {{- $isOptional := or (ne (lower ($all.SSL_CLIENTAUTH | default "need")) "need")
     (ne $all.GATEWAY_PORTUNIFICATION "false") -}}
+  {{- $isLocal := get $all "CLIENTPORTADDRESS" | regexMatch "^(127[.]|localhost$|::1$)" -}}
   {{- if not (or .plaintext $own $isOptional) -}}
     {{- $all = merge $all (dict "ENFORCE_AUTH_ENABLED" "true" "ENFORCE_AUTH_SCHEMES" "x509") -}}
+  {{- else if and $isLocal (not (or $own $isOptional)) -}}
+    {{- $all = merge $all (dict "ADMIN_REMOTEREADS" "false") -}}
   {{- end -}}
   {{- $variables := dict -}}
   {{- range list $all $fixed -}}

@@ -43,6 +43,11 @@ internal static class AdminKeys
             "write, for example, /commands"),
     };
 
+    public static readonly BooleanKey RemoteReads = KeyFactories.Admin.Switch(
+        "admin.remoteReads", o => o.RemoteReads,
+        "`false`: from other machines, only the administrator sees nodes, sessions and transactions",
+        (o, on) => o with { RemoteReads = on });
+
     public static readonly KeyTable Table = new(
         "Administration over HTTP",
         [
@@ -57,6 +62,7 @@ internal static class AdminKeys
                 IsList = true,
             },
             TokenFile,
+            RemoteReads,
             CommandUrl,
             KeyFactories.Admin.Number("admin.idleTimeout", "ms", 1, Day, o => o.IdleTimeout, "limit for idle connections", (o, v) => o with { IdleTimeout = (int)v }) with { IsLenient = true },
             KeyFactories.Admin.Number(
@@ -75,6 +81,9 @@ internal static class AdminKeys
 
     /// <summary>Whether the admin port uses the files of <c>ssl.quorum</c>.</summary>
     public static bool HasTls(ValueReader values) => PortUnification.IsOn(values) || ForceHttps.IsOn(values);
+
+    public static bool RequiresCertificates(ValueReader values) =>
+        ForceHttps.IsOn(values) && NeedClientAuth.IsOn(values);
 
     private static ServerConfiguration Read(ServerConfiguration configuration, ValueReader values)
     {

@@ -33,6 +33,9 @@ public sealed record AdminSettings
     /// <summary>Further host names of the pages, such as that of a proxy (<c>admin.hostNames</c>).</summary>
     internal IReadOnlyList<string> HostNames { get; init; } = [];
 
+    /// <summary>Whether other machines may read nodes without being the administrator.</summary>
+    internal bool RemoteReads { get; init; } = true;
+
     /// <summary>Returns a description that does not contain the token.</summary>
     public override string ToString() => Token.IsEmpty ? "administration without a token" : "administration with a token";
 }

@@ -1,4 +1,5 @@
 using System.Collections.Frozen;
+using System.Text.RegularExpressions;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Grains.Limits;
@@ -80,6 +81,10 @@ internal static class ClientKeys
             KeyFactories.Replica.Switch("audit.enable", o => o.Audit, "logs clients' changes in the category `GrainKeeper.Audit`", (o, on) => o with { Audit = on }),
         ],
         ReadWords);
+
+    /// <summary>Whether only this machine reaches an address, which may be followed by a port.</summary>
+    public static bool IsLoopback(string? address) =>
+        address is not null && Regex.IsMatch(address, @"^\s*(127\.|localhost(:|$)|\[::1\]|::1$)");
 
     private static ServerConfiguration ReadPorts(ServerConfiguration configuration, ValueReader values)
     {

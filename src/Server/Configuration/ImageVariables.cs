@@ -127,7 +127,7 @@ internal sealed class ImageVariables(ConfigurationSources sources, List<Configur
 
         var isClosed = !lineHasPort && ClientKeys.Port.Read(values) is null or 0;
         var address = values.Text("clientPortAddress") ?? (lineHasPort ? line!.Value.Split(';')[1] : string.Empty);
-        var isLocal = Regex.IsMatch(address, @"^\s*(127\.|localhost(:|$)|\[::1\]|::1$)");
+        var isLocal = ClientKeys.IsLoopback(address);
         var isOptedOut = values.Has(TlsKeys.GatewayPortUnification) && TlsKeys.GatewayPortUnification.Read(values);
         if (!hasTls || !(isClosed || isLocal) || isOptedOut)
         {
@@ -146,10 +146,9 @@ internal sealed class ImageVariables(ConfigurationSources sources, List<Configur
             {
                 all.Put([new(Enforcing[0], "true", Default), new(Enforcing[1], "x509", Default)], plain: true);
             }
-            else
+            else if (!values.Has(AdminKeys.RemoteReads) && !AdminKeys.RequiresCertificates(values))
             {
-                Warn(Enforcing[0], "is not set, so the admin port shows open nodes without a certificate",
-                    "require authentication, or set admin.serverAddress=127.0.0.1");
+                all.Put([new Setting(AdminKeys.RemoteReads, "false", Default)], plain: true);
             }
         }
     }

@@ -86,7 +86,9 @@ internal static class TlsKeys
 
         var (certificate, password) = ClientPortCertificate.Read(values, "secureClientPort");
         var (trust, trustPassword) = ClientAuthorities.Read(values, rule == ClientCertificateRule.None ? null : "secureClientPort, unless ssl.clientAuth=none");
-        if (configuration.Clients.ClientPort is null && !values.Has(GatewayPortUnification))
+        var isOnlyLocal = ClientKeys.IsLoopback(configuration.Clients.ClientAddress)
+            && configuration.FindSelf() is { } own && !ClientKeys.IsLoopback(own.Host);
+        if ((configuration.Clients.ClientPort is null || isOnlyLocal) && !values.Has(GatewayPortUnification))
         {
             values.Warn(
                 GatewayPortUnification,

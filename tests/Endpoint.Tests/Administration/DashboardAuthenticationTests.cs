@@ -30,6 +30,30 @@ public sealed class DashboardAuthenticationTests
         Assert.Equal((status, identities), (request.Response.StatusCode, seen));
     }
 
+    [Theory]
+    [InlineData(true, "192.0.2.1", null, 204)]
+    [InlineData(false, "192.0.2.1", null, 401)]
+    [InlineData(false, "192.0.2.1", "digest any:password", 401)]
+    [InlineData(false, "192.0.2.1", "Bearer a token of this test", 204)]
+    [InlineData(false, "::ffff:127.0.0.1", null, 204)]
+    public async Task Without_remote_reads_only_this_machine_and_the_administrator_read(
+        bool remoteReads, string address, string? authorization, int status)
+    {
+        var usual = AdminServerHarness.Configuration;
+        await using var port = await AdminServerHarness.OpenAsync(
+            usual with { Admin = usual.Admin with { RemoteReads = remoteReads } });
+        var request = CreateRequest(isAuthorized: false, authorization);
+        request.Connection.RemoteIpAddress = IPAddress.Parse(address);
+
+        await port.Authentication.AuthenticateAsClient((context, _) =>
+        {
+            context.Response.StatusCode = StatusCodes.Status204NoContent;
+            return Task.CompletedTask;
+        })(request);
+
+        Assert.Equal(status, request.Response.StatusCode);
+    }
+
     [Fact]
     public async Task Sign_in_with_a_wrong_token_fails_although_the_site_has_authorized_the_user()
     {

@@ -60,6 +60,11 @@ internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerCon
                 StatusCodes.Status401Unauthorized,
                 "This server requires clients to authenticate with "
                 + $"{string.Join(" or ", configuration.Replica.RequiredSchemes)}: send such credentials, or the token.")
+            : IsRefusedAsRemote(context, caller)
+            ? AdminResponse.TextAsync(
+                context,
+                StatusCodes.Status401Unauthorized,
+                "With admin.remoteReads=false, only the administrator may read from another machine: send the token.")
             : handler(context, caller));
 
     /// <summary>
@@ -71,6 +76,10 @@ internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerCon
         : AdminResponse.TextAsync(context, StatusCodes.Status415UnsupportedMediaType, $"Send the data unencoded, as {ContentType}.")));
 
     private static bool IsAuthorizedByHost(HttpContext context) => context.Features.Get<HostAuthorizedFeature>() is not null;
+
+    private bool IsRefusedAsRemote(HttpContext context, Credentials caller) =>
+        !configuration.Admin.RemoteReads && !caller.IsSuper && !IsAuthorizedByHost(context)
+        && !IPAddress.IsLoopback(context.Connection.RemoteIpAddress ?? IPAddress.None);
 
     /// <summary>
     /// Whether a host name certainly belongs to this server. Any other name may belong to a web page that uses DNS rebinding to read data
