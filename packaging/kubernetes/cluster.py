@@ -1,15 +1,16 @@
 #!/usr/bin/python3
 """A Kubernetes cluster for ./try, which must run in its own network, mount and process namespaces.
 
-etcd, the API server and the controllers are real. This file replaces the scheduler, kubelet and DNS: a pod is a process
-with its own network, and with the user, variables, volumes and probes of its object. As a program, it replaces the
-two commands of kubectl that need a kubelet.
+etcd, the API server and the controllers are real. This file replaces the scheduler, kubelet, kube-proxy and DNS: a pod
+is a process with its own network, and with the user, variables, volumes and probes of its object. As a program, it
+replaces the two commands of kubectl that need a kubelet.
 """
 import base64, itertools, json, os, pathlib, pty, shutil, socket, socketserver, ssl, struct, subprocess, sys
 import threading, time, urllib.error, urllib.request
 
 DOMAIN = 'default.svc.cluster.local'
 HOST = '10.244.0.1'
+SERVICES = '10.96.0.0/24'
 API = 'https://127.0.0.1:6443'
 # An image is a folder with the programs grainkeeper and gk, named after its tag.
 IMAGES = pathlib.Path('/var/lib/images')
@@ -101,15 +102,17 @@ class Pod:
             if self.is_ready != all(self.answers(p) for p in probes[:1 if self.is_ready else 3] if p):
                 self.is_ready = not self.is_ready
                 self.report('Running')
-        self.is_ready = False
-        time.sleep(1)  # Services drop a pod before it stops.
         self.process.terminate()
         code = self.process.wait(self.spec['terminationGracePeriodSeconds'])
-        run('ip', 'route', 'replace', 'unreachable', self.address)
+        time.sleep(1)  # kubelet looks for ended containers once a second.
+        self.is_ready = False
         if self.spec['restartPolicy'] == 'Never':
             self.report('Failed' if code else 'Succeeded')
         else:
             assert self.is_killed or (self.is_deleted and code == 0), f'{self.name} has exited with {code}'
+            wait(f'{self.name} is deleted', lambda: self.is_deleted)
+            time.sleep(1)
+        self.network.close()
 
     def kill(self):
         self.is_killed = True
@@ -141,7 +144,7 @@ class Pod:
             if source := volume.get('secret'):
                 if not (secret := self.cluster.secrets.get(source['secretName'])):
                     return None
-                write_secret(folder, secret, source['defaultMode'])
+                write_secret(folder, secret, source)
             folders[volume['name']] = folder
         return folders
 
@@ -176,11 +179,12 @@ class Pod:
              *arguments], env=variables, stdin=subprocess.PIPE, stdout=log, stderr=log, cwd='/')
         pid = self.process.pid
         wait('the pod has a network', lambda: os.readlink(f'/proc/{pid}/ns/net') != os.readlink('/proc/self/ns/net'))
+        # The network belongs to the pod: after a crash of the container, its address refuses connections.
+        self.network = open(f'/proc/{pid}/ns/net', 'rb')
         # The same hardware address keeps the neighbours' ARP entries valid, as in a routed network.
         run('ip', 'link', 'add', f'pod{pid}', 'type', 'veth', 'peer', 'name', 'eth0',
             'address', f'02:00:00:00:00:{self.address[-2:]}', 'netns', pid)
         run('ip', 'link', 'set', f'pod{pid}', 'master', 'pods', 'up')
-        run('ip', 'route', 'replace', self.address, 'dev', 'pods')
         self.process.stdin.write(b'\n')
         self.process.stdin.close()
         wait('the container runs', lambda: self.process.poll() is not None
@@ -190,14 +194,15 @@ class Pod:
         self.cluster.names.publish(host, [self.address], LAG)
 
 
-def write_secret(folder, secret, mode):
+def write_secret(folder, secret, source):
     """As with kubelet, the files are links through a common link, so that all of them change at once."""
     version = folder / f"..{secret['metadata']['resourceVersion']}"
     if not version.exists():
         version.mkdir()
-        for name, content in secret['data'].items():
+        for item in source.get('items') or [{'key': key, 'path': key} for key in secret['data']]:
+            name, content = item['path'], secret['data'][item['key']]
             (version / name).write_bytes(base64.b64decode(content))
-            (version / name).chmod(mode)
+            (version / name).chmod(source['defaultMode'])
             if not (folder / name).is_symlink():
                 (folder / name).symlink_to(f'..data/{name}')
         (folder / '..next').symlink_to(version.name)
@@ -210,7 +215,7 @@ class Cluster:
         for name in 'pods', 'volumes', 'bin':
             (folder / name).mkdir()
         self.isolate()
-        self.names = Names()
+        self.names, self.rules = Names(), None
         self.start_control_plane()
         os.environ['REAL_KUBECTL'] = shutil.which('kubectl')
         (folder / 'bin/kubectl').symlink_to(os.path.abspath(__file__))
@@ -219,7 +224,7 @@ class Cluster:
 
     def isolate(self):
         run('ip', '-batch', '-', input='link set lo up\nlink add pods address 02:00:00:00:00:01 type bridge\n'
-            f'address add {HOST}/24 dev pods\nlink set pods up\n')
+            f'address add {HOST}/24 dev pods\nlink set pods up\nroute add {SERVICES} dev pods\n')
         for place in '/etc', '/var/lib':
             upper, work = (self.folder / f'{os.path.basename(place)}-{part}' for part in ('upper', 'work'))
             run('mkdir', upper, work)
@@ -247,7 +252,7 @@ class Cluster:
         start('kube-apiserver', '--etcd-servers=http://127.0.0.1:2379', '--bind-address=127.0.0.1',
               f'--advertise-address={HOST}', '--tls-cert-file=api.crt', '--tls-private-key-file=api.key',
               '--token-auth-file=users', '--service-account-issuer=own', '--service-account-key-file=api.key',
-              '--service-account-signing-key-file=api.key')
+              '--service-account-signing-key-file=api.key', f'--service-cluster-ip-range={SERVICES}')
         label = 'kubectl label namespace default pod-security.kubernetes.io/enforce=restricted'.split()
         wait('the API server runs', lambda: time.sleep(1) or subprocess.run(label, capture_output=True).returncode == 0)
         start('kube-controller-manager', '--kubeconfig=kubeconfig', '--leader-elect=false', '--secure-port=0',
@@ -278,6 +283,7 @@ class Cluster:
 
     def follow(self):
         while True:
+            services = self.list('services?labelSelector=!component')
             present = {p['metadata']['uid']: p for p in self.list('pods').values()}
             self.claims = self.list('persistentvolumeclaims')
             self.secrets = self.list('secrets?labelSelector=owner!%3Dhelm')
@@ -286,13 +292,28 @@ class Cluster:
                 background(self.pods[uid].live)
             for uid in self.pods.keys() - present.keys():
                 self.pods[uid].is_deleted = True
-            for name, service in self.list('services?labelSelector=!component').items():
-                selector = service['spec']['selector'].items()
-                # A Service has an address even while no pod is ready.
-                ready = [p.address for p in self.running()
-                         if p.is_ready and not p.is_killed and selector <= p.metadata['labels'].items()]
-                self.names.publish(name, ready or [HOST], 0)
+            self.route(services)
             time.sleep(0.7)
+
+    def route(self, services):
+        """As with kube-proxy, a Service has one address, and each connection to it reaches a random ready pod."""
+        rules = ['table ip services', 'flush table ip services',
+                 'add chain ip services out { type nat hook output priority -100; }']
+        for name, service in services.items():
+            address, selector = service['spec']['clusterIP'], service['spec']['selector'].items()
+            if address == 'None':
+                continue
+            self.names.publish(name, [address], 0)
+            ready = [p.address for p in self.running()
+                     if p.is_ready and not p.is_deleted and selector <= p.metadata['labels'].items()]
+            targets = ready or [HOST]  # which refuses the connection
+            choices = ', '.join(f'{n} : {target}' for n, target in enumerate(targets))
+            rules += [f"add rule ip services out ip daddr {address} tcp dport {port['port']} "
+                      f'dnat to numgen random mod {len(targets)} map {{ {choices} }}'
+                      for port in service['spec']['ports']]
+        if rules != self.rules:
+            run('nft', '-f', '-', input='\n'.join(rules) + '\n')
+            self.rules = rules
 
 
 def confirm(command, variables):
