@@ -137,7 +137,7 @@ spec:
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
             # For "kubectl exec POD -- gk".
             - { name: GK_CLUSTER, value: "grainkeeper" }
-            - { name: GK_SERVER, value: "localhost:2181" }
+            - { name: GK_PLAINTEXT_SERVER, value: "localhost:2181" }
           ports:
             - { name: silo, containerPort: 2888 }
             - { name: gateway, containerPort: 3888 }

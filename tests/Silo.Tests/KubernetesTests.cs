@@ -52,7 +52,7 @@ public sealed class KubernetesTests
                 e => e.Value ?? (e.ValueFrom.FieldRef.FieldPath == "status.podIP" ? $"10.0.0.{number}" : $"{number}"));
             var server = temporaryConfiguration.Load(environment: shared.Concat(own).ToDictionary());
             Assert.Empty(server.Warnings);
-            Assert.Equal($"localhost:{server.Clients.ClientPort}", own["GK_SERVER"]);
+            Assert.Equal($"localhost:{server.Clients.ClientPort}", own["GK_PLAINTEXT_SERVER"]);
             Assert.All(server.Servers, line => Assert.Null(line.ClientPort));
             Assert.True(server.Replica.Zab.ExplicitFounding);
             Assert.Equal((new ServerId(number), $"{Set.Metadata.Name}-{number}.{Set.Spec.ServiceName}"), (server.Self, server.SelfEntry.Host));

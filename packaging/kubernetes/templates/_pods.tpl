@@ -32,21 +32,21 @@ securityContext:
   capabilities: { drop: [ALL] }
 {{- end -}}
 
-{{- define "grainkeeper.mounts" -}}
-- { name: secret, mountPath: /etc/grainkeeper, readOnly: true }
-{{- if .tls.secretName }}
-- { name: tls, mountPath: /etc/tls, readOnly: true }
-{{- end }}
+{{- define "grainkeeper.jobMounts" -}}
+- { name: tls, mountPath: {{ dir .authority }}, readOnly: true }
 - { name: tmp, mountPath: /tmp }
 {{- end -}}
 
-{{- define "grainkeeper.volumes" -}}
-- name: secret
-  secret: { secretName: {{ quote .secretName }}, defaultMode: 0440 }
-{{- with .tls.secretName }}
+{{/* Takes a list of the values and of files. A job gets only these files of the servers' Secret. */}}
+{{- define "grainkeeper.jobVolumes" -}}
 - name: tls
-  secret: { secretName: {{ quote . }}, defaultMode: 0440 }
-{{- end }}
+  secret:
+    secretName: {{ (first .).tls.secretName | default (first .).secretName | quote }}
+    defaultMode: 0440
+    items:
+      {{- range rest . | compact }}
+      - { key: {{ base . }}, path: {{ base . }} }
+      {{- end }}
 - name: tmp
   emptyDir: { sizeLimit: 64Mi }
 {{- end -}}

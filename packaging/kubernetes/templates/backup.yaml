@@ -30,7 +30,7 @@ spec:
               volumeMounts:
                 - { name: backups, mountPath: /var/lib/backups }
                 - { name: admin, mountPath: /etc/admin, readOnly: true }
-                {{- include "grainkeeper.mounts" $v | nindent 16 }}
+                {{- include "grainkeeper.jobMounts" $v | nindent 16 }}
           volumes:
             - name: backups
               persistentVolumeClaim:
@@ -39,5 +39,5 @@ spec:
               secret:
                 secretName: {{ $v.backup.secretName | default (print $v.name "-admin") | quote }}
                 defaultMode: 0440
-            {{- include "grainkeeper.volumes" $v | nindent 12 }}
+            {{- include "grainkeeper.jobVolumes" (list $v $v.authority) | nindent 12 }}
 {{- end }}

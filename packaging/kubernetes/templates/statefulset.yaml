@@ -67,7 +67,7 @@ spec:
             # For "kubectl exec POD -- gk".
             {{- include "grainkeeper.cluster" $v | nindent 12 }}
             {{- if $v.plaintext }}
-            - { name: GK_SERVER, value: "localhost:2181" }
+            - { name: GK_PLAINTEXT_SERVER, value: "localhost:2181" }
             {{- else }}
             - { name: GK_TLS_TRUST, value: {{ $v.authority }} }
             - { name: GK_TLS_CERT, value: {{ $v.certificate }} }
@@ -101,9 +101,20 @@ spec:
           resources: {{- toYaml $v.resources | nindent 12 }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/grainkeeper }
-            {{- include "grainkeeper.mounts" $v | nindent 12 }}
+            - { name: secret, mountPath: /etc/grainkeeper, readOnly: true }
+            {{- if $v.tls.secretName }}
+            - { name: tls, mountPath: /etc/tls, readOnly: true }
+            {{- end }}
+            - { name: tmp, mountPath: /tmp }
       volumes:
-        {{- include "grainkeeper.volumes" $v | nindent 8 }}
+        - name: secret
+          secret: { secretName: {{ quote $v.secretName }}, defaultMode: 0440 }
+        {{- with $v.tls.secretName }}
+        - name: tls
+          secret: { secretName: {{ quote . }}, defaultMode: 0440 }
+        {{- end }}
+        - name: tmp
+          emptyDir: { sizeLimit: 64Mi }
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:

@@ -31,7 +31,8 @@ spec:
             - { name: GK_TLS_CERT, value: {{ $v.certificate }} }
           resources: {{- toYaml $v.backup.resources | nindent 12 }}
           volumeMounts:
-            {{- include "grainkeeper.mounts" $v | nindent 12 }}
+            {{- include "grainkeeper.jobMounts" $v | nindent 12 }}
       volumes:
-        {{- include "grainkeeper.volumes" $v | nindent 8 }}
+        {{- $key := empty $v.tls.secretName | ternary "" "tls.key" }}
+        {{- include "grainkeeper.jobVolumes" (list $v $v.authority $v.certificate $key) | nindent 8 }}
 {{- end }}
