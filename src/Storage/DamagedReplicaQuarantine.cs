@@ -79,8 +79,8 @@ public static class DamagedReplicaQuarantine
             return;
         }
 
-        var last = DurableExtent.Find(files, directory, FileNames.Extent)?.Last;
         var set = MoveHistory(files, directory, NullLogger.Instance);
+        var last = DurableExtent.Find(files, directory, set + FileNames.Extent)?.Last;
         logger.LogCritical(
             "The tree was recovered without this server. Its files are kept as {Files}*, and may have the only copy of "
             + "acknowledged writes: save them with 'gk log export --all'",
@@ -90,6 +90,44 @@ public static class DamagedReplicaQuarantine
             // The gaps of the new history show only the loss of earlier epochs.
             new SetAsideRecords(files, directory, logger).RaiseAlarm(set, Zxid.Zero);
         }
+    }
+
+    /// <summary>Finds the set that <see cref="Abandon"/> has left, until the replica has another history.</summary>
+    internal static (RecordSet Set, DurableExtent Extent)? FindAbandoned(IFileSystem files, string directory)
+    {
+        if (OriginFiles.FindLoss(files, directory) is not { Stage: LossStage.Abandoned } loss)
+        {
+            return null;
+        }
+
+        var latest = new SetAsideRecords(files, directory, NullLogger.Instance).List()
+            .Select(s => (Set: s, Extent: DurableExtent.Find(files, directory, s.Prefix + FileNames.Extent) ?? default))
+            .Where(s => s.Extent.Id == loss.History).DefaultIfEmpty().MaxBy(s => (s.Extent.Epoch, s.Extent.Last));
+        return latest.Extent == default ? null : latest;
+    }
+
+    /// <summary>Reverses <see cref="Abandon"/>. After a crash, the next load sets the files aside again.</summary>
+    /// <returns>False if the replica has no such files.</returns>
+    internal static bool TryBringBack(IFileSystem files, string directory, ILogger logger)
+    {
+        if (FindAbandoned(files, directory) is not var (set, extent) || !IsHistoryLost(files, directory))
+        {
+            return false;
+        }
+
+        // With the mark, a load would delete the files. The extent is last, because it identifies the set.
+        ClearLossMark(files, directory);
+        var names = set.Names.Where(n => n == FileNames.CurrentEpoch || (IsHistory(n) && n != FileNames.Foreign));
+        foreach (var name in names.OrderBy(n => n == FileNames.Extent))
+        {
+            files.Rename(Path.Combine(directory, set.Prefix + name), Path.Combine(directory, name));
+            files.FlushDirectory(directory);
+        }
+
+        new SetAsideRecords(files, directory, logger).Remove(set);
+        OriginFiles.WriteLoss(files, directory, default);
+        logger.LogWarning("{Directory} has its abandoned history again, up to zxid {Last}", directory, extent.Last);
+        return true;
     }
 
     internal static void SetAside(
@@ -175,7 +213,7 @@ public static class DamagedReplicaQuarantine
     /// </summary>
     internal static bool IsOwnFile(string name) =>
         name is FileNames.Identity or FileNames.Lost or FileNames.AcceptedEpoch or FileNames.CurrentEpoch
-        || IsHistory(name) || SetAsideRecords.Contains(name);
+        || name == FileNames.ExtentMark || IsHistory(name) || SetAsideRecords.Contains(name);
 
     /// <summary>Called at startup. Returns whether the history is lost. Removes what an interrupted synchronization with a leader has left.</summary>
     internal static bool IsHistoryLost(IFileSystem files, string directory)
@@ -305,6 +343,11 @@ public static class DamagedReplicaQuarantine
     private static string NextSet(IFileSystem files, string directory, ILogger logger)
     {
         var names = files.List(directory);
+        if (FindAbandoned(files, directory) is var (begun, _) && !begun.Names.Any(names.Contains))
+        {
+            return begun.Prefix;
+        }
+
         for (var i = 1; i <= MostSets; i++)
         {
             var set = string.Create(CultureInfo.InvariantCulture, $"{SetPrefix}{i}.");

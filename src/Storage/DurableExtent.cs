@@ -21,10 +21,20 @@ internal readonly record struct DurableExtent(Epoch Epoch, Zxid Last, Zxid Commi
         new ExtentFile(files, directory, name).Value;
 
     /// <summary>Reads the extent that a replica's log must reach; null if none is known.</summary>
-    /// <exception cref="StorageCorruptException">The file is damaged.</exception>
+    /// <exception cref="StorageCorruptException">The file is damaged or lost.</exception>
     public static DurableExtent? Read(IFileSystem files, string directory, Epoch current)
     {
         var path = Path.Combine(directory, FileNames.Extent);
+        if (current != Epoch.None && ExtentFile.IsLost(files, directory))
+        {
+            throw new StorageCorruptException(
+                path,
+                0,
+                ExtentFile.Missing,
+                $"{StorageCorruptException.TakeFromLeader}. Only if you know that the log is complete, delete "
+                + $"'{FileNames.ExtentMark}' in the same directory instead");
+        }
+
         if (current == Epoch.None || !files.FileExists(path))
         {
             return null;
@@ -44,7 +54,10 @@ internal readonly record struct DurableExtent(Epoch Epoch, Zxid Last, Zxid Commi
 /// </summary>
 internal sealed class ExtentFile
 {
+    public const string Missing = "the file is missing, so the log may be incomplete";
+
     private const string Magic = "GKEXTENT1";
+    private const string Mark = "GKHASEXTENT1\n";
     private const int SlotSize = 512;
 
     private readonly IFileSystem _files;
@@ -70,9 +83,21 @@ internal sealed class ExtentFile
     /// <summary>The extent that was read or written last.</summary>
     public DurableExtent? Value { get; private set; }
 
-    /// <summary>Reads the file, and returns whether both slots are valid and one has the last write.</summary>
-    public bool IsIntact() =>
-        ReadSlot(0) is { } first && ReadSlot(1) is { } second && (first.Extent == Value || second.Extent == Value);
+    /// <summary>Whether a directory lacks the file, although it has had one.</summary>
+    public static bool IsLost(IFileSystem files, string directory) =>
+        files.FileExists(MarkIn(directory)) && !files.FileExists(Path.Combine(directory, FileNames.Extent));
+
+    /// <summary>Deletes the file so that it does not count as lost. The caller flushes the directory.</summary>
+    public static void Delete(IFileSystem files, string directory)
+    {
+        files.Delete(MarkIn(directory));
+        files.Delete(Path.Combine(directory, FileNames.Extent));
+    }
+
+    /// <summary>Reads whether the mark and both slots are valid, and one slot has the last write.</summary>
+    public bool IsIntact() => HasMark()
+        && ReadSlot(0) is { } first && ReadSlot(1) is { } second
+        && (first.Extent == Value || second.Extent == Value);
 
     /// <summary>Creates or replaces the file, durably.</summary>
     public void Replace(DurableExtent extent)
@@ -80,6 +105,10 @@ internal sealed class ExtentFile
         var slot = Format(++_sequence, extent);
         AtomicFile.Replace(_files, _directory, _name, slot + slot);
         (Value, _isFlushed) = (extent, true);
+        if (!HasMark())
+        {
+            AtomicFile.Replace(_files, _directory, FileNames.ExtentMark, Mark);
+        }
     }
 
     /// <summary>Stores a greater extent. Without a flush, it survives the end of the process.</summary>
@@ -104,6 +133,11 @@ internal sealed class ExtentFile
         Write(extent, flush: true);
         Write(extent, flush: true);
     }
+
+    private static string MarkIn(string directory) => Path.Combine(directory, FileNames.ExtentMark);
+
+    private bool HasMark() =>
+        _files.FileExists(MarkIn(_directory)) && AtomicFile.Read(_files, MarkIn(_directory)) == Mark;
 
     private void Write(DurableExtent extent, bool flush)
     {

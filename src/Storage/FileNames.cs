@@ -13,6 +13,12 @@ internal static class FileNames
     public const string HistoryId = "history";
     public const string Extent = "extent";
 
+    /// <summary>
+    /// Shows that the directory has had an <see cref="Extent"/>. A copy by <c>gk copy-data</c> has no extent, and all
+    /// versions of that command omit a file with this suffix.
+    /// </summary>
+    public const string ExtentMark = "has-extent.lock";
+
     /// <summary>Marks an empty replica that has nothing to recover, so that it counts in every quorum.</summary>
     public const string Voter = "voter";
 

@@ -25,13 +25,18 @@ internal static class ReplicaSalvage
         var directory = options.Directory;
         using var held = files.Lock(directory);
         _ = ServerIdentity.IsSound(files, options);
+        if (DamagedReplicaQuarantine.TryBringBack(files, directory, logger))
+        {
+            return;
+        }
+
         var prefix = FindPrefix(files, directory);
         var history = Describe(files, directory, prefix.Last);
 
         // Until the last step, a crash leaves the replica damaged.
         DamagedReplicaQuarantine.MarkDiverged(files, directory);
         SetRestAside(files, directory, prefix, history.Extent, logger);
-        files.Delete(Path.Combine(directory, FileNames.Extent));
+        ExtentFile.Delete(files, directory);
         files.Delete(Path.Combine(directory, FileNames.Lost));
         files.Delete(Path.Combine(directory, FileNames.Foreign));
         OriginFiles.WriteLoss(files, directory, default);

@@ -139,7 +139,7 @@ public sealed class CorruptionTests
         for (var length = LogFormat.HeaderSize; length < sound.Length; length++)
         {
             files.Overwrite(FirstSegment, sound[..length]);
-            files.Remove(StorageHarness.Path(FileNames.Extent));
+            ExtentFile.Delete(files, StorageHarness.Directory);
             using var storageHarness = Open(files);
             Assert.Equal((length - LogFormat.HeaderSize) / LogFormat.RecordSize(40), (int)storageHarness.History.LastLogged.Counter);
         }
@@ -156,7 +156,7 @@ public sealed class CorruptionTests
             storageHarness.Snapshot(zxid: Z(1, 5));
         }
 
-        files.Remove(StorageHarness.Path(FileNames.Extent));
+        ExtentFile.Delete(files, StorageHarness.Directory);
         files.Overwrite(FirstSegment, files.ReadAll(FirstSegment)[..^LogFormat.RecordSize(40)]);
         var error = Assert.Throws<StorageCorruptException>(() => Open(files));
         Assert.Contains("the log ends at zxid 0x100000007, but it was durable up to 0x100000008", error.Message, StringComparison.Ordinal);

@@ -193,6 +193,63 @@ public sealed class FileFaultTests
         Assert.Equal(Z(1, 38), DurableExtent.Read(files, StorageHarness.Directory, new Epoch(2))?.Last);
     }
 
+    [Theory]
+    [InlineData]
+    [InlineData(FileNames.ExtentMark)]
+    [InlineData(FileNames.ExtentMark, FileNames.Extent)]
+    public void Log_that_loses_its_end_and_its_extent_is_damaged(params string[] unknownToEarlierVersion)
+    {
+        var files = Stopped();
+        Array.ForEach(unknownToEarlierVersion, name => Damage(files, name, FileFault.Removed));
+        AssertHistory(files, 40);
+        files = files.LosePower(new Random(1));
+        Damage(files, FileNames.LogSegment(Z(1, 36)), FileFault.Removed);
+        Damage(files, FileNames.Extent, FileFault.Removed);
+
+        Assert.Equal(ExtentFile.Missing, Assert.Throws<StorageCorruptException>(() => Open(files)).What);
+
+        ReplicaSalvage.Keep(files, Options, NullLogger.Instance);
+        AssertHistory(files, 35);
+    }
+
+    [Fact]
+    public void Complete_log_without_its_extent_opens_after_the_printed_remedy()
+    {
+        var files = Stopped();
+        Damage(files, FileNames.Extent, FileFault.Removed);
+        var error = Assert.Throws<StorageCorruptException>(() => Open(files));
+        Assert.Contains($"delete '{FileNames.ExtentMark}'", error.Message, StringComparison.Ordinal);
+
+        Damage(files, FileNames.ExtentMark, FileFault.Removed);
+
+        AssertHistory(files, 40);
+    }
+
+    [Fact]
+    public void Abandoned_history_comes_back_whole_despite_a_crash_at_any_point()
+    {
+        var files = new SimFileSystem();
+        for (var at = 1; at == 1 || files.FaultTriggered; at++)
+        {
+            files = Stopped();
+            OriginFiles.WriteLoss(files, StorageHarness.Directory, new(Id, new Epoch(9), LossStage.Abandoned));
+            Open(files).Dispose();
+            files.InjectFault(new SimFault(at));
+            var error = Record.Exception(() => ReplicaSalvage.Keep(files, Options, NullLogger.Instance));
+            Assert.True(error is null or SimulatedCrashException, $"{error}");
+
+            var disk = files.LosePower(new Random(at));
+            Open(disk).Dispose();
+            if (error is not null && DamagedReplicaQuarantine.FindAbandoned(disk, StorageHarness.Directory) is not null)
+            {
+                ReplicaSalvage.Keep(disk, Options, NullLogger.Instance);
+            }
+
+            AssertHistory(disk, 40);
+            Assert.Equal(Names, disk.List(StorageHarness.Directory));
+        }
+    }
+
     [Fact]
     public void Root_tree_without_log_and_extent_is_refused()
     {
@@ -204,7 +261,7 @@ public sealed class FileFaultTests
         }
 
         Open(files).Dispose();
-        files.Remove(StorageHarness.Path(FileNames.Extent));
+        ExtentFile.Delete(files, StorageHarness.Directory);
         Assert.Throws<StorageCorruptException>(() => Open(files));
     }
 

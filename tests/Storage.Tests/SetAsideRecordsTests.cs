@@ -137,7 +137,7 @@ public sealed class SetAsideRecordsTests
 
         var segment = Path(FileNames.LogSegment(Z(1, 1)));
         _files.FlipBit(segment, LogFormat.HeaderSize + (3 * LogFormat.RecordSize(40)) + 1);
-        _files.Remove(Path(FileNames.Extent));
+        ExtentFile.Delete(_files, StorageHarness.Directory);
         using var storage = Open(_files);
         storage.Storage.ReviewSets(new Epoch(1), [new HistoryGap(Z(1, 3), Next)], space: 0);
 

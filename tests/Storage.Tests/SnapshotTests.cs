@@ -315,7 +315,7 @@ public sealed class SnapshotTests
             storageHarness.Snapshot();
             storageHarness.Install(Z(2, 25), leader, perSlice: 4);
             Assert.Equal(
-                ["acceptedEpoch", "currentEpoch", "extent", "server", "snapshot.0000000200000019"],
+                ["acceptedEpoch", "currentEpoch", "extent", "has-extent.lock", "server", "snapshot.0000000200000019"],
                 _files.List(StorageHarness.Directory).Where(n => !SetAsideRecords.Contains(n)));
             Assert.Null(storageHarness.Reader.Read(Z(1, 20), Z(2, 30), 1000));
             storageHarness.Append(2, 26, 32);

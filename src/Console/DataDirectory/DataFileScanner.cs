@@ -34,6 +34,12 @@ internal static class DataFileScanner
             files.Add(new DataFileReport(
                 path, "end of the log", null, $"{known.Last}", null, disk.OpenReadLength(path), Damaged, problem));
         }
+        else if (ExtentFile.IsLost(disk, directory)
+            && EpochFile.Find(disk, directory, FileNames.CurrentEpoch) > Epoch.None)
+        {
+            var path = Path.Combine(directory, FileNames.Extent);
+            files.Add(new DataFileReport(path, "end of the log", null, null, null, 0, Damaged, ExtentFile.Missing));
+        }
 
         return files;
     }

@@ -68,6 +68,8 @@ internal static class RecoveryText
         {
             ReplicaCondition.Complete when replica.IsFuzzy => $"an unfinished copy {data}",
             ReplicaCondition.Complete or ReplicaCondition.Foreign => $"complete {data}",
+            _ when replica.Abandoned.Last != Zxid.Zero =>
+                $"has missed a recovery or restore, and has set aside its copy up to {replica.Abandoned.Last}",
             _ when replica.Loss.Stage == LossStage.Abandoned => "needs a copy (it has missed a recovery)",
             ReplicaCondition.Empty or ReplicaCondition.HistoryLost => "needs a copy (empty)",
             ReplicaCondition.Diverged => $"needs a copy (differs from the majority; up to {replica.LastZxid})",
@@ -95,10 +97,15 @@ internal static class RecoveryText
             yield return $"Lost: all writes of the history of server {string.Join(", ", others)}.";
         }
 
-        if (plan.Replicas.Any(r => r.Loss.Stage == LossStage.Abandoned))
+        if (plan.GoesBack)
         {
-            yield return "Some servers have set their data aside because of an earlier recovery or restore. If that "
-                + "was only a trial, do NOT continue: see docs/use/recovery.md.";
+            yield return "Lost: all writes on the servers of the recovery or restore that this copy has missed.";
+        }
+
+        if (plan.BestAbandoned is { } earlier && earlier.Abandoned != source.Abandoned)
+        {
+            yield return $"Lost: the copy that server {earlier.Server} has set aside, up to {earlier.Abandoned.Last}. "
+                + $"If the recovery or restore was only a trial, do NOT continue: use --from {earlier.Server}.";
         }
 
         if (plan.MayLoseWrites)

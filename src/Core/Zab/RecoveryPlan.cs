@@ -77,7 +77,7 @@ public sealed class RecoveryPlan
 
     /// <summary>Whether the operator must name the source, because another copy or a backup may be better.</summary>
     public bool NeedsChoice => HasSeveralHistories || StandbyMayHaveMore || KeepsPartialWrites
-        || (Source.LastZxid == Zxid.Zero && Source.Condition.NeedsCopy());
+        || BestAbandoned is not null || (Source.LastZxid == Zxid.Zero && Source.Condition.NeedsCopy());
 
     /// <summary>Whether a server has not loaded the tree yet. It may have the best copy.</summary>
     public bool AwaitsReports => Replicas.Any(r => r.Condition == ReplicaCondition.Unknown);
@@ -109,11 +109,20 @@ public sealed class RecoveryPlan
         : null;
 
     /// <summary>The next orders. Files are set aside only when the source is loaded, and before any vote.</summary>
+    /// <remarks>An abandoned source is loaded later, because the copy that has displaced it would win again.</remarks>
     public IReadOnlyList<(ReplicaSummary Replica, RecoveryStep Step)> NextOrders =>
         !IsNeeded || Obstacle is not null || AwaitsReports ? []
-        : !Source.IsLoaded ? [(Source, Source.LastZxid == Zxid.Zero ? RecoveryStep.SetAside : RecoveryStep.Salvage)]
+        : !Source.IsLoaded && !(GoesBack && SetAside.Count > 0)
+            ? [(Source, Source.LastZxid == Zxid.Zero ? RecoveryStep.SetAside : RecoveryStep.Salvage)]
         : SetAside.Count > 0 ? [.. SetAside.Select(r => (r, RecoveryStep.SetAside))]
         : [.. Replicas.Where(r => Voters.Contains(r.Server)).Select(r => (r, RecoveryStep.Elect))];
+
+    /// <summary>Whether the source is a copy that an earlier recovery or restore has set aside.</summary>
+    internal bool GoesBack => !Source.IsLoaded && HasAbandonedCopy(Source);
+
+    /// <summary>The server with the best such copy. Only the operator knows whether that event was a trial.</summary>
+    internal ReplicaSummary? BestAbandoned =>
+        NeedsConsent && FindBestAbandoned(Replicas, _list) is { } best && !HasGoneBackTo(best) ? best : null;
 
     private IEnumerable<ServerId> Voters => _list.Participants.Union(_proposed.Participants);
 
@@ -130,6 +139,18 @@ public sealed class RecoveryPlan
         }
 
         var source = from is null ? FindBest(replicas, newest) : replicas.FirstOrDefault(r => r.Server == from);
+        if (from is null && source is { Serves: false, LastZxid.Value: 0 })
+        {
+            source = FindBestAbandoned(replicas, newest) ?? source;
+        }
+
+        if (source is not null && HasAbandonedCopy(source)
+            && !replicas.Any(r => r.Serves && (from is null || r.History == source.Loss.History)))
+        {
+            source = AsSalvageable(source);
+            replicas = [.. replicas.Select(r => r.Server == source.Server ? source : r)];
+        }
+
         return source is null ? null : new RecoveryPlan(replicas, source, source.Configuration ?? newest, grows);
     }
 
@@ -146,12 +167,27 @@ public sealed class RecoveryPlan
         && (Source.Server == confirmed.Source.Server || !confirmed.IsOfOtherHistory(Source))
         && (!MayLoseWrites || confirmed.MayLoseWrites)
         && (!KeepsPartialWrites || confirmed.KeepsPartialWrites)
+        && (BestAbandoned is null || confirmed.BestAbandoned is not null)
         && SetAside.All(r => !r.ProvesHistory(_list) || confirmed.SetAside.Any(c => c.Server == r.Server));
 
     private static bool IsIntact(ReplicaSummary replica) =>
         replica.Condition is ReplicaCondition.Complete or ReplicaCondition.Foreign;
 
     private static (Epoch, Zxid) Position(ReplicaSummary replica) => (replica.CurrentEpoch, replica.LastZxid);
+
+    private static bool HasAbandonedCopy(ReplicaSummary replica) => replica.Abandoned.Last != Zxid.Zero;
+
+    private static ReplicaSummary? FindBestAbandoned(IEnumerable<ReplicaSummary> replicas, QuorumConfiguration list) =>
+        replicas.Where(HasAbandonedCopy).MaxBy(r => (list.CanLead(r.Server), r.Abandoned, r.Server));
+
+    private static ReplicaSummary AsSalvageable(ReplicaSummary replica) => replica with
+    {
+        Condition = ReplicaCondition.Damaged,
+        IsLoaded = false,
+        History = replica.Loss.History,
+        CurrentEpoch = replica.Abandoned.Epoch,
+        LastZxid = replica.Abandoned.Last,
+    };
 
     private static ReplicaSummary FindBest(IReadOnlyList<ReplicaSummary> replicas, QuorumConfiguration list)
     {
@@ -180,6 +216,9 @@ public sealed class RecoveryPlan
         return longer is not null && new RecoveryPlan(replicas, best, list).MayLoseWrites ? longer : best;
     }
 
+    private bool HasGoneBackTo(ReplicaSummary abandoned) =>
+        IsIntact(Source) && Source.History == abandoned.Loss.History && Position(Source) == abandoned.Abandoned;
+
     private bool IsQuorum(ServerId[] servers) => _list.IsQuorum(servers) && _proposed.IsQuorum(servers);
 
     /// <summary>Whether a loaded replica cannot follow the source, or would win the election against it.</summary>
@@ -201,7 +240,7 @@ public enum RecoveryStep
     /// <summary>Set the files aside, and keep the accepted epoch.</summary>
     SetAside = 1,
 
-    /// <summary>Load what is readable of the damaged files, as a restored copy.</summary>
+    /// <summary>Load what is readable of the damaged or abandoned files, as a restored copy.</summary>
     Salvage = 2,
 
     /// <summary>While it serves: store <see cref="LossStage.RolledBack"/>. Since 0.6.0.</summary>

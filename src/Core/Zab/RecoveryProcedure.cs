@@ -179,14 +179,25 @@ public sealed class RecoveryProcedure(RecoveryRequest request)
             return new RecoveryAction.Ask(trees);
         }
 
-        var found = plan.HasSeveralHistories ? "two histories"
+        if (plan is { GoesBack: false, BestAbandoned.Server: var earlier })
+        {
+            return new RecoveryAction.Refuse(
+                trees,
+                $"tree {tree} has copies from before and after a recovery or restore. If that was only a trial, add "
+                + $"{Options(earlier)}. If it was real, add {Options(plan.Source.Server)}");
+        }
+
+        var found = plan.GoesBack ? "only a copy from before a recovery or restore"
+            : plan.HasSeveralHistories ? "two histories"
             : plan.StandbyMayHaveMore ? "a standby, which may have a better copy"
             : plan.KeepsPartialWrites ? "an unfinished copy"
             : "no copy with data";
         var advice = request with { Tree = tree, From = plan.Source.Server };
-        var options = request.Tree is null ? $"--tree {tree} --from {advice.From}" : $"--from {advice.From}";
+        var options = Options(plan.Source.Server);
         return new RecoveryAction.Refuse(
             trees, $"tree {tree} has {found}: to continue as shown, add {options}; or name another server", advice);
+
+        string Options(ServerId server) => request.Tree is null ? $"--tree {tree} --from {server}" : $"--from {server}";
     }
 
     private string? FindClockProblem(IReadOnlyList<TreeReports> all) =>

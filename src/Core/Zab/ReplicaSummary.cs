@@ -119,6 +119,9 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
     /// <summary>For the root tree: the other trees of which the server has files, even if they do not run.</summary>
     public IReadOnlyList<(string Name, Zxid Created)> StoredTrees { get; init; } = [];
 
+    /// <summary>With <see cref="LossStage.Abandoned"/>: the end of the copy that is set aside, if it exists.</summary>
+    internal (Epoch Epoch, Zxid Last) Abandoned { get; init; }
+
     /// <summary>Decodes a summary. Later versions may append fields.</summary>
     /// <exception cref="FormatException">The bytes are malformed.</exception>
     public static ReplicaSummary Decode(ReadOnlyMemory<byte> bytes)
@@ -155,6 +158,7 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
             IsPaired = reader.Bool("is paired"),
             IsStandby = reader.Bool("is a standby"),
             StoredTrees = ReadTrees(ref reader),
+            Abandoned = (new Epoch(reader.Int("abandoned epoch")), new Zxid(reader.Long("abandoned zxid"))),
         };
     }
 
@@ -202,6 +206,8 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
             writer.Long(created.Value);
         }
 
+        writer.Int(Abandoned.Epoch.Value);
+        writer.Long(Abandoned.Last.Value);
         writer.Flush();
         return output.WrittenSpan.ToArray();
     }

@@ -31,6 +31,7 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     private RecoveryOrder? _order;
     private RecoveryOrder? _logged;
     private long _stamp;
+    private DurableExtent _abandoned;
 
     /// <summary>The problem with the replica's data; null if the data is intact. From any thread.</summary>
     public string? Damage => _state.Problem;
@@ -63,6 +64,7 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
             {
                 var loaded = await loading.Result;
                 context.HadData = true;
+                _abandoned = loaded.Abandoned;
                 return (loaded, loading.Listener);
             }
             catch (EmptyWitnessException error)
@@ -100,7 +102,8 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         loaded.Condition != ReplicaCondition.HistoryLost ? difference
         : loaded.Loss.Stage == LossStage.Abandoned
             ? "the tree was recovered without this server, so its files are set aside. If another machine has "
-                + "replaced it, stop it, and save its writes with 'gk log export --all' (docs/use/recovery.md)"
+                + "replaced it, stop it, and save its writes with 'gk log export --all'. If that recovery or restore "
+                + "was only a trial, run 'gk recover' (docs/use/recovery.md)"
         : Damage ?? "its history is lost and must be copied from a leader");
 
     /// <summary>Stores an exclusion or its end, so that a restart does not change it.</summary>
@@ -143,7 +146,12 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     {
         var state = _state;
         var summary = ofCore ?? (state.IsWaiting ? state.Files : new(context.Self, ReplicaCondition.Unknown));
-        return summary with { Created = context.Created, Stamp = _stamp ^ summary.CurrentEpoch.Value };
+        return summary with
+        {
+            Created = context.Created,
+            Stamp = _stamp ^ summary.CurrentEpoch.Value,
+            Abandoned = summary.Loss.Stage == LossStage.Abandoned ? (_abandoned.Epoch, _abandoned.Last) : default,
+        };
     }
 
     /// <summary>Accepts an order for the present state. The next load carries out a change of files.</summary>
@@ -291,6 +299,9 @@ internal sealed record LoadedReplica(ReplicaStorage Storage, ReplicaState State,
     /// <summary>Writes pending data to disk on the calling thread.</summary>
     public Action Write { get; } = Storage.WriteOnCallingThread;
 
+    /// <summary>The end of the files that are set aside because the replica has missed a recovery.</summary>
+    public DurableExtent Abandoned { get; private init; }
+
     /// <summary>Loads snapshot and log. Takes as long as the disk needs.</summary>
     public static async Task<LoadedReplica> LoadAsync(TreeLoadContext tree, IStorageListener listener)
     {
@@ -303,7 +314,8 @@ internal sealed record LoadedReplica(ReplicaStorage Storage, ReplicaState State,
             var incarnation = IncarnationFile.Next(tree.Directory, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
             logger.LogInformation(
                 "Tree {Tree} is loaded up to {LastLogged} in {Milliseconds} ms", tree.Tree, storage.Recovered.LastLogged, Environment.TickCount64 - begun);
-            return new LoadedReplica(storage, state, incarnation);
+            var abandoned = DamagedReplicaQuarantine.FindAbandoned(DiskFileSystem.Instance, tree.Directory);
+            return new LoadedReplica(storage, state, incarnation) { Abandoned = abandoned?.Extent ?? default };
         }
         catch
         {

@@ -96,11 +96,13 @@ public sealed class FileFaultTests : IAsyncLifetime
     [Fact]
     public async Task Write_that_the_leader_lacks_is_set_aside_and_can_be_exported()
     {
-        // Without its extent, server 2 cannot know that its log was longer.
+        // Without its extent and the mark of it, server 2 cannot know that its log was longer.
         await StopAllAsync();
         FileFault.Truncated.ApplyTo(Find("trees/root/log.*")!);
         Assert.Equal(1, (await Gk.RunAsync(["log", "list", DataOf(2)])).Code);
         FileFault.Removed.ApplyTo(Find("trees/root/extent")!);
+        Assert.Equal(1, (await Gk.RunAsync(["log", "list", DataOf(2)])).Code);
+        FileFault.Removed.ApplyTo(Find("trees/root/has-extent.lock")!);
         await _cluster.StartAsync(2, 3);
         await _cluster.WaitForLeaderAsync();
         await _cluster.StartAsync(1);

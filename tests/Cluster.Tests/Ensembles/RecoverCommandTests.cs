@@ -164,6 +164,53 @@ public sealed class RecoverCommandTests
 
     [Fact]
     [Trait("Tier", "Full")]
+    public async Task Ensemble_that_has_met_a_disk_of_a_trial_restore_goes_back_to_its_own_data()
+    {
+        await using var cluster = await StartAsync(isExplicit: true);
+        await ExpectAsync(cluster, 0, "is founded", ["init", .. Administrator]);
+        await FillAsync(cluster, "/saved");
+        var backup = DataOf(1) + ".backup";
+        await ExpectAsync(cluster, 0, "nodes in", ["backup", backup, .. Administrator]);
+        await ExpectAsync(cluster, 0, "/paid", "create", "/paid");
+        await ExpectAsync(cluster, 0, "/paid", "--tree", "orders", "create", "/paid");
+        await cluster.WaitUntilSynchronizedAsync("root");
+        await cluster.WaitUntilSynchronizedAsync("orders");
+        foreach (var id in cluster.Ids)
+        {
+            await cluster.KillAsync(id);
+            Directory.Move(DataOf(id), DataOf(id) + ".original");
+        }
+
+        await cluster.StartAsync(1, 2, 3);
+        await ExpectAsync(cluster, 0, "of 2 trees restored", ["restore", backup, "--yes", .. Administrator]);
+        await cluster.WaitUntilSynchronizedAsync("root");
+        for (var id = 1; id <= 2; id++)
+        {
+            await EmptyAsync(cluster, id);
+            Directory.Move(DataOf(id) + ".original", DataOf(id));
+        }
+
+        await cluster.StartAsync(1, 2);
+        await cluster.WaitForFullMeshAsync();
+        await Eventually.Is(
+            async () => (await cluster.StatusAsync()).Count(s => s.Summary.Loss.Stage == LossStage.Abandoned) == 2,
+            () => cluster.Describe(),
+            Ensemble.TimeoutMilliseconds);
+
+        string[] recover = ["recover", "--yes", .. Administrator];
+        await ExpectAsync(cluster, 1, "If that was only a trial, add --tree root --from 2.", recover);
+        await ExpectAsync(cluster, 2, "only a trial, do NOT continue: use --from 2", "recover", "--from", "3");
+        await ExpectAsync(cluster, 0, "serve: root", [.. recover, "--tree", "root", "--from", "2"]);
+
+        await cluster.WaitForLeaderAsync("orders");
+        Assert.Equal(["paid", "zookeeper"], await cluster.ChildrenAsync(3, "/"));
+        Assert.Equal(["paid", "saved", "zookeeper"], await cluster.ChildrenAsync(3, "/", "orders"));
+
+        string DataOf(int id) => cluster.ConfigurationOf(id).DataDirectory;
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
     public async Task Recovery_waits_for_servers_that_have_not_started()
     {
         await using var cluster = new MiniCluster(1);

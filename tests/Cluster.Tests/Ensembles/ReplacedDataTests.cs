@@ -107,6 +107,7 @@ public sealed class ReplacedDataTests
         // Version 0.3.0 has left no identity.
         File.Delete(Path.Combine(cluster.ConfigurationOf(1).DataDirectory, "trees", "root", "history"));
         File.Delete(Path.Combine(cluster.ConfigurationOf(1).DataDirectory, "trees", "root", "extent"));
+        File.Delete(Path.Combine(cluster.ConfigurationOf(1).DataDirectory, "trees", "root", "has-extent.lock"));
         await cluster.StartAsync(1);
         await WaitAsync(
             cluster, 1, s => s.Summary.Condition == ReplicaCondition.Foreign && s.Role == ServerRole.Looking);

@@ -69,6 +69,42 @@ public sealed class RecoveryProcedureTests
         Assert.Equal(restored, question.Trees[1].Plan.Source);
     }
 
+    [Theory]
+    [InlineData(5)]
+    [InlineData(6)]
+    public void Only_the_operator_chooses_between_the_copies_from_before_and_after_a_loss(int history)
+    {
+        var (later, procedure) = (Copy(3, 9) with { History = new(history) }, new RecoveryProcedure(new()));
+        TreeReports[] met = [new("root", [Abandoned(1, 4), Abandoned(2, 3), later])];
+        TreeReports[] before = [new("root", [Copy(1, 0), later])];
+        procedure.Confirm(Assert.IsType<RecoveryAction.Ask>(procedure.Recover(before, 0)));
+
+        Assert.EndsWith(
+            "only a trial, add --tree root --from 1. If it was real, add --tree root --from 3",
+            Assert.IsType<RecoveryAction.Refuse>(procedure.Recover(met, 0)).Reason,
+            StringComparison.Ordinal);
+        Assert.Equal([(1, RecoveryStep.Elect), (2, RecoveryStep.Elect), (3, RecoveryStep.Elect)], Steps(3, later));
+        Assert.Equal([(3, RecoveryStep.SetAside)], Steps(1, later));
+        Assert.Equal([(1, RecoveryStep.Salvage)], Steps(1, Copy(3, 0)));
+
+        static IEnumerable<(int, RecoveryStep)> Steps(int source, ReplicaSummary third) =>
+            RecoveryPlan.For([Abandoned(1, 4), Abandoned(2, 3), third], new ServerId(source))!.NextOrders
+                .Select(o => (o.Replica.Server.Value, o.Step));
+    }
+
+    [Fact]
+    public void Abandoned_copy_is_preferred_to_an_empty_tree_but_not_to_one_that_serves()
+    {
+        TreeReports[] alone = [new("root", [Abandoned(1, 4), Abandoned(2, 3), Copy(3, 0)])];
+        var serving = Healthy("root", 9, r => r with { History = new(5) }).Replicas;
+
+        var refusal = Assert.IsType<RecoveryAction.Refuse>(new RecoveryProcedure(new()).Recover(alone, 0));
+
+        Assert.Equal(new RecoveryRequest("root", new ServerId(1)), refusal.Advice);
+        Assert.Equal(Copy(1, 4).LastZxid, refusal.Trees[0].Plan.Source.LastZxid);
+        Assert.False(RecoveryPlan.For([.. serving, Abandoned(3, 12)])!.IsNeeded);
+    }
+
     [Fact]
     public void Consent_while_a_tree_loads_does_not_cover_its_total_loss()
     {
@@ -93,6 +129,13 @@ public sealed class RecoveryProcedureTests
     private static (string Tree, int Epoch) Ordered(RecoveryProcedure procedure, params TreeReports[] trees) =>
         Assert.IsType<RecoveryAction.Wait>(procedure.Recover(trees, 0)).Orders
             .Select(o => (o.Tree, o.Details.Lost.Value + 1)).Distinct().Single();
+
+    private static ReplicaSummary Abandoned(int server, int epoch) => ReplicaSummary.Decode((Copy(server, 0) with
+    {
+        Condition = ReplicaCondition.HistoryLost,
+        Loss = new(new HistoryId(5), new Epoch(9), LossStage.Abandoned),
+        Abandoned = (new Epoch(epoch), Copy(server, epoch).LastZxid),
+    }).Encode());
 
     private static TreeReports Lost(string tree, int epoch) => new(tree, [Copy(1, epoch), Copy(2, 0)]);
 

@@ -69,7 +69,7 @@ public sealed class AcceptorLogTests
             await log.WriteAsync(1, Entry(2, 1));
         }
 
-        var path = Assert.Single(files.List(Directory), n => n is not ("horizon" or "extent"));
+        var path = Assert.Single(files.List(Directory), n => Path.GetExtension(n) == ".log");
         var whole = files.ReadAll(Path.Combine(Directory, path));
         var shorter = Stored(files).Length;
         Assert.Equal(2, shorter);
@@ -100,7 +100,7 @@ public sealed class AcceptorLogTests
             }
         }
 
-        var path = Path.Combine(Directory, Assert.Single(files.List(Directory), n => n is not ("horizon" or "extent")));
+        var path = Path.Combine(Directory, Assert.Single(files.List(Directory), n => Path.GetExtension(n) == ".log"));
         var whole = files.ReadAll(path);
         var frame = (whole.Length - 28) / 3;
         for (var at = 0; at < whole.Length - frame - 8; at += 3)
@@ -130,6 +130,8 @@ public sealed class AcceptorLogTests
 
         AcceptorHorizonFile.Write(files, Directory, AcceptorHorizon.Complete);
         files.Overwrite(path, empty);
+        Assert.Throws<StorageCorruptException>(() => Open(files));
+        files.Remove(Path.Combine(Directory, "extent"));
         Assert.Throws<StorageCorruptException>(() => Open(files));
         AcceptorLogFile.SetAside(files, Directory);
         Assert.Empty(Stored(files));

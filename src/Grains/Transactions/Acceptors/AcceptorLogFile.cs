@@ -99,7 +99,7 @@ internal sealed class AcceptorLogFile : IDisposable
         {
             // The server may have had another log. The horizon is durable before this one exists.
             AcceptorHorizonFile.Write(files, directory, AcceptorHorizon.Unknown);
-            files.Delete(Path.Combine(directory, FileNames.Extent));
+            ExtentFile.Delete(files, directory);
             files.FlushDirectory(directory);
             return Create(files, directory, identity, 1, []);
         }
@@ -113,7 +113,7 @@ internal sealed class AcceptorLogFile : IDisposable
         {
             var opened = new AcceptorLogFile(file, newest);
             opened.Read(identity, apply);
-            if (files.FileExists(Path.Combine(directory, FileNames.Extent))
+            if ((files.FileExists(Path.Combine(directory, FileNames.Extent)) || ExtentFile.IsLost(files, directory))
                 && !(DurableExtent.Find(files, directory)?.Last <= opened.Extent.Last))
             {
                 throw opened.Corrupt(opened.Length, "the log may have lost its end");
