@@ -88,6 +88,12 @@ internal static class RecoveryText
         }
 
         var source = plan.Source;
+        if (!isRoot && plan.AwaitsReports && source.LastZxid == Zxid.Zero)
+        {
+            yield return "Its copy is chosen later, when all running servers have the root tree and this one loaded.";
+            yield break;
+        }
+
         yield return source.LastZxid == Zxid.Zero
             ? "Continue with an EMPTY tree."
             : $"Continue with the copy of server {source.Server}.";
