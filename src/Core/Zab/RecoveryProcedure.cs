@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Zab;
 /// decides by the present reports, so orders may be lost, and an interrupted command can be repeated.
 /// </summary>
 /// <param name="request">The options of the command.</param>
-public sealed class RecoveryProcedure(RecoveryRequest request)
+internal sealed class RecoveryProcedure(RecoveryRequest request)
 {
     /// <summary>The time in ms after which a standby is assumed to refuse its permission.</summary>
     private const int PermissionTimeout = 15_000;
@@ -324,7 +324,7 @@ public sealed class RecoveryProcedure(RecoveryRequest request)
 /// <param name="Above">The highest token of the lost history, or zero.</param>
 /// <param name="Grows">Whether the empty servers have never had data.</param>
 /// <param name="IsRolledBack">Whether the servers have started from older copies of their volumes.</param>
-public sealed record RecoveryRequest(
+internal sealed record RecoveryRequest(
     string? Tree = null,
     ServerId? From = null,
     bool IsDryRun = false,
@@ -337,7 +337,7 @@ public sealed record RecoveryRequest(
 /// <param name="Replicas">Their replicas.</param>
 /// <param name="Leader">The server that leads, or null.</param>
 /// <param name="AwaitsPermission">Whether it waits for the permission of a standby.</param>
-public sealed record TreeReports(
+internal sealed record TreeReports(
     string Tree, IReadOnlyList<ReplicaSummary> Replicas, ServerId? Leader = null, bool AwaitsPermission = false)
 {
     /// <summary>The times of the servers that report one.</summary>
@@ -345,7 +345,7 @@ public sealed record TreeReports(
 }
 
 /// <summary>A tree with its plan.</summary>
-public sealed record TreePlan(string Tree, RecoveryPlan Plan);
+internal sealed record TreePlan(string Tree, RecoveryPlan Plan);
 
 /// <summary>An order for one replica.</summary>
 /// <param name="Tree">The tree.</param>
@@ -357,7 +357,7 @@ public sealed record PlannedOrder(
     string Tree, ReplicaSummary Replica, RecoveryStep Step, ZabInput.RecoveryOrdered Details, Epoch Promised = default);
 
 /// <summary>What the host of a <see cref="RecoveryProcedure"/> must do.</summary>
-public abstract record RecoveryAction
+internal abstract record RecoveryAction
 {
     private RecoveryAction()
     {
@@ -385,7 +385,7 @@ public abstract record RecoveryAction
 }
 
 /// <summary>The only sessions during <see cref="LossStage.Restoring"/>.</summary>
-public static class RestoreSession
+internal static class RestoreSession
 {
     /// <summary>The name of their program. It is no secret, and grants nothing: ACLs apply as to any client.</summary>
     public const string Application = "gk restore";
