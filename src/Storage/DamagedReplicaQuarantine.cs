@@ -100,9 +100,11 @@ public static class DamagedReplicaQuarantine
             return null;
         }
 
+        // An earlier set with the same extent was damaged.
         var latest = new SetAsideRecords(files, directory, NullLogger.Instance).List()
             .Select(s => (Set: s, Extent: DurableExtent.Find(files, directory, s.Prefix + FileNames.Extent) ?? default))
-            .Where(s => s.Extent.Id == loss.History).DefaultIfEmpty().MaxBy(s => (s.Extent.Epoch, s.Extent.Last));
+            .Where(s => s.Extent.Id == loss.History).Reverse().DefaultIfEmpty()
+            .MaxBy(s => (s.Extent.Epoch, s.Extent.Last));
         return latest.Extent == default ? null : latest;
     }
 

@@ -251,6 +251,24 @@ public sealed class FileFaultTests
     }
 
     [Fact]
+    public void Abandoned_history_is_preferred_to_earlier_damaged_files_with_the_same_extent()
+    {
+        var files = Stopped();
+        foreach (var name in new[] { FileNames.Extent, FileNames.CurrentEpoch })
+        {
+            var text = AtomicFile.Read(files, StorageHarness.Path(name))!;
+            AtomicFile.Replace(files, StorageHarness.Directory, $"damaged-1.{name}", text);
+        }
+
+        OriginFiles.WriteLoss(files, StorageHarness.Directory, new(Id, new Epoch(9), LossStage.Abandoned));
+        Open(files).Dispose();
+
+        ReplicaSalvage.Keep(files, Options, NullLogger.Instance);
+
+        AssertHistory(files, 40);
+    }
+
+    [Fact]
     public void Root_tree_without_log_and_extent_is_refused()
     {
         var files = new SimFileSystem();

@@ -174,6 +174,14 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
             return new RecoveryAction.Refuse(trees, $"tree {blocked.Tree} is not recovered: {blocked.Plan.Obstacle}");
         }
 
+        // An abandoned copy is read only when it comes back, and may have been damaged or removed by then.
+        if (decided.Find(t => _confirmed.TryGetValue(t.Tree, out var before) && before.GoesBack
+            && t.Plan.Source.LastZxid < before.Source.LastZxid) is { } shorter)
+        {
+            return new RecoveryAction.Refuse(
+                trees, $"the chosen copy of tree {shorter.Tree} is incomplete: run 'gk recover' again without --from");
+        }
+
         if (decided.Find(t => t.Plan.NeedsChoice && t.Plan.Source.Server != request.From) is not var (tree, plan))
         {
             return new RecoveryAction.Ask(trees);

@@ -31,7 +31,6 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     private RecoveryOrder? _order;
     private RecoveryOrder? _logged;
     private long _stamp;
-    private DurableExtent _abandoned;
 
     /// <summary>The problem with the replica's data; null if the data is intact. From any thread.</summary>
     public string? Damage => _state.Problem;
@@ -64,7 +63,6 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
             {
                 var loaded = await loading.Result;
                 context.HadData = true;
-                _abandoned = loaded.Abandoned;
                 return (loaded, loading.Listener);
             }
             catch (EmptyWitnessException error)
@@ -150,7 +148,7 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         {
             Created = context.Created,
             Stamp = _stamp ^ summary.CurrentEpoch.Value,
-            Abandoned = summary.Loss.Stage == LossStage.Abandoned ? (_abandoned.Epoch, _abandoned.Last) : default,
+            Abandoned = summary.Loss.Stage == LossStage.Abandoned ? ReadAbandoned() : default,
         };
     }
 
@@ -182,6 +180,22 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         var begun = _begun;
         _begun = null;
         return begun?.DisposeAsync() ?? ValueTask.CompletedTask;
+    }
+
+    /// <summary>Reads the disk each time, because <c>gk log export</c> can remove these files.</summary>
+    private (Epoch, Zxid) ReadAbandoned()
+    {
+        try
+        {
+            return DamagedReplicaQuarantine.FindAbandoned(DiskFileSystem.Instance, context.Directory) is var (_, extent)
+                ? (extent.Epoch, extent.Last)
+                : default;
+        }
+        catch (Exception e) when (e is StorageException or IOException or UnauthorizedAccessException)
+        {
+            logger.LogWarning("The abandoned files of tree {Tree} cannot be read: {Reason}", context.Tree, e.Message);
+            return default;
+        }
     }
 
     private void Set(ReplicaCondition condition, string? problem) =>
@@ -299,9 +313,6 @@ internal sealed record LoadedReplica(ReplicaStorage Storage, ReplicaState State,
     /// <summary>Writes pending data to disk on the calling thread.</summary>
     public Action Write { get; } = Storage.WriteOnCallingThread;
 
-    /// <summary>The end of the files that are set aside because the replica has missed a recovery.</summary>
-    public DurableExtent Abandoned { get; private init; }
-
     /// <summary>Loads snapshot and log. Takes as long as the disk needs.</summary>
     public static async Task<LoadedReplica> LoadAsync(TreeLoadContext tree, IStorageListener listener)
     {
@@ -314,8 +325,7 @@ internal sealed record LoadedReplica(ReplicaStorage Storage, ReplicaState State,
             var incarnation = IncarnationFile.Next(tree.Directory, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
             logger.LogInformation(
                 "Tree {Tree} is loaded up to {LastLogged} in {Milliseconds} ms", tree.Tree, storage.Recovered.LastLogged, Environment.TickCount64 - begun);
-            var abandoned = DamagedReplicaQuarantine.FindAbandoned(DiskFileSystem.Instance, tree.Directory);
-            return new LoadedReplica(storage, state, incarnation) { Abandoned = abandoned?.Extent ?? default };
+            return new LoadedReplica(storage, state, incarnation);
         }
         catch
         {

@@ -105,6 +105,21 @@ public sealed class RecoveryProcedureTests
         Assert.False(RecoveryPlan.For([.. serving, Abandoned(3, 12)])!.IsNeeded);
     }
 
+    [Theory]
+    [InlineData(0)]
+    [InlineData(3)]
+    public void Choice_of_an_abandoned_copy_does_not_cover_less_than_it_has_announced(int epoch)
+    {
+        var procedure = new RecoveryProcedure(new("root", new ServerId(1)));
+        TreeReports[] before = [new("root", [Abandoned(1, 4), Abandoned(2, 4), Copy(3, 0)])];
+        TreeReports[] after = [new("root", [Copy(1, epoch), Abandoned(2, 4), Copy(3, 0)])];
+        procedure.Confirm(Assert.IsType<RecoveryAction.Ask>(procedure.Recover(before, 0)));
+
+        Assert.Equal(
+            "the chosen copy of tree root is incomplete: run 'gk recover' again without --from",
+            Assert.IsType<RecoveryAction.Refuse>(procedure.Recover(after, 0)).Reason);
+    }
+
     [Fact]
     public void Consent_while_a_tree_loads_does_not_cover_its_total_loss()
     {
