@@ -214,9 +214,11 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
 
     /// <summary>Whether the replica shows that the tree has had data, so that it must not be founded again.</summary>
     /// <param name="configuration">Names the witness, whose history also counts as lost when it is new.</param>
+    /// <remarks>A witness that is still to be added is named only by its own list.</remarks>
     public bool ProvesHistory(QuorumConfiguration configuration) => LastZxid != Zxid.Zero
         || Condition is ReplicaCondition.Damaged or ReplicaCondition.Diverged
-        || (Condition == ReplicaCondition.HistoryLost && !configuration.IsWitness(Server));
+        || (Condition == ReplicaCondition.HistoryLost && !configuration.IsWitness(Server)
+            && Configuration?.IsWitness(Server) != true);
 
     private static QuorumConfiguration? DecodeList(ReadOnlyMemory<byte> bytes) =>
         bytes.IsEmpty ? null : QuorumConfigurationCodec.Decode(bytes.Span, out _);

@@ -116,7 +116,11 @@ public sealed class WitnessTests
             Servers = c.Self.Value == Added ? [.. c.Servers.Select(s => s.Id == c.Self ? s with { Role = MemberRole.Witness } : s)] : [.. c.Servers.Take(3)],
             Replica = c.Replica with { Reconfiguration = true, SuperDigest = Digest, Zab = c.Replica.Zab with { IsWitness = c.Self.Value == Added } },
         }, withGrains: true);
-        await cluster.StartAsync(1, 2, Added);
+
+        // The first leader sees the empty witness, which must not count as a server that has lost data.
+        await cluster.StartAsync(2, Added);
+        await Eventually.Is(() => cluster[2].IsConnectedTo(Added), "the witness has connected");
+        await cluster.StartAsync(1);
         await cluster.WaitForLeaderAsync(among: [1, 2]);
         await using (var client = await cluster.ConnectAsync([1, 2]))
         {
