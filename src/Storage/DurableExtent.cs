@@ -94,7 +94,7 @@ internal sealed class ExtentFile
         files.Delete(Path.Combine(directory, FileNames.Extent));
     }
 
-    /// <summary>Reads whether the mark and both slots are valid, and one slot has the last write.</summary>
+    /// <summary>Reads whether the mark and both slots are valid, and one slot contains the latest value.</summary>
     public bool IsIntact() => HasMark()
         && ReadSlot(0) is { } first && ReadSlot(1) is { } second
         && (first.Extent == Value || second.Extent == Value);
