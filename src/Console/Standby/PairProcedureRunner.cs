@@ -113,6 +113,7 @@ internal sealed class PairProcedureRunner(StandbyConnection own, StandbyConnecti
             Generation = leave.UnknownPromotions,
         },
         StandbyCommand.GiveTicket give => new() { Action = StandbyAction.GiveTicket, Number = give.Number },
+        StandbyCommand.HoldCopies hold => new() { Action = StandbyAction.HoldCopies, Number = hold.Number },
         StandbyCommand.Promote promote => new()
         {
             Action = promote.IsStated ? StandbyAction.Promote : StandbyAction.PromoteAfterLease,

@@ -59,7 +59,7 @@ internal sealed class RootStandby
     /// <summary>Sets the state.</summary>
     public void Set(RootStandbyState state)
     {
-        _state = state;
+        _state = _state.UpdatedBy(state);
         Changed?.Invoke();
     }
 

@@ -149,8 +149,34 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
         StandbyAction.Close => replica.Standby.CommandAsync(new StandbyCommand.Close(request.Number), CallTimeout),
         StandbyAction.Reopen => replica.Standby.CommandAsync(new StandbyCommand.Reopen(request.Number), CallTimeout),
         StandbyAction.ConfirmFailed => replica.Standby.CommandAsync(new StandbyCommand.ConfirmFailed(request.Number), CallTimeout),
-        _ => Task.FromResult<string?>($"this server does not know request {(int)request.Action}"),
+        StandbyAction.HoldCopies => HoldCopiesAsync(replica, request.Number),
+        _ => Task.FromResult<string?>($"{StandbyCommand.UnknownRequest} {(int)request.Action}"),
     };
+
+    /// <inheritdoc cref="StandbyCommand.HoldCopies"/>
+    private async Task<string?> HoldCopiesAsync(ReplicaHost root, long number)
+    {
+        if (await root.Standby.CommandAsync(new StandbyCommand.HoldCopies(number), CallTimeout) is { } refusal)
+        {
+            return refusal;
+        }
+
+        try
+        {
+            // When root answers, it has queued the hold for the other trees, so they answer only after they obey it.
+            // A replica that is still loading reads the hold before its first step.
+            var (pair, askedAt) = (_trees.Standby, MonotonicClock.Milliseconds);
+            var own = await ReadStatusAsync(TreeName.Root, CallTimeout);
+            var others = await Task.WhenAll(pair.ListedTrees.Select(t => ReadStatusAsync(t.Name, CallTimeout)));
+            StandbyStatus?[] trees = [own?.Standby, .. others.Select(s => s?.Standby)];
+            pair.CopyMark?.Change(mark => mark.Update(trees, own is { Serving: true }, askedAt), _logger);
+            return MixedHistories.Find(trees) ?? pair.CopyMark?.Describe(others.Length);
+        }
+        catch (TimeoutException)
+        {
+            return $"a tree does not answer within {CallTimeout.TotalSeconds:0} s";
+        }
+    }
 
     /// <summary>Makes the standby active. Writes to all trees wait until the switch is decided.</summary>
     private async Task<string?> SwitchAsync(long number)
@@ -334,15 +360,20 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     {
         try
         {
-            return _trees.Find(tree)?.Replica is { Latest: not null } replica
-                ? await replica.InspectAsync(static core => core.Status).WaitAsync(ReportTimeout / 4)
-                : null;
+            return await ReadStatusAsync(tree, ReportTimeout / 4);
         }
         catch (TimeoutException)
         {
             return null;
         }
     }
+
+    /// <summary>Returns null if the replica does not run.</summary>
+    /// <exception cref="TimeoutException">It runs, but does not answer.</exception>
+    private async Task<ReplicaStatus?> ReadStatusAsync(string tree, TimeSpan timeout) =>
+        _trees.Find(tree)?.Replica is { Latest: not null } replica
+            ? await replica.InspectAsync(static core => core.Status).WaitAsync(timeout)
+            : null;
 
     /// <summary>Adds whether an ensemble that was active last has already replaced some of its trees.</summary>
     private async Task<StandbyReport> AddReplacedTreesAsync(StandbyReport root)

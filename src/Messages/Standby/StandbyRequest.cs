@@ -42,6 +42,12 @@ public enum StandbyAction
 
     /// <summary>Change the server list of a detached standby. Sent to the leader of the root tree.</summary>
     Reconfigure = 11,
+
+    /// <summary>
+    /// Suspend full copies in all trees of a server, and refuse if these trees need the operator's consent to serve.
+    /// Sent to the root tree's replica on each server before a promotion or detachment.
+    /// </summary>
+    HoldCopies = 12,
 }
 
 /// <summary>A request about a pair of ensembles. Only the administrator, or a server of the pair, may change anything.</summary>

@@ -34,8 +34,10 @@ public class PromoteProcedureTests
         }
 
         Assert.Equal((new PairStep.End(failure), Math.Min(load, PromoteProcedure.LeaderTimeout)), (step, waited));
-        Assert.Equal(
-            failure is null ? [new StandbyCommand.GiveTicket(9), new StandbyCommand.Promote(9, 0, true)] : [],
-            accepted);
+        StandbyCommand[] commands =
+        [
+            new StandbyCommand.GiveTicket(9), new StandbyCommand.HoldCopies(9), new StandbyCommand.Promote(9, 0, true),
+        ];
+        Assert.Equal(failure is null ? commands : [], accepted);
     }
 }

@@ -108,7 +108,7 @@ public class StandbyEnsembleTests
     }
 
     /// <summary>The decision to commit a transaction in which another tree participates.</summary>
-    private static byte[] EncodeDecision()
+    internal static byte[] EncodeDecision()
     {
         var record = new ArrayBufferWriter<byte>();
         var participants = new TransactionDescriptor(CommitProtocol.TwoPhase, [new ParticipantId("tree.other")], 0);

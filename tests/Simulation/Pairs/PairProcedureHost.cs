@@ -17,7 +17,7 @@ public sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, Pa
     /// <summary>Whether the operator can reach the other ensemble.</summary>
     public bool ReachesOther { get; init; } = true;
 
-    /// <summary>Whether the servers report their marks of full copies, which those of 0.5.0 do not.</summary>
+    /// <summary>Whether the servers mark and hold full copies, which those of 0.5.0 do not.</summary>
     public bool ReadsCopyMarks { get; init; }
 
     /// <summary>Called before each step with the action that carries it out. Omitting that is an interrupt.</summary>
@@ -68,7 +68,19 @@ public sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, Pa
     {
         var answers = 0;
         world.Loop.After(Timeout, () => Answer("the server does not answer"));
-        Of(send.Side).Servers[send.Server - 1].Command(send.Command!, Answer);
+        var server = Of(send.Side).Servers[send.Server - 1];
+        if (send.Command is not StandbyCommand.HoldCopies)
+        {
+            server.Command(send.Command!, Answer);
+        }
+        else if (ReadsCopyMarks)
+        {
+            server.HoldCopies(send.Command, Answer);
+        }
+        else
+        {
+            Answer(StandbyCommand.UnknownRequest);
+        }
 
         void Answer(string? problem)
         {

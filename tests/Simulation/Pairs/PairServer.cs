@@ -582,6 +582,16 @@ public sealed class PairServer : SimServer
     /// <param name="completed">Receives the problem, or null.</param>
     public void Command(StandbyCommand command, Action<string?> completed) => Post(new ReplicaInput.StandbyCommanded(_world.Expect(completed), command));
 
+    /// <summary>Holds the copies of all trees, and then checks the trees, as a real server does.</summary>
+    public void HoldCopies(StandbyCommand command, Action<string?> completed)
+    {
+        // The other tree receives the new state of the root tree within 5 ms.
+        Command(command, problem => _world.Loop.After(6 * EventLoop.Millisecond, () =>
+            (OtherTree is { Replica: not null } tree ? tree : this).Deliver(() => completed(problem ?? Check()))));
+
+        string? Check() => MixedHistories.Find(Replicas.Select(r => r.Status?.Standby)) ?? UpdateCopyMark();
+    }
+
     /// <summary>Keeps the clock and a suspension, because they belong to all replicas of the server.</summary>
     protected override void Starting()
     {
@@ -711,7 +721,7 @@ public sealed class PairServer : SimServer
                 _world.Completed(completed);
                 break;
             case ReplicaEffect.StandbyChanged changed:
-                _rootState = changed.State;
+                _rootState = _rootState.UpdatedBy(changed.State);
                 _world.Loop.After(_world.Random.Between(0, 5 * EventLoop.Millisecond), () => OtherTree?.Post(new ReplicaInput.RootStandbyChanged(_rootState)));
                 break;
             case ReplicaEffect.SaveAlone save:

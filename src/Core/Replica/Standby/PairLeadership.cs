@@ -260,7 +260,7 @@ internal sealed class PairLeadership(
             return;
         }
 
-        _copier ??= new StandbyCopier(_pair.Tree, services.RangeBytes, services.State, _peer, services.Calls);
+        _copier ??= new StandbyCopier(_pair, services.RangeBytes, services.State, _peer, services.Calls);
         _copier.Continue(record, _pair.Generation, _treesCopied && _copier.IsCaughtUp, _pair.Now, _pair.Effects);
         ages.Update(_copier);
         if (_pair.IsRoot)

@@ -37,6 +37,9 @@ internal sealed class Promotion(
     /// <inheritdoc cref="PromotionTicket.OnElected"/>
     public void OnElected() => _ticket.OnElected(Now);
 
+    /// <inheritdoc cref="PromotionTicket.OnHeld"/>
+    public void OnHeld(long number) => _ticket.OnHeld(number, Now);
+
     /// <inheritdoc cref="PromotionTicket.Void"/>
     public void Cancel() => _ticket.Void();
 

@@ -10,7 +10,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 internal sealed class PromotionTicket
 {
     /// <summary>The maximum time for the election of a promotion, in ms.</summary>
-    private const int MaxTime = 60_000;
+    public const int MaxTime = 60_000;
 
     /// <summary>
     /// Milliseconds for which a promotion may obstruct the other ensemble or this ensemble's elections. If it takes
@@ -27,6 +27,7 @@ internal sealed class PromotionTicket
     private long? _firstElection;
     private long _number;
     private long _givenAt;
+    private long? _heldAt;
     private (int Generation, long Until)? _promotion;
 
     /// <summary>Returns the generation for which this server may promise an epoch; null if no promotion is in progress.</summary>
@@ -68,7 +69,10 @@ internal sealed class PromotionTicket
     /// <summary>Issues a ticket.</summary>
     /// <param name="number">The number of the promotion.</param>
     /// <param name="now">Monotonic ms.</param>
-    public void Give(long number, long now) => (_number, _givenAt) = (number, now);
+    public void Give(long number, long now) => (_number, _givenAt, _heldAt) = (number, now, null);
+
+    /// <summary>Notes a <see cref="CopyHold"/>. A promotion that has requested it must end before it.</summary>
+    public void OnHeld(long number, long now) => _heldAt = number == _number ? now : _heldAt;
 
     /// <summary>Invalidates the ticket and cancels the promotion.</summary>
     public void Void() => (_number, _promotion) = (0, null);
@@ -90,6 +94,11 @@ internal sealed class PromotionTicket
         if (command.Generation <= known || command.Generation != record.NextOwnGeneration(command.Generation - 1))
         {
             return $"generation {command.Generation} cannot follow {known}";
+        }
+
+        if (now - _heldAt > CopyHold.CommandTime)
+        {
+            return $"the trees were checked more than {CopyHold.CommandTime / 1_000} s ago: repeat the command";
         }
 
         if (!command.IsStated && !trustsLease)

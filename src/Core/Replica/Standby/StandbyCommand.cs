@@ -74,6 +74,16 @@ public abstract record StandbyCommand
     /// <param name="Generation">The generation to begin.</param>
     /// <param name="IsStated">Whether the operator has stated that the active ensemble is stopped. If not, the leases of that ensemble must have expired since the ticket was issued.</param>
     public sealed record Promote(long Number, int Generation, bool IsStated) : StandbyCommand;
+
+    /// <summary>
+    /// On each server, before its ensemble begins to serve: begin a <see cref="CopyHold"/>. When all trees obey it, the
+    /// host answers with their <see cref="MixedHistories"/> as the refusal, if they have any.
+    /// </summary>
+    /// <param name="Number">The number of the promotion; 0 for none.</param>
+    internal sealed record HoldCopies(long Number) : StandbyCommand;
+
+    /// <summary>The start of a server's refusal of a command that it does not know. Part of the protocol.</summary>
+    internal const string UnknownRequest = "this server does not know request";
 }
 
 /// <summary>The state of a pair, as seen by one server's replica of the root tree. This state determines whether the other trees serve clients.</summary>
@@ -102,6 +112,13 @@ public sealed record RootStandbyState(StandbyRecord? Record, int Generation, lon
 
     /// <summary>In a pair: the epoch of the last applied transaction.</summary>
     internal Epoch Epoch { get; init; }
+
+    /// <summary>This server's last hold, or null.</summary>
+    internal CopyHold? Hold { get; init; }
+
+    /// <summary>Returns the state after a report. A hold outlasts a reload of the root tree's replica.</summary>
+    internal RootStandbyState UpdatedBy(RootStandbyState reported) =>
+        reported.Hold is null && Hold is not null ? reported with { Hold = Hold } : reported;
 }
 
 /// <summary>The mode in which a replica operates in a pair of ensembles.</summary>

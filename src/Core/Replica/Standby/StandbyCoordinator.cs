@@ -268,6 +268,7 @@ internal sealed class StandbyCoordinator
             IsAbandoned = _lineage.IsAbandoned,
             Epoch = _pair.IsPaired ? _state.LastApplied.Epoch : default,
             MayBeUncommitted = _pair.MayBeUncommitted,
+            Hold = _inputs.Root.Hold,
         };
         if (_pair.IsRoot && state != _reported)
         {
@@ -363,6 +364,7 @@ internal sealed class StandbyCoordinator
         StandbyCommand.GiveTicket give => Member!.Promotion.GiveTicket(
             give.Number, isServing || (_pair.Mode == StandbyMode.Active && Member.Permission.IsHeld)),
         StandbyCommand.Promote promote => Member!.Promotion.Begin(promote),
+        StandbyCommand.HoldCopies hold => HoldCopies(hold.Number),
         _ when !_pair.IsLeader => CommandResult.Refused($"server {_peer.Self} does not lead the tree"),
         _ when _commands.IsFull => CommandResult.Refused("too many commands are in progress"),
         StandbyCommand.SetRecord or StandbyCommand.LeavePair or StandbyCommand.Reconfigure
@@ -374,6 +376,18 @@ internal sealed class StandbyCoordinator
         StandbyCommand.SetRecord or StandbyCommand.SetTreesCopied => CommandResult.Done,
         _ => CommandResult.Refused(NoPair),
     };
+
+    private CommandResult HoldCopies(long number)
+    {
+        if (!_pair.IsRoot || Member is not { } member)
+        {
+            return CommandResult.Refused(NoPair);
+        }
+
+        _inputs = _inputs with { Root = _inputs.Root with { Hold = CopyHold.Begin(_pair) } };
+        member.Promotion.OnHeld(number);
+        return CommandResult.Done;
+    }
 
     /// <summary>Joins a pair.</summary>
     private CommandResult Join(long ticket, StandbyRecord record)

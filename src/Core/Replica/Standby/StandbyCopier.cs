@@ -13,7 +13,8 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// Copies the history of this tree from the other ensemble. It runs on the standby's leader and proposes the transactions with their original zxids, so each transaction crosses the link between the ensembles once,
 /// and ZAB replicates it to the other servers. Each leadership creates a new instance.
 /// </summary>
-internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState state, ZabPeer peer, RemoteCalls calls)
+internal sealed class StandbyCopier(
+    PairContext pair, int rangeBytes, ReplicaState state, ZabPeer peer, RemoteCalls calls)
 {
     /// <summary>Milliseconds between two attempts after a refusal.</summary>
     private const int RetryDelay = 100;
@@ -48,6 +49,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     private Zxid _lastReceived;
     private Zxid _cleared;
     private long _awaitTicket;
+    private (long Ticket, DependencyResult Result)? _heldResult;
     private Now _now;
     private List<Effect> _effects = [];
     private StandbyRecord? _record;
@@ -102,7 +104,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     /// <summary>Monotonic ms at which <see cref="Continue"/> is due.</summary>
     public long NextDeadline => IsCopyingState || _aloneTicket != 0
         ? long.MaxValue
-        : _staged is { IsExact: true } ? _now.Monotonic + ProposalDelay
+        : _staged is { IsExact: true } ? _now.Monotonic + (pair.HoldsCopies ? PositionInterval : ProposalDelay)
         : Math.Min(Math.Max(_fetcher.NextDeadline ?? _notBefore, _now.Monotonic + ProposalDelay), _positions.Count == MaxPositions ? long.MaxValue : _nextPosition);
 
     private bool IsCopyingState => _copy is not null || Demand is not null;
@@ -209,6 +211,12 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
             return;
         }
 
+        if (_heldResult is var (ticket, result) && !pair.HoldsCopies)
+        {
+            _heldResult = null;
+            OnTransactionsReached(ticket, result);
+        }
+
         if (_staged is null)
         {
             Propose();
@@ -226,7 +234,12 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
     /// <summary>Handles the end of the wait for records of other trees.</summary>
     public void OnTransactionsReached(long ticket, DependencyResult result)
     {
-        if (ticket == _awaitTicket && _received.TryPeek(out var next))
+        if (ticket == _awaitTicket && result != DependencyResult.Reached && pair.HoldsCopies)
+        {
+            // The transaction would overtake its records in another tree.
+            _heldResult = (ticket, result);
+        }
+        else if (ticket == _awaitTicket && _received.TryPeek(out var next))
         {
             // An abandoned wait counts as a full copy of the tree. So no further transaction waits until all trees have caught up (see
             // DependencyWait.AreConsistent).
@@ -407,11 +420,18 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
 
             try
             {
+                if (pair.HoldsCopies && StandbyTranslation.RecordOf(txn)?.LastPromotion > state.Standby?.LastPromotion)
+                {
+                    // This tree would continue with the history of a promotion that other trees may lack.
+                    return;
+                }
+
                 if (TransactionDependencies.IsCommitRecord(txn))
                 {
                     // Track the records in a separate copy, because the replica's state lacks the proposals that are not committed yet.
                     _records ??= state.TransactionRecordTable.Copy();
-                    if (txn.Zxid > _cleared && TransactionDependencies.Of(tree, txn, _records) is { Count: > 0 } dependencies)
+                    if (txn.Zxid > _cleared
+                        && TransactionDependencies.Of(pair.Tree, txn, _records) is { Count: > 0 } dependencies)
                     {
                         _awaitTicket = calls.NewTicket();
                         _effects.Add(new ReplicaEffect.AwaitTransactions(_awaitTicket, dependencies, next.At));
@@ -603,7 +623,7 @@ internal sealed class StandbyCopier(string tree, int rangeBytes, ReplicaState st
         {
             AbandonCopy();
         }
-        else if (staged.Store(peer, state, _effects))
+        else if (!pair.HoldsCopies && staged.Store(peer, state, _effects))
         {
             (_staged, CopiedAt) = (null, _now.Monotonic);
             Demand = new(
@@ -696,14 +716,20 @@ internal static class StandbyTranslation
         var generation = 0;
         foreach (var txn in txns)
         {
-            var reader = new TxnReader(Membership.ChangeOf(txn));
-            if (reader.Header.Type == OpCode.StandbyChange && reader.MoveNext(out var change))
-            {
-                generation = Math.Max(generation, StandbyRecord.Decode(change.Data)?.Generation ?? 0);
-            }
+            generation = Math.Max(generation, RecordOf(txn)?.Generation ?? 0);
         }
 
         return generation;
+    }
+
+    /// <summary>Returns the standby record that a transaction stores, or null.</summary>
+    /// <exception cref="FormatException">The payload is malformed.</exception>
+    public static StandbyRecord? RecordOf(Txn txn)
+    {
+        var reader = new TxnReader(Membership.ChangeOf(txn));
+        return reader.Header.Type == OpCode.StandbyChange && reader.MoveNext(out var change)
+            ? StandbyRecord.Decode(change.Data)
+            : null;
     }
 
     /// <summary>Creates an empty transaction, which replaces a transaction that applies only to the other ensemble.</summary>

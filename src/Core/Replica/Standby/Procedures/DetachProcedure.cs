@@ -111,6 +111,11 @@ public sealed class DetachProcedure(bool staysClosed) : PairProcedure
         }
 
         yield return new PairStep.Confirm();
+        foreach (var step in staysClosed || AcceptsMixedHistories ? [] : CheckTreesAgain(own))
+        {
+            yield return step;
+        }
+
         IsChanging = true;
         if (own.KnowsRoles)
         {
@@ -125,7 +130,31 @@ public sealed class DetachProcedure(bool staysClosed) : PairProcedure
 
         if (!staysClosed)
         {
+            // The first hold may have ended before the detachment, after which nothing is copied.
+            var remedy = $"{DescribeClosed(own.Name)}. To serve these trees, add --accept-mixed-trees";
+            foreach (var step in own.KnowsRoles ? HoldCopies(Own.Servers, 0, remedy) : [])
+            {
+                yield return step;
+            }
+
             yield return Leave(PairSide.Own, PairRole.Alone, from: PairRole.Detached);
+        }
+    }
+
+    /// <summary>The standby has continued to copy while the operator decided.</summary>
+    private IEnumerable<PairStep> CheckTreesAgain(PairServerView confirmed)
+    {
+        yield return new PairStep.Read(PairSide.Own);
+        var change = (Own.Leader?.Pair, Own.Leader?.Role) == (confirmed.Pair, confirmed.Role) ? null
+            : "the role of this ensemble has changed: check 'gk standby status', and repeat the command";
+        if ((FindMissingPair() ?? change ?? FindMixedHistories()) is { } problem)
+        {
+            yield return new PairStep.End(problem);
+        }
+
+        foreach (var step in HoldCopies(Own.Servers, 0))
+        {
+            yield return step;
         }
     }
 

@@ -9,6 +9,9 @@ namespace GrainKeeper.Core.Replica.Standby.Procedures;
 /// </summary>
 public abstract class PairProcedure
 {
+    private const string Unchanged = "Nothing has changed. Let this ensemble finish its copy; "
+        + "if the other one is lost permanently, add --accept-mixed-trees";
+
     private IEnumerator<PairStep>? _steps;
     private PairStep? _last;
 
@@ -75,8 +78,28 @@ public abstract class PairProcedure
     /// </summary>
     private protected string? FindMixedHistories() => AcceptsMixedHistories
         || Own.Servers.FirstOrDefault(s => s.HasMixedHistories) is not { } server ? null
-        : $"{server.Inconsistency}. Nothing has changed. Let this ensemble finish its copy; "
-            + "if the other one is lost permanently, add --accept-mixed-trees";
+        : $"{server.Inconsistency}. {Unchanged}";
+
+    /// <summary>
+    /// Begins a <see cref="CopyHold"/> on servers of this ensemble, and ends the procedure if their trees must not
+    /// serve. Servers of 0.5.0 and earlier cannot do that, so only <see cref="FindMixedHistories"/> covers them.
+    /// </summary>
+    /// <param name="servers">The servers. Those that do not answer or know no pair are skipped.</param>
+    /// <param name="number">The number of the promotion; 0 for none.</param>
+    /// <param name="remedy">What the operator can do about mixed trees.</param>
+    private protected IEnumerable<PairStep> HoldCopies(
+        IEnumerable<PairServerView> servers, long number, string remedy = Unchanged)
+    {
+        foreach (var server in servers.Where(s => !AcceptsMixedHistories && s is { Problem: null, Pair: not 0 }))
+        {
+            yield return new PairStep.Send(PairSide.Own, server.Id, new StandbyCommand.HoldCopies(number), false);
+            if (Problem?.StartsWith(StandbyCommand.UnknownRequest, StringComparison.Ordinal) == false)
+            {
+                yield return new PairStep.End(MixedHistories.IsDescribedBy(Problem) ? $"{Problem}. {remedy}"
+                    : $"the trees of server {server.Id} cannot be checked: {Problem}. Repeat the command");
+            }
+        }
+    }
 
     /// <summary>Returns why a command for a member of a pair cannot run in this ensemble; null if it can.</summary>
     private protected string? FindMissingPair() => Own.Leader switch

@@ -88,9 +88,18 @@ public sealed class PromoteProcedure(long number, bool isStated) : PairProcedure
         }
 
         // The leader is last, because it then steps down, and the next leader needs the votes of the other servers.
+        ready = [.. ready.OrderBy(s => s.Id == Own.Leader!.Id)];
+
+        // The oldest hold is that of the first server to be promoted, so that server refuses a late command.
+        var others = Own.Servers.ExceptBy(ready.Select(s => s.Id), s => s.Id);
+        foreach (var step in HoldCopies(ready.Concat(others), number))
+        {
+            yield return step;
+        }
+
         IsChanging = true;
         var command = new StandbyCommand.Promote(number, Own.Servers.Max(s => s.NextGeneration), !usesLease);
-        foreach (var server in ready.OrderBy(s => s.Id == Own.Leader!.Id))
+        foreach (var server in ready)
         {
             yield return new PairStep.Send(PairSide.Own, server.Id, command);
         }
