@@ -29,10 +29,11 @@ public sealed class OriginFilesTests
     }
 
     [Theory]
-    [InlineData(LossStage.Declared)]
-    [InlineData(LossStage.Abandoned)]
-    public void Loss_survives_a_power_failure_and_the_load_sets_abandoned_files_aside(LossStage stage)
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Loss_survives_a_power_failure_and_the_load_sets_abandoned_files_aside(bool isAbandoned)
     {
+        var stage = isAbandoned ? LossStage.Abandoned : LossStage.Declared;
         var loss = new LossRecord(new HistoryId(0xabc), new Epoch(221_000_000), stage);
         using (var storage = Open(_files))
         {

@@ -11,7 +11,7 @@ namespace GrainKeeper.Core.Jute;
 /// The sync has the path <c>create-if-free</c>. The record of a create follows, then the number of rivals at which it
 /// fails (int), and a text (buffer). Rivals are the siblings whose names contain that text, and end with ten digits.
 /// </remarks>
-public static class ConditionalCreate
+internal static class ConditionalCreate
 {
     private static ReadOnlySpan<byte> SyncPath => "\0\0\0\u000ecreate-if-free"u8;
 

@@ -4,7 +4,7 @@ namespace GrainKeeper.Core.Jute;
 /// GrainKeeper extension: a persistent node that exists only as an ancestor of locks. The leader deletes it with the
 /// last container below it. Unlike a container, it becomes an ordinary node when its data or ACL is set.
 /// </summary>
-public static class LockAncestor
+internal static class LockAncestor
 {
     /// <summary>
     /// The expected version of a setData without data that marks an unchanged, empty node. The node keeps the version

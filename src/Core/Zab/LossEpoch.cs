@@ -7,7 +7,7 @@ namespace GrainKeeper.Core.Zab;
 /// The rule for fencing tokens: when writes may be lost, all trees continue in the epoch "seconds since 2020", or in
 /// the next unused one if that is higher. A copy cannot know what has happened after it. Only a clock relates the two.
 /// </summary>
-public static class LossEpoch
+internal static class LossEpoch
 {
     /// <summary>The highest epoch of a clock, in 2083. It leaves enough epochs for elections and pairs.</summary>
     public const int Max = 2_000_000_000;

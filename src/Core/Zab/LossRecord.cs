@@ -7,7 +7,7 @@ namespace GrainKeeper.Core.Zab;
 /// <param name="History">The history that has lost transactions. A restore of its backup has another identity.</param>
 /// <param name="Epoch">The first epoch after the loss.</param>
 /// <param name="Stage">How far the event has come.</param>
-public readonly record struct LossRecord(HistoryId History, Epoch Epoch, LossStage Stage)
+internal readonly record struct LossRecord(HistoryId History, Epoch Epoch, LossStage Stage)
 {
     /// <summary>Whether a quorum has continued after the loss, so that the earlier history is abandoned.</summary>
     public bool IsFinal => Stage is LossStage.Recorded or LossStage.Abandoned;
@@ -37,7 +37,7 @@ public readonly record struct LossRecord(HistoryId History, Epoch Epoch, LossSta
 }
 
 /// <summary>The stages of a <see cref="LossRecord"/>. The values are stored and sent.</summary>
-public enum LossStage
+internal enum LossStage
 {
     /// <summary>No loss is known.</summary>
     None = 0,

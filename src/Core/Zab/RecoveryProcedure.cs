@@ -361,7 +361,7 @@ internal sealed record TreePlan(string Tree, RecoveryPlan Plan);
 /// <param name="Step">What the replica must do.</param>
 /// <param name="Details">The leader and the epochs.</param>
 /// <param name="Promised">The highest known accepted epoch, for a replica that cannot read its own.</param>
-public sealed record PlannedOrder(
+internal sealed record PlannedOrder(
     string Tree, ReplicaSummary Replica, RecoveryStep Step, ZabInput.RecoveryOrdered Details, Epoch Promised = default);
 
 /// <summary>What the host of a <see cref="RecoveryProcedure"/> must do.</summary>

@@ -99,7 +99,7 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
     public long LastWrite { get; init; }
 
     /// <summary>The last loss that it knows, if it is loaded.</summary>
-    public LossRecord Loss { get; init; }
+    internal LossRecord Loss { get; init; }
 
     /// <summary>The first epoch after the last <see cref="LossStage.RolledBack"/>.</summary>
     public Epoch SessionsFrom { get; init; }

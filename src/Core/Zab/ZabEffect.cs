@@ -45,7 +45,7 @@ public abstract record ZabEffect : Effect
     /// <summary>Store the last loss durably, after all earlier disk effects.</summary>
     /// <param name="Loss">The record.</param>
     /// <param name="Token">The token.</param>
-    public sealed record WriteLoss(LossRecord Loss, long Token) : ZabEffect;
+    internal sealed record WriteLoss(LossRecord Loss, long Token) : ZabEffect;
 
     /// <summary>
     /// Reports at each heartbeat that this elected leader waits for more voters than a quorum, because some have no

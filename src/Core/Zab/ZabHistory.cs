@@ -422,5 +422,5 @@ public sealed record RecoveredHistory(
     public IReadOnlyList<StoredRival> Rivals { get; init; } = [];
 
     /// <summary>The last loss that the server has stored.</summary>
-    public LossRecord Loss { get; init; }
+    internal LossRecord Loss { get; init; }
 }

@@ -99,7 +99,7 @@ public abstract record ZabInput
         /// The kind of loss, if <see cref="Lost"/> already follows from <see cref="LossEpoch"/>. The tree then
         /// continues in the next epoch. Without it, the leader uses its own clock.
         /// </summary>
-        public LossStage? Declares { get; init; }
+        internal LossStage? Declares { get; init; }
 
         /// <summary>With <see cref="LossStage.Restoring"/>: the history of the backup, if it is known.</summary>
         public HistoryId Replaces { get; init; }
@@ -111,7 +111,7 @@ public abstract record ZabInput
     /// <summary>A server has reported a loss while it connected, even if it has then refused the connection.</summary>
     /// <param name="Peer">The server.</param>
     /// <param name="Loss">Its record.</param>
-    public sealed record LossReported(ServerId Peer, LossRecord Loss) : ZabInput;
+    internal sealed record LossReported(ServerId Peer, LossRecord Loss) : ZabInput;
 
     /// <summary><see cref="ZabPeer.NextDeadline"/> has passed.</summary>
     public sealed record Tick : ZabInput;

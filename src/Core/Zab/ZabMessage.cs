@@ -47,7 +47,7 @@ public abstract record ZabMessage
 
     /// <summary>Phase 1, in both directions: the sender's last loss. Needs <see cref="PeerFeature.Losses"/>.</summary>
     /// <param name="Loss">The record.</param>
-    public sealed record LossInfo(LossRecord Loss) : ZabMessage;
+    internal sealed record LossInfo(LossRecord Loss) : ZabMessage;
 
     /// <summary>Phase 1: the epoch that the leader proposes (LEADERINFO).</summary>
     /// <param name="NewEpoch">The epoch; greater than every accepted epoch of a quorum.</param>

@@ -43,7 +43,7 @@ public sealed class DiskImage
     public IReadOnlyList<StoredRival> Rivals { get; set; } = [];
 
     /// <summary>The last loss that the server has stored.</summary>
-    public LossRecord Loss { get; set; }
+    internal LossRecord Loss { get; set; }
 
     /// <summary>The log contains all transactions after this one.</summary>
     public Zxid LogStart { get; private set; }

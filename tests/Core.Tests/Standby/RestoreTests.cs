@@ -73,10 +73,11 @@ public class RestoreTests
     }
 
     [Theory]
-    [InlineData(null, ClockEpoch)]
-    [InlineData(LossStage.Declared, 8)]
-    public void Leader_uses_its_clock_unless_the_order_has_applied_the_rule(LossStage? declares, int expected)
+    [InlineData(false, ClockEpoch)]
+    [InlineData(true, 8)]
+    public void Leader_uses_its_clock_unless_the_order_has_applied_the_rule(bool isApplied, int expected)
     {
+        LossStage? declares = isApplied ? LossStage.Declared : null;
         _ensemble[2].Empty(EmptyReason.Unknown);
         _ensemble[3].Empty(EmptyReason.Unknown);
 
