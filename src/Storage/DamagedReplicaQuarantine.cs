@@ -108,6 +108,12 @@ public static class DamagedReplicaQuarantine
         return latest.Extent == default ? null : latest;
     }
 
+    /// <summary>Finds a set with data whose extent is missing or damaged, so that its history is unknown.</summary>
+    internal static RecordSet? FindUnidentified(IFileSystem files, string directory) =>
+        new SetAsideRecords(files, directory, NullLogger.Instance).List().Find(s => s.IsOfDamage
+            && s.Names.Any(n => FileNames.TryParseLogSegment(n, out _) || FileNames.TryParseSnapshot(n, out _))
+            && DurableExtent.Find(files, directory, s.Prefix + FileNames.Extent) is null);
+
     /// <summary>Reverses <see cref="Abandon"/>. After a crash, the next load sets the files aside again.</summary>
     /// <returns>False if the replica has no such files.</returns>
     internal static bool TryBringBack(IFileSystem files, string directory, ILogger logger)

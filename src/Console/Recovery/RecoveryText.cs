@@ -70,6 +70,8 @@ internal static class RecoveryText
             ReplicaCondition.Complete or ReplicaCondition.Foreign => $"complete {data}",
             _ when replica.Abandoned.Last != Zxid.Zero =>
                 $"has missed a recovery or restore, and has set aside its copy up to {replica.Abandoned.Last}",
+            _ when replica.IsAbandonedUnreadable =>
+                "has missed a recovery or restore, and cannot read the copy that it has set aside",
             _ when replica.Loss.Stage == LossStage.Abandoned => "needs a copy (it has missed a recovery)",
             ReplicaCondition.Empty or ReplicaCondition.HistoryLost => "needs a copy (empty)",
             ReplicaCondition.Diverged => $"needs a copy (differs from the majority; up to {replica.LastZxid})",
@@ -112,6 +114,12 @@ internal static class RecoveryText
         {
             yield return $"Lost: the copy that server {earlier.Server} has set aside, up to {earlier.Abandoned.Last}. "
                 + $"If the recovery or restore was only a trial, do NOT continue: use --from {earlier.Server}.";
+        }
+
+        foreach (var server in plan.UnreadableAbandoned)
+        {
+            yield return $"Lost: the unreadable copy that server {server} has set aside. If the recovery or restore "
+                + "was only a trial, that copy may be the best one: first check the log and the disk of that server.";
         }
 
         if (plan.MayLoseWrites)

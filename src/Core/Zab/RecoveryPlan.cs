@@ -77,7 +77,8 @@ public sealed class RecoveryPlan
 
     /// <summary>Whether the operator must name the source, because another copy or a backup may be better.</summary>
     public bool NeedsChoice => HasSeveralHistories || StandbyMayHaveMore || KeepsPartialWrites
-        || BestAbandoned is not null || (Source.LastZxid == Zxid.Zero && Source.Condition.NeedsCopy());
+        || BestAbandoned is not null || UnreadableAbandoned.Count > 0
+        || (Source.LastZxid == Zxid.Zero && Source.Condition.NeedsCopy());
 
     /// <summary>Whether a server has not loaded the tree yet. It may have the best copy.</summary>
     public bool AwaitsReports => Replicas.Any(r => r.Condition == ReplicaCondition.Unknown);
@@ -124,6 +125,10 @@ public sealed class RecoveryPlan
     internal ReplicaSummary? BestAbandoned =>
         NeedsConsent && FindBestAbandoned(Replicas, _list) is { } best && !HasGoneBackTo(best) ? best : null;
 
+    /// <summary>The servers that cannot read such a copy. It may be better than every other one.</summary>
+    internal IReadOnlyList<ServerId> UnreadableAbandoned =>
+        [.. Replicas.Where(r => NeedsConsent && r.IsAbandonedUnreadable).Select(r => r.Server)];
+
     private IEnumerable<ServerId> Voters => _list.Participants.Union(_proposed.Participants);
 
     /// <summary>Plans the recovery of a tree.</summary>
@@ -168,6 +173,7 @@ public sealed class RecoveryPlan
         && (!MayLoseWrites || confirmed.MayLoseWrites)
         && (!KeepsPartialWrites || confirmed.KeepsPartialWrites)
         && (BestAbandoned is null || confirmed.BestAbandoned is not null)
+        && UnreadableAbandoned.All(confirmed.UnreadableAbandoned.Contains)
         && SetAside.All(r => !r.ProvesHistory(_list) || confirmed.SetAside.Any(c => c.Server == r.Server));
 
     private static bool IsIntact(ReplicaSummary replica) =>

@@ -195,7 +195,8 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
                 + $"{Options(earlier)}. If it was real, add {Options(plan.Source.Server)}");
         }
 
-        var found = plan.GoesBack ? "only a copy from before a recovery or restore"
+        var found = plan.UnreadableAbandoned.Count > 0 ? "an unreadable copy from before a recovery or restore"
+            : plan.GoesBack ? "only a copy from before a recovery or restore"
             : plan.HasSeveralHistories ? "two histories"
             : plan.StandbyMayHaveMore ? "a standby, which may have a better copy"
             : plan.KeepsPartialWrites ? "an unfinished copy"

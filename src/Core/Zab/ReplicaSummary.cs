@@ -122,6 +122,9 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
     /// <summary>With <see cref="LossStage.Abandoned"/>: the end of the copy that is set aside, if it exists.</summary>
     internal (Epoch Epoch, Zxid Last) Abandoned { get; init; }
 
+    /// <summary>Whether such a copy may exist, although the server cannot read how far it reaches.</summary>
+    internal bool IsAbandonedUnreadable { get; init; }
+
     /// <summary>Decodes a summary. Later versions may append fields.</summary>
     /// <exception cref="FormatException">The bytes are malformed.</exception>
     public static ReplicaSummary Decode(ReadOnlyMemory<byte> bytes)
@@ -159,6 +162,7 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
             IsStandby = reader.Bool("is a standby"),
             StoredTrees = ReadTrees(ref reader),
             Abandoned = (new Epoch(reader.Int("abandoned epoch")), new Zxid(reader.Long("abandoned zxid"))),
+            IsAbandonedUnreadable = reader.Bool("abandoned copy is unreadable"),
         };
     }
 
@@ -208,6 +212,7 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
 
         writer.Int(Abandoned.Epoch.Value);
         writer.Long(Abandoned.Last.Value);
+        writer.Bool(IsAbandonedUnreadable);
         writer.Flush();
         return output.WrittenSpan.ToArray();
     }

@@ -31,6 +31,7 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     private RecoveryOrder? _order;
     private RecoveryOrder? _logged;
     private long _stamp;
+    private string? _unreadable;
 
     /// <summary>The problem with the replica's data; null if the data is intact. From any thread.</summary>
     public string? Damage => _state.Problem;
@@ -144,12 +145,8 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     {
         var state = _state;
         var summary = ofCore ?? (state.IsWaiting ? state.Files : new(context.Self, ReplicaCondition.Unknown));
-        return summary with
-        {
-            Created = context.Created,
-            Stamp = _stamp ^ summary.CurrentEpoch.Value,
-            Abandoned = summary.Loss.Stage == LossStage.Abandoned ? ReadAbandoned() : default,
-        };
+        summary = summary with { Created = context.Created, Stamp = _stamp ^ summary.CurrentEpoch.Value };
+        return summary.Loss.Stage == LossStage.Abandoned ? WithAbandoned(summary) : summary;
     }
 
     /// <summary>Accepts an order for the present state. The next load carries out a change of files.</summary>
@@ -183,19 +180,33 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     }
 
     /// <summary>Reads the disk each time, because <c>gk log export</c> can remove these files.</summary>
-    private (Epoch, Zxid) ReadAbandoned()
+    private ReplicaSummary WithAbandoned(ReplicaSummary summary)
     {
+        var (files, directory) = (DiskFileSystem.Instance, context.Directory);
+        string? problem;
         try
         {
-            return DamagedReplicaQuarantine.FindAbandoned(DiskFileSystem.Instance, context.Directory) is var (_, extent)
-                ? (extent.Epoch, extent.Last)
-                : default;
+            if (DamagedReplicaQuarantine.FindAbandoned(files, directory) is var (_, extent))
+            {
+                return summary with { Abandoned = (extent.Epoch, extent.Last) };
+            }
+
+            problem = DamagedReplicaQuarantine.FindUnidentified(files, directory) is { } set
+                ? $"{Path.Combine(directory, set.Prefix + FileNames.Extent)} is missing or damaged"
+                : null;
         }
         catch (Exception e) when (e is StorageException or IOException or UnauthorizedAccessException)
         {
-            logger.LogWarning("The abandoned files of tree {Tree} cannot be read: {Reason}", context.Tree, e.Message);
-            return default;
+            problem = e.Message;
         }
+
+        // The summary is read for each status query.
+        if (problem is not null && Interlocked.Exchange(ref _unreadable, problem) != problem)
+        {
+            logger.LogWarning("The abandoned files of tree {Tree} cannot be read: {Reason}", context.Tree, problem);
+        }
+
+        return summary with { IsAbandonedUnreadable = problem is not null };
     }
 
     private void Set(ReplicaCondition condition, string? problem) =>

@@ -197,7 +197,16 @@ public sealed class RecoverCommandTests
             () => cluster.Describe(),
             Ensemble.TimeoutMilliseconds);
 
+        // Copies that cannot be identified must not count as absent.
         string[] recover = ["recover", "--yes", .. Administrator];
+        var extents = new[] { DataOf(1), DataOf(2) }
+            .SelectMany(data => Directory.GetFiles(data, "damaged-*.extent", SearchOption.AllDirectories))
+            .ToDictionary(path => path, File.ReadAllBytes);
+        extents.Keys.ToList().ForEach(path => File.WriteAllText(path, "damaged"));
+        await ExpectAsync(cluster, 1, "tree root has an unreadable copy from before a recovery or restore", recover);
+        await ExpectAsync(cluster, 2, "Lost: the unreadable copy that server 2", "recover", "--from", "3");
+        extents.ToList().ForEach(extent => File.WriteAllBytes(extent.Key, extent.Value));
+
         await ExpectAsync(cluster, 1, "If that was only a trial, add --tree root --from 2.", recover);
         await ExpectAsync(cluster, 2, "only a trial, do NOT continue: use --from 2", "recover", "--from", "3");
         await ExpectAsync(cluster, 0, "serve: root", [.. recover, "--tree", "root", "--from", "2"]);

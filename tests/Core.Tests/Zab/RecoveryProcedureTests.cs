@@ -121,6 +121,21 @@ public sealed class RecoveryProcedureTests
     }
 
     [Fact]
+    public void Only_the_operator_gives_up_an_unreadable_abandoned_copy()
+    {
+        var unreadable = ReplicaSummary.Decode((Abandoned(1, 0) with { IsAbandonedUnreadable = true }).Encode());
+        TreeReports[] before = [new("root", [Abandoned(1, 0), Copy(3, 9)])];
+        TreeReports[] after = [new("root", [unreadable, Copy(3, 9)])];
+        var procedure = new RecoveryProcedure(new());
+        procedure.Confirm(Assert.IsType<RecoveryAction.Ask>(procedure.Recover(before, 0)));
+
+        var refusal = Assert.IsType<RecoveryAction.Refuse>(procedure.Recover(after, 0));
+
+        Assert.StartsWith("tree root has an unreadable copy", refusal.Reason, StringComparison.Ordinal);
+        Assert.IsType<RecoveryAction.Ask>(new RecoveryProcedure(refusal.Advice!).Recover(after, 0));
+    }
+
+    [Fact]
     public void Consent_while_a_tree_loads_does_not_cover_its_total_loss()
     {
         var procedure = new RecoveryProcedure(new());
