@@ -25,7 +25,17 @@ internal interface IEnsembleInspector
     /// because servers that restart forget it.
     /// </summary>
     Task<InspectionReport> EndSessionAsync(string tree, Credentials caller, long session);
+
+    /// <summary>Lists sessions by id, with exact paths. Returns null if this server cannot read the tree.</summary>
+    Task<SessionsById?> PageSessionsAsync(string tree, Credentials caller, long from, int limit);
 }
+
+/// <summary>A page of sessions.</summary>
+/// <param name="Total">The number of all sessions.</param>
+/// <param name="Sessions">Those of the page that have not ended during the query.</param>
+/// <param name="Next">The first id of the next page; null for the last page.</param>
+/// <param name="Silent">The servers that did not answer.</param>
+internal sealed record SessionsById(int Total, SessionDetails[] Sessions, long? Next, int[] Silent);
 
 /// <summary>Reads nodes from one server, and combines what all servers know about clients.</summary>
 internal sealed class EnsembleInspector(
@@ -39,6 +49,7 @@ internal sealed class EnsembleInspector(
     DelegatedCredentialsSigner signer) : IEnsembleInspector
 {
     private const int MaxText = 4_096;
+    private const int MaxPathsInPage = 20;
 
     /// <summary>Each server returns further rows, because a path may be the busiest only in the sum.</summary>
     private const int SpareRows = 100;
@@ -58,6 +69,8 @@ internal sealed class EnsembleInspector(
             return InspectionReport.Failed(ErrorCode.BadArguments, mistake);
         }
 
+        // Exact paths would lift the limit on the size of a report.
+        query = query with { ExactPaths = false };
         var call = new Call(tree, caller);
         return WithSilent(call, query.Topic switch
         {
@@ -97,6 +110,26 @@ internal sealed class EnsembleInspector(
 
         await AskAllAsync(call, query with { Topic = InspectionTopic.Disconnect });
         return WithSilent(call, revoked);
+    }
+
+    public async Task<SessionsById?> PageSessionsAsync(string tree, Credentials caller, long from, int limit)
+    {
+        if (options.IsWitness || trees.Find(tree)?.Replica is not { } replica
+            || await replica.InspectAsync(core => core.Queries.ListSessionIds()).WaitAsync(Timeout) is not { } all)
+        {
+            return null;
+        }
+
+        long[] ids = [.. all.Where(id => id >= from).Order().Take(limit + 1)];
+        var call = new Call(tree, caller);
+        var query = new InspectionQuery(
+            InspectionTopic.Session, Limit: MaxPathsInPage, Sessions: [.. ids.Take(limit)], ExactPaths: true);
+        var answers = await AskAllAsync(call, query);
+        return answers.Count == 0 ? null : new(
+            all.Length,
+            [.. Merge(answers).OrderBy(s => s.Id)],
+            ids.Length > limit ? ids[limit] : null,
+            [.. call.Silent.Order().Select(s => s.Value)]);
     }
 
     private static string? Check(InspectionQuery query) => query switch

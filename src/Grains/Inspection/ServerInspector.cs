@@ -141,7 +141,8 @@ internal sealed class ServerInspector(TreeHosts trees, GrainKeeperServerOptions 
                 return new() { Authors = [.. clients.Select((c, i) => c ?? callers.GetValueOrDefault(zxids[i]))] };
             default:
                 var paths = query.Topic == InspectionTopic.Session ? query.Limit : 0;
-                if (await ScanAsync(replica, caller, tree => tree.ScanSessions(query.Sessions, paths)) is not { } scan)
+                if (await ScanAsync(replica, caller, tree => tree.ScanSessions(query.Sessions, paths, query.ExactPaths))
+                    is not { } scan)
                 {
                     return null;
                 }

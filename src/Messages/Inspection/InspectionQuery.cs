@@ -14,6 +14,7 @@ namespace GrainKeeper.Contracts.Inspection;
 /// <param name="Filter">Selects sessions with this text in their id, name, address or identities.</param>
 /// <param name="Sessions">The sessions; null for all.</param>
 /// <param name="Zxids">For authors: the transaction of each of the sessions.</param>
+/// <param name="ExactPaths">Between servers only: whether the paths of sessions stay whole. Since 0.6.0.</param>
 internal sealed record InspectionQuery(
     InspectionTopic Topic,
     string Path = "/",
@@ -22,7 +23,8 @@ internal sealed record InspectionQuery(
     bool ByNodes = false,
     string? Filter = null,
     long[]? Sessions = null,
-    long[]? Zxids = null)
+    long[]? Zxids = null,
+    bool ExactPaths = false)
 {
     public const int MaxLimit = 10_000;
     public const int MaxBytes = 1024 * 1024;

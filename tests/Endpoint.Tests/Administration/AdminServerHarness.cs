@@ -39,7 +39,7 @@ internal sealed class AdminServerHarness : IAsyncDisposable, IHostApplicationLif
         services.AddSingleton<IServerQueries>(Queries);
         services.AddSingleton<ITreeViewer>(Viewer);
         services.AddSingleton<ITreeEditor>(Editor);
-        services.AddSingleton<IEnsembleInspector, EmptyInspector>();
+        services.AddSingleton<IEnsembleInspector, FakeInspector>();
         services.AddSingleton<EndpointStatistics>();
         services.AddSingleton<ClientMemoryLimiter>(s => new ClientMemoryLimiter(new ServerLimits(), s.GetRequiredService<ILogger<ClientMemoryLimiter>>()));
         services.AddSingleton(s => new FourLetterWords(

@@ -74,7 +74,6 @@ public sealed class DashboardTests
     public async Task Sessions_API_returns_pages_with_server_and_client_address_of_each_session()
     {
         await using var port = await AdminServerHarness.OpenAsync();
-        port.Server.Up.Remove(3);
         using var first = JsonDocument.Parse((await port.GetAsync("api/sessions")).Text);
         var sessions = first.RootElement.GetProperty("sessions");
         Assert.Equal(

@@ -39,10 +39,7 @@ internal sealed class FakeTreeViewer : ITreeViewer
         return Task.FromResult<HistoryReport?>(new HistoryReport(isAllowed, new Zxid(4), HistoryPosition, new Zxid(8), isAllowed ? [.. changes.Where(c => c.Zxid > query.After)] : []));
     }
 
-    /// <summary>Sessions 1 to 150.</summary>
-    public Task<SessionPage?> ListSessionsAsync(string tree, Credentials caller, long from, int max, CancellationToken cancellationToken)
-    {
-        var first = (int)Math.Clamp(from, 1, 151);
-        return Task.FromResult<SessionPage?>(new SessionPage(150, [.. Enumerable.Range(first, Math.Min(max, 151 - first)).Select(n => new SessionReport(n, 4_000, 0, []))], first + max <= 150));
-    }
+    public Task<SessionPage?> ListSessionsAsync(
+        string tree, Credentials caller, long from, int max, CancellationToken cancellationToken) =>
+        throw new NotSupportedException("no route uses it");
 }

@@ -1,3 +1,4 @@
+using System.Text;
 using System.Text.Json.Serialization;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Clients;
@@ -48,7 +49,11 @@ public sealed class ReplicaInspector
 
     /// <summary>Describes the given sessions, or all, each with a limited number of paths.</summary>
     public SessionScan ScanSessions(long[]? sessions, int maxPaths) =>
-        new(_state, _caller, _connections, sessions, maxPaths);
+        ScanSessions(sessions, maxPaths, exactPaths: false);
+
+    /// <summary>The same. Exact paths are neither cut nor made printable.</summary>
+    internal SessionScan ScanSessions(long[]? sessions, int maxPaths, bool exactPaths) =>
+        new(_state, _caller, _connections, sessions, maxPaths) { HasExactPaths = exactPaths };
 }
 
 /// <summary>Describes sessions. Only the server of a session's client knows its connection and watches.</summary>
@@ -69,6 +74,8 @@ public sealed class SessionScan : TreeScan
 
     /// <summary>The sessions that exist. Only those that are connected to this server have a client.</summary>
     public IReadOnlyList<SessionDetails> Result => _result;
+
+    internal bool HasExactPaths { get; init; }
 
     private protected override IEnumerable<int> Run()
     {
@@ -124,7 +131,7 @@ public sealed class SessionScan : TreeScan
         Spend(CostOfNode);
         if (paths.Count < _maxPaths && Visibility.VisibleLength(_state, path) == path.Length)
         {
-            paths.Add(TextOf(path));
+            paths.Add(HasExactPaths ? Encoding.UTF8.GetString(path) : TextOf(path));
         }
     }
 }

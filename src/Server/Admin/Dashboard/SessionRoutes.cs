@@ -1,16 +1,15 @@
 using System.Globalization;
-using GrainKeeper.Contracts.Monitoring;
-using GrainKeeper.Core.Replica.Reports;
+using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
-using GrainKeeper.Grains.Trees;
+using GrainKeeper.Grains.Inspection;
 
 namespace GrainKeeper.Silo.Admin.Dashboard;
 
 /// <summary>Serves the ensemble's sessions, with their ephemeral nodes and watches.</summary>
-internal sealed class SessionRoutes(DashboardAuthentication dashboardAuthentication, ITreeViewer trees, ServerFanOut round, IServerQueries queries) : IAdminRoutes
+internal sealed class SessionRoutes(DashboardAuthentication dashboardAuthentication, IEnsembleInspector inspector)
+    : IAdminRoutes
 {
     private const int MaxSessions = 100;
-    private static readonly TimeSpan _timeout = TimeSpan.FromSeconds(3);
 
     public void Map(IEndpointRouteBuilder routes) => routes.MapMethods("/api/sessions", [HttpMethods.Get], dashboardAuthentication.AuthenticateAsClient(ListAsync));
 
@@ -25,20 +24,17 @@ internal sealed class SessionRoutes(DashboardAuthentication dashboardAuthenticat
             return;
         }
 
-        var page = await trees.ListSessionsAsync(tree, caller, first, MaxSessions + 1, context.RequestAborted).WaitAsync(_timeout);
+        var page = await inspector.PageSessionsAsync(tree, caller, first, MaxSessions);
         if (page is null)
         {
             await AdminResponse.TextAsync(context, StatusCodes.Status503ServiceUnavailable, "This server does not have the tree, or cannot read it now.");
             return;
         }
 
-        var shown = page.Sessions.Take(MaxSessions).ToArray();
-        var ids = shown.Select(s => s.Id).ToArray();
-        var (answers, silent) = await round.QueryAllAsync(server => queries.FindSessionsAsync(server, caller, tree, ids));
-        var clients = answers.SelectMany(a => a).DistinctBy(c => c.Session).ToDictionary(c => c.Session);
+        var next = page.Next is { } id ? SessionView.Name(id) : null;
         await DashboardJson.SendAsync(
             context,
-            new SessionsView(page.Total, [.. shown.Select(s => SessionView.Of(s, clients.GetValueOrDefault(s.Id)))], page.Sessions.Count > MaxSessions ? SessionView.Name(page.Sessions[^1].Id) : null, silent),
+            new SessionsView(page.Total, [.. page.Sessions.Select(SessionView.Of)], next, page.Silent),
             DashboardJson.Default.SessionsView);
     }
 }
@@ -64,16 +60,16 @@ internal sealed record SessionView(
     int? Watches,
     IReadOnlyList<string> Watched)
 {
-    public static SessionView Of(SessionReport session, ConnectedSession? client) => new(
+    public static SessionView Of(SessionDetails session) => new(
         Name(session.Id),
         session.Timeout,
-        client?.Server,
-        client?.Address is { Length: > 0 } address ? address : null,
-        client?.Waiting,
+        session.Server,
+        session.Server is null ? null : session.Client?.Address,
+        session.Waiting,
         session.Ephemerals,
-        session.Paths,
-        client?.Watches,
-        client?.Paths ?? []);
+        session.Nodes ?? [],
+        session.Watches,
+        session.Watched ?? []);
 
     public static string Name(long id) => string.Create(CultureInfo.InvariantCulture, $"0x{id:x}");
 }
