@@ -125,6 +125,11 @@ public sealed class RecoveryPlan
     internal ReplicaSummary? BestAbandoned =>
         NeedsConsent && FindBestAbandoned(Replicas, _list) is { } best && !HasGoneBackTo(best) ? best : null;
 
+    /// <summary>Whether the source has only a part of that copy, and nothing from after the event.</summary>
+    internal bool IsPartOfAbandoned => !GoesBack && BestAbandoned is { } best && Source.LastZxid < best.Abandoned.Last
+        && (Source.LastZxid == Zxid.Zero || (Source.History == best.Loss.History
+            && Epoch.Max(Source.CurrentEpoch, Source.Extent.Epoch) < best.Loss.Epoch && !IsIntact(Source)));
+
     /// <summary>The servers that cannot read such a copy. It may be better than every other one.</summary>
     internal IReadOnlyList<ServerId> UnreadableAbandoned =>
         [.. Replicas.Where(r => NeedsConsent && r.IsAbandonedUnreadable).Select(r => r.Server)];

@@ -182,6 +182,15 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
                 trees, $"the chosen copy of tree {shorter.Tree} is incomplete: run 'gk recover' again without --from");
         }
 
+        // A repeated command does not know what that copy had announced.
+        if (decided.Find(t => t.Plan.Source.Server == request.From && t.Plan.IsPartOfAbandoned) is { } part)
+        {
+            return new RecoveryAction.Refuse(
+                trees,
+                $"server {part.Plan.BestAbandoned!.Server} has set aside a better copy of tree {part.Tree}: name that "
+                + "server by --from, or first remove its copy with 'gk log export --all --remove'");
+        }
+
         if (decided.Find(t => t.Plan.NeedsChoice && t.Plan.Source.Server != request.From) is not var (tree, plan))
         {
             return new RecoveryAction.Ask(trees);

@@ -120,6 +120,22 @@ public sealed class RecoveryProcedureTests
             Assert.IsType<RecoveryAction.Refuse>(procedure.Recover(after, 0)).Reason);
     }
 
+    [Theory]
+    [InlineData(0)]
+    [InlineData(3)]
+    public void Repeated_command_does_not_continue_with_a_part_of_an_abandoned_copy(int epoch)
+    {
+        var part = Copy(1, epoch) with { Condition = ReplicaCondition.Damaged, History = new(5), IsLoaded = false };
+        TreeReports[] trees = [new("root", [part, Abandoned(2, 4), Copy(3, 0)])];
+
+        var refusal = Assert.IsType<RecoveryAction.Refuse>(Recover(from: 1));
+
+        Assert.StartsWith("server 2 has set aside a better copy", refusal.Reason, StringComparison.Ordinal);
+        Assert.IsType<RecoveryAction.Ask>(Recover(from: 2));
+
+        RecoveryAction Recover(int from) => new RecoveryProcedure(new("root", new ServerId(from))).Recover(trees, 0);
+    }
+
     [Fact]
     public void Only_the_operator_gives_up_an_unreadable_abandoned_copy()
     {
