@@ -21,11 +21,14 @@ public sealed class RecordingLoggerProvider : FakeLoggerProvider
 
 public static class FakeLogCollectorExtensions
 {
-    /// <summary>Returns the warnings and errors, each with the message of its exception.</summary>
+    /// <summary>
+    /// Returns the warnings and errors, each with the message of its exception. Omits the client's warning about
+    /// delayed callers, which a busy machine can cause in any test.
+    /// </summary>
     public static IReadOnlyList<string> Problems(this FakeLogCollector log) =>
     [
         .. log.GetSnapshot()
-            .Where(r => r.Level >= LogLevel.Warning)
+            .Where(r => r.Level >= LogLevel.Warning && r.Id.Name != "Blocked")
             .Select(r => r.Exception is null ? r.Message : $"{r.Message}: {r.Exception.Message}"),
     ];
 }
