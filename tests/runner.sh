@@ -20,6 +20,7 @@ refuse() { # prints why the tests could not run, and exits
 
 dotnet --version >/dev/null 2>&1 || refuse "The .NET SDK with the version in global.json is required: https://dotnet.microsoft.com/download"
 command -v python3 >/dev/null || refuse "Python 3 is required: it names the tests that hang."
+command -v flock >/dev/null || refuse "The tests run on Linux, and need flock from util-linux."
 
 # build WHAT OPTION...: builds with one shared compiler process for all projects. By default, an environment with UseSharedCompilation=false starts a new compiler for each project, which takes more than twice as long. There, the shared process is stopped after the build.
 build() {
