@@ -31,6 +31,15 @@ def table(heads, lines):
     return '\n'.join([head, '|---' * len(heads) + '|', *body]) + '\n'
 
 
+def without_goals(text):
+    """Removes the last column of the tables that have goals, and their bold marks. Only the console shows them."""
+    lines, has_goals = [], False
+    for line in text.split('\n'):
+        has_goals = line.startswith('|') and (has_goals or line.endswith('| goal |'))
+        lines.append(line[:line.rindex('|', 0, -1) + 1].replace('**', '') if has_goals else line)
+    return '\n'.join(lines)
+
+
 def value_text(runs, row, side, metric, take='median'):
     """Returns a side's figure, or the reason why it is missing."""
     values = runs.values(row.name, side, metric)
@@ -118,16 +127,17 @@ def deployed_table(runs, names, notes=None):
     return table(['', 'plaintext', 'TLS', 'ZooKeeper with TLS', '× plaintext', '× ZooKeeper', 'goal'], lines)
 
 
-def goals_table(runs, notes):
+def goals_table(runs, names, notes=None):
     lines = []
-    for row in (r for r in ROWS.values() if r.name in runs):
+    for row in (r for r in ROWS.values() if r.name in names and r.name in runs):
         for i, goal in enumerate(row.goals):
             metric = METRICS[goal.metric]
             values, ratios = runs.values(row.name, OURS, goal.metric), runs.ratios(row.name, goal.metric, ZOOKEEPER)
             reached = (median(ratios) if ratios else None) if goal.against else TAKES[goal.take](values) if values else None
             text = ('≥ ' if metric.more_is_better else '≤ ') + (f'{goal.limit:g} ×' if goal.against else figure(goal.metric, goal.limit))
             lines.append([
-                '' if i else notes.link(row.title, row.note), metric.heading, value_text(runs, row, OURS, goal.metric, goal.take), value_text(runs, row, ZOOKEEPER, goal.metric, goal.take),
+                '' if i else notes.link(row.title, row.note) if notes else row.title, metric.heading,
+                *(value_text(runs, row, side, goal.metric, goal.take) for side in (OURS, ZOOKEEPER)),
                 spread(ratios, '{:.2f} ×'.format) if ratios else '', text if reached is not None and is_met(goal, reached) else f'**{text}**'])
     return table(['', 'figure', 'GrainKeeper', 'ZooKeeper', 'ratio', 'goal'], lines)
 
@@ -215,32 +225,32 @@ def write_report(runs, out, notes_path):
     for group, where in ((NEAR, 'on loopback'), (FAR, 'with round trips of 1 ms and flushes of 1.5 ms')):
         names = [load.name for load in LOADS.values() if load.note == group]
         if text := service_tables(runs, names):
-            parts += [f'## {group}\n\nOne shared client, {where}. A lock is acquired and released. Bold: missed.\n'
+            parts += [f'## {group}\n\nOne shared client, {where}. A lock is acquired and released.\n'
                       f'The {notes.link("notes", group)} have the method.\n', text, processors_text(runs, names)]
     if any(name in runs for name in OPERATIONS):
         parts += [
             '## Operations on three servers\n\n'
             'Requests per second, and for watches the time in µs until the last watcher is notified of a change. The floor is a C program that only receives, forwards, flushes and replies. '
-            '`16x32`: 16 sessions with 32 requests in flight each. Values have 128 B. Figures are medians. Ratios compare the speed of consecutive runs, with their range in parentheses. '
-            'Bold: the goal, a share of the floor, is missed.\n',
+            '`16x32`: 16 sessions with 32 requests in flight each. Values have 128 B. Figures are medians. '
+            'Ratios compare the speed of consecutive runs, with their range in parentheses.\n',
             operations_table(runs, OPERATIONS, notes),
             'p50, p99, and processor time of all servers per request, in µs:\n', latency_table(runs),
             processors_text(runs, OPERATIONS)]
     if any(name in runs for name in DEPLOYED):
         parts += ['## TLS, locks and a steady rate on three servers\n\n'
                   'Mutual TLS for clients and between servers. Medians of alternating rounds, with the range of the '
-                  'ratios. Latencies count from the time at which a write should be sent. Bold: missed.\n',
+                  'ratios. Latencies count from the time at which a write should be sent.\n',
                   deployed_table(runs, DEPLOYED, notes), processors_text(runs, DEPLOYED)]
     if any(name in runs for name in RATIOS):
         parts += ['## Transactions on three servers\n\n'
-                  'Medians of alternating rounds of the .NET client, with the range of the ratios. Bold: missed.\n',
+                  'Medians of alternating rounds of the .NET client, with the range of the ratios.\n',
                   ratios_table(runs, RATIOS, notes), processors_text(runs, RATIOS)]
     if any(name in runs for name in ROWS):
-        parts += ['## Memory, restarts and failures\n\nRatios are GrainKeeper ÷ ZooKeeper. Bold: missed.\n', goals_table(runs, notes)]
-        parts.append(processors_text(runs, ROWS))
+        parts += ['## Memory, restarts and failures\n\nRatios are GrainKeeper ÷ ZooKeeper.\n',
+                  goals_table(runs, ROWS, notes), processors_text(runs, ROWS)]
     if any(name in runs for name in CURVES):
         parts += [curves_text(runs, notes, out), processors_text(runs, CURVES)]
     if failed := troubles(runs):
         print('failed runs:', *failed, sep='\n', file=sys.stderr)
     with open(os.path.join(out, 'RESULTS.md'), 'w') as f:
-        f.write('\n'.join(parts))
+        f.write(without_goals('\n'.join(parts)))
