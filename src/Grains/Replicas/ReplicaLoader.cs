@@ -188,9 +188,10 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         {
             if (DamagedReplicaQuarantine.FindAbandoned(files, directory) is var (_, extent))
             {
-                return summary with { Abandoned = (extent.Epoch, extent.Last) };
+                summary = summary with { Abandoned = (extent.Epoch, extent.Last) };
             }
 
+            // The readable set may be from an earlier damage.
             problem = DamagedReplicaQuarantine.FindUnidentified(files, directory) is { } set
                 ? $"{Path.Combine(directory, set.Prefix + FileNames.Extent)} is missing or damaged"
                 : null;

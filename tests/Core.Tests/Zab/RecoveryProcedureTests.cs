@@ -149,6 +149,10 @@ public sealed class RecoveryProcedureTests
 
         Assert.StartsWith("tree root has an unreadable copy", refusal.Reason, StringComparison.Ordinal);
         Assert.IsType<RecoveryAction.Ask>(new RecoveryProcedure(refusal.Advice!).Recover(after, 0));
+        Assert.StartsWith(
+            "server 1 cannot read the copy",
+            Assert.IsType<RecoveryAction.Refuse>(new RecoveryProcedure(new("root", new(1))).Recover(after, 0)).Reason,
+            StringComparison.Ordinal);
     }
 
     [Fact]
