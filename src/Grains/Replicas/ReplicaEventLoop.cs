@@ -183,7 +183,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
             _context.Standby.Set(_context.Standby.State with { IsAbandoned = false, IsRestoring = false });
         }
 
-        if (!_context.IsRoot && _context.Standby.State.ConcernsTrees)
+        if (_context.Standby.State.IsNeededAfterLoad(_context.IsRoot))
         {
             // Pass the standby state to the core first, because the tree must not serve clients while another ensemble serves them.
             Step(new ReplicaInput.RootStandbyChanged(_context.Standby.State));

@@ -88,9 +88,28 @@ public class CopyHoldTests
         Assert.Equal([true, false, false, false], records.Select(r => hold.IsInForce(r, now)));
     }
 
+    [Fact]
+    public void Root_tree_itself_stores_no_full_copy_after_a_reload_during_a_hold()
+    {
+        Hold();
+        var (before, root) = (_standby.State, _standby.Root);
+        Assert.True(before.IsNeededAfterLoad(isRoot: true));
+
+        root.Restart();
+        root.Run(new ReplicaInput.RootStandbyChanged(before));
+        root.Run(new ReplicaInput.Zab(new ZabInput.Elected(root.Peer.Self)));
+        CopyingStandby.BeginCopy(root)();
+        Advance(root, 2_000);
+        Assert.False(root.State.HasNodes);
+
+        Advance(root, CopyHold.Duration);
+        Assert.True(root.State.HasNodes);
+    }
+
     [Theory]
     [InlineData("this server does not know request 12", null)]
-    [InlineData("no answer", "the trees of server 1 cannot be checked: no answer. Repeat the command")]
+    [InlineData("no answer", "the trees of server 1 cannot be checked: no answer. Repeat the command. "
+        + "If it fails again, stop that server first")]
     public void Only_an_older_server_is_promoted_without_a_hold(string refusal, string? failure)
     {
         var procedure = new PromoteProcedure(9, isStated: true);

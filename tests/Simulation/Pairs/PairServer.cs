@@ -637,9 +637,9 @@ public sealed class PairServer : SimServer
     {
         base.Loaded();
         _survey = new SurveyHost(this, _world);
-        if (_root is not null && _root._rootState.ConcernsTrees)
+        if ((_root ?? this)._rootState is var state && state.IsNeededAfterLoad(isRoot: _root is null))
         {
-            Post(new ReplicaInput.RootStandbyChanged(_root._rootState));
+            Post(new ReplicaInput.RootStandbyChanged(state));
         }
 
         _survey.Poll();

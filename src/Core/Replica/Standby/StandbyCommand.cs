@@ -116,6 +116,9 @@ public sealed record RootStandbyState(StandbyRecord? Record, int Generation, lon
     /// <summary>This server's last hold, or null.</summary>
     internal CopyHold? Hold { get; init; }
 
+    /// <summary>Whether a new core must receive this state before its first step.</summary>
+    internal bool IsNeededAfterLoad(bool isRoot) => isRoot ? Hold is not null : ConcernsTrees;
+
     /// <summary>Returns the state after a report. A hold outlasts a reload of the root tree's replica.</summary>
     internal RootStandbyState UpdatedBy(RootStandbyState reported) =>
         reported.Hold is null && Hold is not null ? reported with { Hold = Hold } : reported;

@@ -214,6 +214,10 @@ internal sealed class StandbyCoordinator
             case ReplicaInput.AloneSaved saved:
                 Leadership?.Copier?.OnAloneSaved(saved.Ticket, saved.Problem);
                 break;
+            case ReplicaInput.RootStandbyChanged earlier when _pair.IsRoot:
+                // After a reload, the root tree takes over only the hold of its former core.
+                _inputs = _inputs with { Root = _inputs.Root with { Hold = earlier.State.Hold } };
+                break;
             case ReplicaInput.RootStandbyChanged changed:
                 OnRootChanged(changed.State);
                 break;

@@ -131,8 +131,7 @@ public sealed class DetachProcedure(bool staysClosed) : PairProcedure
         if (!staysClosed)
         {
             // The first hold may have ended before the detachment, after which nothing is copied.
-            var remedy = $"{DescribeClosed(own.Name)}. To serve these trees, add --accept-mixed-trees";
-            foreach (var step in own.KnowsRoles ? HoldCopies(Own.Servers, 0, remedy) : [])
+            foreach (var step in own.KnowsRoles ? HoldCopies(Own.Servers, 0, DescribeClosed(own.Name)) : [])
             {
                 yield return step;
             }

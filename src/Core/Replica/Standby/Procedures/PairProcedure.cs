@@ -86,17 +86,20 @@ public abstract class PairProcedure
     /// </summary>
     /// <param name="servers">The servers. Those that do not answer or know no pair are skipped.</param>
     /// <param name="number">The number of the promotion; 0 for none.</param>
-    /// <param name="remedy">What the operator can do about mixed trees.</param>
+    /// <param name="change">What the command has changed so far; null if nothing.</param>
     private protected IEnumerable<PairStep> HoldCopies(
-        IEnumerable<PairServerView> servers, long number, string remedy = Unchanged)
+        IEnumerable<PairServerView> servers, long number, string? change = null)
     {
+        var remedy = change is null ? Unchanged : $"{change}. To serve these trees, add --accept-mixed-trees";
         foreach (var server in servers.Where(s => !AcceptsMixedHistories && s is { Problem: null, Pair: not 0 }))
         {
             yield return new PairStep.Send(PairSide.Own, server.Id, new StandbyCommand.HoldCopies(number), false);
             if (Problem?.StartsWith(StandbyCommand.UnknownRequest, StringComparison.Ordinal) == false)
             {
                 yield return new PairStep.End(MixedHistories.IsDescribedBy(Problem) ? $"{Problem}. {remedy}"
-                    : $"the trees of server {server.Id} cannot be checked: {Problem}. Repeat the command");
+                    : $"the trees of server {server.Id} cannot be checked: {Problem}. "
+                        + (change is null ? string.Empty : $"{change}. ")
+                        + "Repeat the command. If it fails again, stop that server first");
             }
         }
     }
