@@ -49,6 +49,10 @@ def value_text(runs, row, side, metric, take='median'):
     return '–' if side not in row.sides else '**failed**' if runs.failures(row.name, side) else 'not measured'
 
 
+def title_of(runs, row, names, notes):
+    return notes.link(row.title, row.note) + footnote(runs, row.name, names) if notes else row.title
+
+
 def spread(values, form):
     """The median, and the lowest and highest value if they differ."""
     low, high = form(min(values)), form(max(values))
@@ -63,7 +67,7 @@ def operations_table(runs, names, notes=None):
         speeds = {side: [ratio if METRICS[metric].more_is_better else 1 / ratio for ratio in runs.ratios(operation.name, metric, side)] for side in (FLOOR, ZOOKEEPER)}
         share = spread(speeds[FLOOR], '{:.2f}'.format) if speeds[FLOOR] else ''
         lines.append([
-            notes.link(operation.title, operation.note) if notes else operation.title, *(value_text(runs, operation, side, metric) for side in NAMES),
+            title_of(runs, operation, names, notes), *(value_text(runs, operation, side, metric) for side in NAMES),
             spread(speeds[ZOOKEEPER], '{:.1f}'.format) if speeds[ZOOKEEPER] else '',
             f'**{share}**' if share and median(speeds[FLOOR]) < operation.goal else share, f'{operation.goal:g}'])
     return table(['', *NAMES.values(), '× ZooKeeper', 'share of the floor', 'goal'], lines)
@@ -83,7 +87,7 @@ def ratios_table(runs, names, notes=None):
         ratios = runs.values(row.name, OURS, 'ratio')
         text = spread(ratios, '{:.2f}'.format)
         medians = (median(runs.values(row.name, OURS, m)) for m in ('ops_s', 'base_ops_s', 'server_cpu_us_per_op'))
-        lines.append([notes.link(row.title, row.note) if notes else row.title, *(f'{m:,.0f}' for m in medians),
+        lines.append([title_of(runs, row, names, notes), *(f'{m:,.0f}' for m in medians),
                       text if median(ratios) >= (row.goal or 0) else f'**{text}**', f'{row.goal or ""}'])
     return table(['', 'per second', 'compared with', "servers' CPU, µs", 'ratio', 'goal'], lines)
 
@@ -96,7 +100,8 @@ def service_tables(runs, names):
         sides = dict.fromkeys(side for load in loads for side in load.sides)
         columns = ({SIDE_NAMES[side]: (side, 'ops_s') for side in sides} if group == NEAR
                    else {METRICS[m].heading: (OURS, m) for m in ('ops_s', 'p50_us', 'p99_us')})
-        lines = [[load.title, *(value_text(runs, load, *column) for column in columns.values())] for load in loads]
+        lines = [[load.title + footnote(runs, load.name, [other.name for other in loads]),
+                  *(value_text(runs, load, *column) for column in columns.values())] for load in loads]
         goals = []
         for goal in (q for q in QUOTIENTS if LOADS[q.row] in loads):
             if ratios := [r if group == NEAR else 1 / r for r in runs.ratios(goal.row, 'ops_s', goal.side, goal.base)]:
@@ -119,7 +124,7 @@ def deployed_table(runs, names, notes=None):
                 against = 'plaintext' if goal.against == PLAIN else 'ZooKeeper'
                 text = f'{"≥" if metric.more_is_better else "≤"} {goal.limit:g} × {against}'
                 text = text if ratios[goal.against] and is_met(goal, median(ratios[goal.against])) else f'**{text}**'
-            title = notes.link(row.title, row.note) if notes else row.title
+            title = title_of(runs, row, names, notes)
             lines.append([
                 metric.heading if i else title if goal.metric == 'ops_s' else f'{title}: {metric.heading}',
                 *(value_text(runs, row, side, goal.metric) for side in (PLAIN, OURS, ZOOKEEPER)),
@@ -136,7 +141,7 @@ def goals_table(runs, names, notes=None):
             reached = (median(ratios) if ratios else None) if goal.against else TAKES[goal.take](values) if values else None
             text = ('≥ ' if metric.more_is_better else '≤ ') + (f'{goal.limit:g} ×' if goal.against else figure(goal.metric, goal.limit))
             lines.append([
-                '' if i else notes.link(row.title, row.note) if notes else row.title, metric.heading,
+                '' if i else title_of(runs, row, names, notes), metric.heading,
                 *(value_text(runs, row, side, goal.metric, goal.take) for side in (OURS, ZOOKEEPER)),
                 spread(ratios, '{:.2f} ×'.format) if ratios else '', text if reached is not None and is_met(goal, reached) else f'**{text}**'])
     return table(['', 'figure', 'GrainKeeper', 'ZooKeeper', 'ratio', 'goal'], lines)
@@ -154,7 +159,8 @@ def curve_lines(runs, curve, notes, folder):
             found = shape(points, what.grows)
             if side == OURS and found:
                 lines.append([
-                    '' if lines else notes.link(curve.title, curve.name), what.label, f'{found.first[1]:,.1f} µs at {short(found.first[0])}', f'{found.last[1]:,.1f} µs at {short(found.last[0])}',
+                    '' if lines else notes.link(curve.title, curve.name) + footnote(runs, curve.name, CURVES),
+                    what.label, *(f'{cost:,.1f} µs at {short(x)}' for x, cost in (found.first, found.last)),
                     f'{found.steepest:.2f} from {short(found.between[0])} to {short(found.between[1])}', str(what.grows), 'yes' if found.linear else '**no**'])
     if series:
         os.makedirs(os.path.join(folder, 'plots'), exist_ok=True)
@@ -194,10 +200,20 @@ def environment_text(runs):
     return '\n'.join(paragraphs)
 
 
-def processors_text(runs, names):
-    """Names the processors on which some rows were measured."""
+def processors_of(runs, names):
+    """Returns the processors on which some rows were measured, the latest first."""
     used = {line['run'] for line in runs.lines() if line['row'] in names}
-    return f'Measured on {" and ".join(dict.fromkeys(e["cpu"] for e in runs.environments if e["run"] in used))}.\n'
+    return list(dict.fromkeys(e['cpu'] for e in reversed(runs.environments) if e['run'] in used))
+
+
+def footnote(runs, name, names):
+    """Marks a row that is not from the latest processor of its table."""
+    return '' if processors_of(runs, [name]) == processors_of(runs, names)[:1] else ' ¹'
+
+
+def processors_text(runs, names):
+    latest, *others = processors_of(runs, names)
+    return f'Measured on {latest}' + (f'; rows with ¹ on {" or ".join(others)}' if others else '') + '.\n'
 
 
 def machine_text(environments, lines):
