@@ -11,6 +11,7 @@ using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Primitives;
 using Microsoft.Extensions.ServiceDiscovery;
 using Microsoft.Extensions.Time.Testing;
 
@@ -51,6 +52,58 @@ public sealed class DiscoveryTests : RecipeTest
 
         Assert.Equal("http://127.0.0.1:1/", await FindAsync(caller, "http://orders"));
         await Eventually.Is(async () => (await FindAsync(caller, "http://orders")).Contains("orders"), "DNS");
+    }
+
+    [Fact]
+    public async Task Call_does_not_deadlock_with_a_preempted_notification()
+    {
+        var writer = await StoreAsync("http://127.0.0.1:1");
+        var caller = await CallerAsync();
+        var first = await ResolveAsync(caller, "http://orders");
+        var preempted = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        // The handler runs when the thread enters the resolver's callback, which has another execution context.
+        var preemption = new AsyncLocal<bool>(change =>
+        {
+            if (change.ThreadContextChanged && preempted.TrySetResult())
+            {
+                Thread.Sleep(500);
+            }
+        });
+        BeforeResolverIsNotified(first, () =>
+        {
+            preemption.Value = true;
+            _ = first.ChangeToken.HasChanged;
+        });
+        await writer.SetDataAsync("/services/orders/a", "http://127.0.0.1:2");
+        await SoonAsync(preempted.Task);
+
+        Assert.Equal("http://127.0.0.1:2/", await FindAsync(caller, "http://orders"));
+
+        // Only now, because the disposal of a deadlocked resolver would not end.
+        await caller.DisposeAsync();
+    }
+
+    [Fact]
+    public async Task Other_threads_see_a_change_only_after_the_resolver_was_notified()
+    {
+        var writer = await StoreAsync("http://127.0.0.1:1");
+        await using var caller = await CallerAsync();
+        var first = await ResolveAsync(caller, "http://orders");
+        var seenEarly = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
+        BeforeResolverIsNotified(first, () =>
+        {
+            var token = TokenOfGrainKeeper(first);
+            var other = new Thread(() => seenEarly.SetResult(token.HasChanged));
+            other.Start();
+            other.Join();
+        });
+
+        await writer.SetDataAsync("/services/orders/a", "http://127.0.0.1:2");
+
+        Assert.False(await SoonAsync(seenEarly.Task));
+        await Eventually.Is(() => TokenOfGrainKeeper(first).HasChanged, "the change");
+        Assert.Equal("http://127.0.0.1:2/", await FindAsync(caller, "http://orders"));
     }
 
     [Fact]
@@ -131,8 +184,15 @@ public sealed class DiscoveryTests : RecipeTest
         await SoonAsync(stopping);
     }
 
-    private static ValueTask<ServiceEndpointSource> ResolveAsync(IServiceProvider caller, string url) =>
-        caller.GetRequiredService<ServiceEndpointResolver>().GetEndpointsAsync(url, default);
+    private static Task<ServiceEndpointSource> ResolveAsync(IServiceProvider caller, string url) =>
+        SoonAsync(caller.GetRequiredService<ServiceEndpointResolver>().GetEndpointsAsync(url, default).AsTask());
+
+    private static IChangeToken TokenOfGrainKeeper(ServiceEndpointSource source) =>
+        ((CompositeChangeToken)source.ChangeToken).ChangeTokens[^1];
+
+    /// <summary>Runs an action on the notifying thread. The callback that was registered last runs first.</summary>
+    private static void BeforeResolverIsNotified(ServiceEndpointSource source, Action action) =>
+        TokenOfGrainKeeper(source).RegisterChangeCallback(_ => action(), null);
 
     private static async Task<string> FindAsync(IServiceProvider caller, string url) =>
         string.Join(' ', (await ResolveAsync(caller, url)).Endpoints);

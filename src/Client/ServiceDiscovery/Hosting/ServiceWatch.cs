@@ -16,7 +16,7 @@ internal sealed partial class ServiceWatch : IAsyncDisposable
     private readonly ILogger _logger;
     private readonly SubtreeCache _cache;
     private readonly Task<bool> _firstLoad;
-    private ConfigurationReloadToken _change = new();
+    private ChangeSignal _change = new();
 
     /// <summary>
     /// The last snapshot with instances, until a session timeout after they have gone. The last instance may still
@@ -122,11 +122,11 @@ internal sealed partial class ServiceWatch : IAsyncDisposable
         }
     }
 
-    private void Notify(ConfigurationReloadToken change)
+    private void Notify(ChangeSignal change)
     {
         try
         {
-            change.OnReload();
+            change.Raise();
         }
         catch (AggregateException e)
         {
@@ -140,4 +140,41 @@ internal sealed partial class ServiceWatch : IAsyncDisposable
 
     [LoggerMessage(2, LogLevel.Warning, "The instance {Path} is ignored: its data must have one URL in each line")]
     private partial void LogForeign(string path);
+
+    /// <summary>A change token whose change other threads see only after its callbacks have run.</summary>
+    /// <remarks>
+    /// The resolver wraps the token in a <see cref="CompositeChangeToken"/>, which runs its callbacks under a lock on
+    /// any thread that sees a change. The resolver may ask while it holds its own lock, which its callback takes too.
+    /// That thread would deadlock with the notifying one.
+    /// </remarks>
+    private sealed class ChangeSignal : IChangeToken
+    {
+        private readonly ConfigurationReloadToken _callbacks = new();
+        private Thread? _notifier;
+        private volatile bool _isNotified;
+
+        public bool ActiveChangeCallbacks => true;
+
+        public bool HasChanged => _isNotified || _notifier == Thread.CurrentThread;
+
+        public IDisposable RegisterChangeCallback(Action<object?> callback, object? state) =>
+            _callbacks.RegisterChangeCallback(callback, state);
+
+        public void Raise()
+        {
+            if (Interlocked.CompareExchange(ref _notifier, Thread.CurrentThread, null) is not null)
+            {
+                return;
+            }
+
+            try
+            {
+                _callbacks.OnReload();
+            }
+            finally
+            {
+                _isNotified = true;
+            }
+        }
+    }
 }
