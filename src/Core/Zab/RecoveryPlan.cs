@@ -113,7 +113,8 @@ public sealed class RecoveryPlan
     /// <remarks>An abandoned source is loaded later, because the copy that has displaced it would win again.</remarks>
     public IReadOnlyList<(ReplicaSummary Replica, RecoveryStep Step)> NextOrders =>
         !IsNeeded || Obstacle is not null || AwaitsReports ? []
-        : !Source.IsLoaded && !(GoesBack && SetAside.Count > 0)
+        : GoesBack && Displacing.Any() ? [.. Displacing.Select(r => (r, RecoveryStep.SetAside))]
+        : !Source.IsLoaded
             ? [(Source, Source.LastZxid == Zxid.Zero ? RecoveryStep.SetAside : RecoveryStep.Salvage)]
         : SetAside.Count > 0 ? [.. SetAside.Select(r => (r, RecoveryStep.SetAside))]
         : [.. Replicas.Where(r => Voters.Contains(r.Server)).Select(r => (r, RecoveryStep.Elect))];
@@ -127,12 +128,14 @@ public sealed class RecoveryPlan
 
     /// <summary>Whether the source has only a part of that copy, and nothing from after the event.</summary>
     internal bool IsPartOfAbandoned => !GoesBack && BestAbandoned is { } best && Source.LastZxid < best.Abandoned.Last
-        && (Source.LastZxid == Zxid.Zero || (Source.History == best.Loss.History
-            && Epoch.Max(Source.CurrentEpoch, Source.Extent.Epoch) < best.Loss.Epoch && !IsIntact(Source)));
+        && (Source.LastZxid == Zxid.Zero || IsPartOf(Source, best));
 
     /// <summary>The servers that cannot read such a copy. It may be better than every other one.</summary>
     internal IReadOnlyList<ServerId> UnreadableAbandoned =>
         [.. Replicas.Where(r => NeedsConsent && r.IsAbandonedUnreadable).Select(r => r.Server)];
+
+    /// <summary>Omits damaged parts of the abandoned source, because that may turn out to be shorter.</summary>
+    private IEnumerable<ReplicaSummary> Displacing => SetAside.Where(r => r.IsLoaded || !IsPartOf(r, Source));
 
     private IEnumerable<ServerId> Voters => _list.Participants.Union(_proposed.Participants);
 
@@ -187,6 +190,10 @@ public sealed class RecoveryPlan
     private static (Epoch, Zxid) Position(ReplicaSummary replica) => (replica.CurrentEpoch, replica.LastZxid);
 
     private static bool HasAbandonedCopy(ReplicaSummary replica) => replica.Abandoned.Last != Zxid.Zero;
+
+    private static bool IsPartOf(ReplicaSummary replica, ReplicaSummary abandoned) =>
+        !IsIntact(replica) && replica.History == abandoned.Loss.History
+        && Epoch.Max(replica.CurrentEpoch, replica.Extent.Epoch) < abandoned.Loss.Epoch;
 
     private static ReplicaSummary? FindBestAbandoned(IEnumerable<ReplicaSummary> replicas, QuorumConfiguration list) =>
         replicas.Where(HasAbandonedCopy).MaxBy(r => (list.CanLead(r.Server), r.Abandoned, r.Server));

@@ -182,15 +182,6 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
                 trees, $"the chosen copy of tree {shorter.Tree} is incomplete: run 'gk recover' again without --from");
         }
 
-        // A repeated command does not know what that copy had announced.
-        if (decided.Find(t => t.Plan.IsPartOfAbandoned) is { } part)
-        {
-            return new RecoveryAction.Refuse(
-                trees,
-                $"server {part.Plan.BestAbandoned!.Server} has set aside a better copy of tree {part.Tree}: name that "
-                + "server by --from, or first remove its copy with 'gk log export --all --remove'");
-        }
-
         // The operator means the copy that is set aside, not the empty tree that has replaced it.
         if (decided.Find(t => t.Plan.Source is { IsAbandonedUnreadable: true, LastZxid.Value: 0 }
             && t.Plan.Source.Server == request.From && t.Plan.Replicas.Any(r => r.LastZxid != Zxid.Zero)) is { } unread)
@@ -199,6 +190,16 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
                 trees,
                 $"server {request.From} cannot read the copy of tree {unread.Tree} that it has set aside: check its "
                 + "log and its disk, or name another server");
+        }
+
+        // A repeated command does not know what that copy had announced.
+        if (decided.Find(t => t.Plan.IsPartOfAbandoned) is { } part)
+        {
+            return new RecoveryAction.Refuse(
+                trees,
+                $"server {part.Plan.BestAbandoned!.Server} has set aside a better copy of tree {part.Tree}: name that "
+                + $"server by --from, or first remove its copy there with 'gk --tree {part.Tree} log export DATADIR "
+                + "FILE --all --remove'");
         }
 
         if (decided.Find(t => t.Plan.NeedsChoice && t.Plan.Source.Server != request.From) is not var (tree, plan))

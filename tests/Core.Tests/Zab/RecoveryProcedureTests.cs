@@ -137,6 +137,36 @@ public sealed class RecoveryProcedureTests
     }
 
     [Fact]
+    public void Part_of_an_abandoned_copy_is_kept_until_another_copy_proves_to_be_longer()
+    {
+        var (displacing, whole) = (Part(3, 9), Copy(1, 4) with { History = new(5) });
+
+        Assert.Equal([(3, RecoveryStep.SetAside)], Orders(from: 1, Abandoned(1, 4), Part(2, 3), displacing));
+        Assert.Equal([(1, RecoveryStep.Salvage)], Orders(from: 1, Abandoned(1, 4), Part(2, 3), Copy(3, 0)));
+        Assert.Equal([(2, RecoveryStep.Salvage)], Orders(from: null, Part(1, 2), Part(2, 3), Copy(3, 0)));
+        Assert.Equal([(2, RecoveryStep.SetAside)], Orders(from: 1, whole, Part(2, 3), Copy(3, 0)));
+
+        static ReplicaSummary Part(int server, int epoch) =>
+            Copy(server, epoch) with { Condition = ReplicaCondition.Damaged, History = new(5), IsLoaded = false };
+
+        static IEnumerable<(int, RecoveryStep)> Orders(int? from, params ReplicaSummary[] replicas) =>
+            RecoveryPlan.For(replicas, from is { } id ? new ServerId(id) : null)!.NextOrders
+                .Select(order => (order.Replica.Server.Value, order.Step));
+    }
+
+    [Fact]
+    public void Naming_an_unreadable_copy_is_not_answered_by_advice_to_remove_the_readable_one()
+    {
+        var unreadable = Abandoned(2, 0) with { IsAbandonedUnreadable = true };
+        TreeReports[] trees = [new("root", [Abandoned(1, 4), unreadable, Copy(3, 9)])];
+        var procedure = new RecoveryProcedure(new("root", new(2)));
+
+        var refusal = Assert.IsType<RecoveryAction.Refuse>(procedure.Recover(trees, 0));
+
+        Assert.StartsWith("server 2 cannot read the copy", refusal.Reason, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public void Only_the_operator_gives_up_an_unreadable_abandoned_copy()
     {
         var unreadable = ReplicaSummary.Decode((Abandoned(1, 0) with { IsAbandonedUnreadable = true }).Encode());
