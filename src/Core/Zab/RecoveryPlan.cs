@@ -192,7 +192,10 @@ public sealed class RecoveryPlan
     private static bool HasAbandonedCopy(ReplicaSummary replica) => replica.Abandoned.Last != Zxid.Zero;
 
     private static bool IsPartOf(ReplicaSummary replica, ReplicaSummary abandoned) =>
-        !IsIntact(replica) && replica.History == abandoned.Loss.History
+        !IsIntact(replica) && PrecedesLoss(replica, abandoned);
+
+    private static bool PrecedesLoss(ReplicaSummary replica, ReplicaSummary abandoned) =>
+        replica.History == abandoned.Loss.History
         && Epoch.Max(replica.CurrentEpoch, replica.Extent.Epoch) < abandoned.Loss.Epoch;
 
     private static ReplicaSummary? FindBestAbandoned(IEnumerable<ReplicaSummary> replicas, QuorumConfiguration list) =>
@@ -234,8 +237,11 @@ public sealed class RecoveryPlan
         return longer is not null && new RecoveryPlan(replicas, best, list).MayLoseWrites ? longer : best;
     }
 
-    private bool HasGoneBackTo(ReplicaSummary abandoned) =>
-        IsIntact(Source) && Source.History == abandoned.Loss.History && Position(Source) == abandoned.Abandoned;
+    /// <summary>Whether the source is that copy, or another one from before the event that has all of it.</summary>
+    private bool HasGoneBackTo(ReplicaSummary abandoned) => IsIntact(Source)
+        ? (Source.History == abandoned.Loss.History && Position(Source) == abandoned.Abandoned)
+            || (PrecedesLoss(Source, abandoned) && Position(Source).CompareTo(abandoned.Abandoned) > 0)
+        : !GoesBack && PrecedesLoss(Source, abandoned) && Source.LastZxid >= abandoned.Abandoned.Last;
 
     private bool IsQuorum(ServerId[] servers) => _list.IsQuorum(servers) && _proposed.IsQuorum(servers);
 

@@ -189,7 +189,7 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
             return new RecoveryAction.Refuse(
                 trees,
                 $"server {request.From} cannot read the copy of tree {unread.Tree} that it has set aside: check its "
-                + "log and its disk, or name another server");
+                + "log and its disk, save what is readable with 'gk log export --all', or name another server");
         }
 
         // A repeated command does not know what that copy had announced.

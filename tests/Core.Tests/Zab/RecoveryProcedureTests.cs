@@ -154,6 +154,22 @@ public sealed class RecoveryProcedureTests
                 .Select(order => (order.Replica.Server.Value, order.Step));
     }
 
+    [Theory]
+    [InlineData(ReplicaCondition.Complete)]
+    [InlineData(ReplicaCondition.Damaged)]
+    public void Repeated_command_continues_with_a_returned_copy_that_is_longer_than_an_abandoned_one(
+        ReplicaCondition condition)
+    {
+        var isLoaded = condition == ReplicaCondition.Complete;
+        var returned = Copy(2, 4) with { Condition = condition, History = new(5), IsLoaded = isLoaded };
+        TreeReports[] trees = [new("root", [Abandoned(1, 3), returned, Copy(3, 0)])];
+
+        var question = Assert.IsType<RecoveryAction.Ask>(new RecoveryProcedure(new()).Recover(trees, 0));
+
+        var plan = Assert.Single(question.Trees).Plan;
+        Assert.Equal((returned, null), (plan.Source, plan.BestAbandoned));
+    }
+
     [Fact]
     public void Naming_an_unreadable_copy_is_not_answered_by_advice_to_remove_the_readable_one()
     {
