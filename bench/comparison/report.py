@@ -45,7 +45,7 @@ def value_text(runs, row, side, metric, take='median'):
     values = runs.values(row.name, side, metric)
     if values:
         failed = len(runs.failures(row.name, side))
-        return figure(metric, TAKES[take](values)) + (f' (failed runs: {failed})' if failed else '')
+        return figure(metric, TAKES[take](values)) + (f' (runs without a result: {failed})' if failed else '')
     return '–' if side not in row.sides else '**failed**' if runs.failures(row.name, side) else 'not measured'
 
 
@@ -213,7 +213,10 @@ def footnote(runs, name, names):
 
 def processors_text(runs, names):
     latest, *others = processors_of(runs, names)
-    return f'Measured on {latest}' + (f'; rows with ¹ on {" or ".join(others)}' if others else '') + '.\n'
+    used = {line['run'] for line in runs.lines() if line['row'] in names}
+    older = dict.fromkeys(f'{e["cpu"]} with commit {e["commit"]} of {e["date"][:10]}'
+                          for e in runs.environments if e['run'] in used and e['cpu'] in others)
+    return f'Measured on {latest}' + (f'; rows with ¹ on {" or ".join(older)}' if others else '') + '.\n'
 
 
 def machine_text(environments, lines):
