@@ -1,5 +1,3 @@
-using System.Text.RegularExpressions;
-
 namespace GrainKeeper.Silo.Configuration;
 
 /// <summary>
@@ -20,11 +18,6 @@ internal sealed class ImageVariables(ConfigurationSources sources, List<Configur
     private const string Default = "default of the image";
 
     private static readonly string[] Lists = ["ZOO_SERVERS", "ZOO_CFG_EXTRA"];
-    private static readonly string[] Scripts = ["zookeeper-env.sh", "java.env"];
-    private static readonly string[] JavaFlags = ["JAVA_TOOL_OPTIONS", "SERVER_JVMFLAGS", "JVMFLAGS"];
-    private static readonly string[] OtherJavaFlags = ["KAFKA_OPTS", "EXTRA_ARGS", "JAVA_OPTS", "_JAVA_OPTIONS"];
-    private static readonly string[] Properties =
-        ["-Dzookeeper.", "-Djute.", "-Dznode.", "-Dreadonlymode.", "-Djava.security."];
 
     private static readonly string[] Enforcing =
         ["enforce.auth.enabled", "enforce.auth.schemes", "sessionRequireClientSASLAuth"];
@@ -60,12 +53,7 @@ internal sealed class ImageVariables(ConfigurationSources sources, List<Configur
     {
         string? Given(string key) => (stronger[key] ?? weaker[key]) is { Value: not "" } found ? found.Value : null;
 
-        foreach (var name in JavaFlags)
-        {
-            _settings.Put(Parse(name, PropertiesOf(Take(name))), plain: false);
-        }
-
-        _settings.Put(ReadJavaEnv(), plain: false);
+        ReadJavaFlags();
         ReadFileOrVariables();
 
         // A list from another source stays whole: a mixture of two lists would have other quorums.
@@ -164,7 +152,7 @@ internal sealed class ImageVariables(ConfigurationSources sources, List<Configur
             }
 
             var isOfficial = name is Id or ConfigurationDirectory
-                || Keys.ContainsKey(name) || Lists.Contains(name) || JavaFlags.Contains(name);
+                || Keys.ContainsKey(name) || Lists.Contains(name) || JavaProperties.Variables.Contains(name);
             var remedy = isOfficial && !isEnabled
                 ? $"set {Key.Name}=true, or move the setting to the configuration file"
                 : "set the key of docs/use/configuration.md in the file, or as GRAINKEEPER_KEY";
@@ -172,9 +160,10 @@ internal sealed class ImageVariables(ConfigurationSources sources, List<Configur
             {
                 Warn(name, "this environment variable is ignored", remedy);
             }
-            else if (JavaFlags.Concat(OtherJavaFlags).Contains(name) && PropertiesOf(value).Any())
+            else if (JavaProperties.Variables.Concat(JavaProperties.OtherVariables).Contains(name)
+                && JavaProperties.In(WordsOf(value), name).ToList() is [_, ..] properties)
             {
-                var keys = PropertiesOf(value).Select(p => ConfigurationProblem.Clip(p.Split('=')[0]));
+                var keys = properties.Select(p => ConfigurationProblem.Clip(p.Key));
                 Warn(name, $"this environment variable is ignored, with {string.Join(", ", keys)}", remedy);
             }
         }
@@ -190,10 +179,6 @@ internal sealed class ImageVariables(ConfigurationSources sources, List<Configur
     private static string[] WordsOf(string? text) =>
         (text is ['"', .. var inner, '"'] ? inner : text ?? string.Empty)
             .Split(default(char[]), StringSplitOptions.RemoveEmptyEntries);
-
-    private static IEnumerable<string> PropertiesOf(string? flags) => WordsOf(flags)
-        .Where(word => Array.Exists(Properties, p => word.StartsWith(p, StringComparison.Ordinal)))
-        .Select(word => word.Contains('=', StringComparison.Ordinal) ? word[2..] : word[2..] + "=");
 
     // File.Exists also returns false in a directory without permission, whose file may require TLS.
     private static bool MayExist(string file)
@@ -268,30 +253,18 @@ internal sealed class ImageVariables(ConfigurationSources sources, List<Configur
         _replacesDefaultLine = _settings.Any(IsServer);
     }
 
-    // ZooKeeper's start script runs these files, whose properties may require authentication. They are only read here.
-    private List<Setting> ReadJavaEnv()
+    // A script does not remove properties of the environment: a released server may rely on them for authentication.
+    private void ReadJavaFlags()
     {
-        var (directory, settings) = (Take(ConfigurationDirectory) ?? "/conf", new List<Setting>());
-        foreach (var file in Scripts.Select(name => Path.Combine(directory, name)).Where(File.Exists))
+        var scripts = new ImageScripts(Take(ConfigurationDirectory) ?? "/conf", sources.Environment, problems).Read();
+        foreach (var name in ImageScripts.Variables)
         {
-            try
-            {
-                var code = Regex.Replace(File.ReadAllText(file), @"(^|\s)#.*|=(?=[""']?-D)", " ");
-                var found = PropertiesOf(Regex.Replace(code, @"[""'\\]", "")).Select(p => p.Split('=', 2))
-                    .ToLookup(pair => pair[1].AsSpan().ContainsAny('$', '`'), p => new Setting(p[0], p[1], file));
-                settings.AddRange(found[false]);
-                problems.AddRange(found[true].Select(s => new ConfigurationProblem(
-                    false, s.Key, file, null, "ignored, because it needs a shell", "write a literal value")));
-                problems.Add(new(false, "config", file, null, "this script is not run: only its -D properties apply",
-                    "move them to zoo.cfg"));
-            }
-            catch (Exception e) when (e is IOException or UnauthorizedAccessException)
-            {
-                problems.Add(new(true, "config", file, null, $"it cannot be read: {e.Message}", "make it readable"));
-            }
+            var flags = WordsOf(JavaProperties.Variables.Contains(name) ? Take(name) : null);
+            _settings.Put([.. JavaProperties.In(flags, WhereOf(name))], plain: false);
+            _settings.Put(scripts[name], plain: false);
         }
 
-        return settings;
+        Drop(JavaProperties.IsOfClient, "it is not a property of servers");
     }
 
     private List<Setting> Parse(string name, IEnumerable<string> words)

@@ -74,6 +74,11 @@ internal static class SecurityKeys
             values.Warn(SkipAcl, "has no effect, because ZooKeeper accepts only 'yes': ACLs are enforced", "remove the line, or write skipACL=yes to disable all ACL checks");
         }
 
+        if (skips)
+        {
+            values.Warn(SkipAcl, "every client may read and change every node", "remove it to enforce ACLs");
+        }
+
         return skips;
     }
 

@@ -1,0 +1,127 @@
+using GrainKeeper.Silo.Configuration;
+
+namespace GrainKeeper.Silo.Tests;
+
+/// <summary>Tests how the image reads the scripts of ZooKeeper's configuration directory.</summary>
+public sealed class ImageScriptTests : IDisposable
+{
+    private const string Skip = "-Dzookeeper.skipACL=yes";
+    private readonly TemporaryConfiguration _image = new(Repository.Read("packaging/image/zoo.cfg"));
+
+    public void Dispose() => _image.Dispose();
+
+    [Theory]
+    [InlineData($"JVMFLAGS={Skip}; export JVMFLAGS")]
+    [InlineData($"#!/bin/sh\r\nset -euo pipefail\r\nulimit -n 9\r\nexport A=1 JVMFLAGS='{Skip}' # it's on\r\n")]
+    [InlineData($"A={Skip}\nSERVER_JVMFLAGS=\"$SERVER_JVMFLAGS ${{A}}\"\nSERVER_JVMFLAGS+=' -Xmx1g'")]
+    [InlineData("JVMFLAGS=-Dzookeeper.skipACL=${MISSING:-yes}")]
+    [InlineData("JVMFLAGS=-Dzookeeper.skipACL=${ANSWER:-no}")]
+    [InlineData($"JVMFLAGS={Skip}\nSERVER_JVMFLAGS=-Dzookeeper.skipACL=no")]
+    [InlineData($"JVMFLAGS=\"-Xloggc:$(date +%F) -Dzookeeper.log.dir=`pwd`/$LOGS \\\n {Skip}\"")]
+    [InlineData($"export JAVA_TOOL_OPTIONS={Skip}")]
+    [InlineData($"set -a; _JAVA_OPTIONS={Skip}")]
+    [InlineData($"JAVA_OPTS={Skip} JVMFLAGS=$JAVA_OPTS")]
+    [InlineData($"JVMFLAGS=\"$JVMFLAGS {Skip}\"", "if true; then JVMFLAGS=-Xmx1g; fi")]
+    [InlineData("JVMFLAGS=$A", $"A={Skip}")]
+    public void Plain_assignments_for_the_server_apply(string script, string earlier = "")
+    {
+        var c = Load(script, earlier);
+
+        Assert.True(c.Replica.SkipAcl);
+        Assert.Contains(c.Warnings, w => w.What == "every client may read and change every node");
+    }
+
+    [Theory]
+    [InlineData($"CLIENT_JVMFLAGS={Skip}")]
+    [InlineData($"if true; then export CLIENT_JVMFLAGS=\"$CLIENT_JVMFLAGS {Skip}\"; fi")]
+    [InlineData($"if true; then JVMFLAGS=-Dzookeeper.log.dir=/logs; fi\n# JVMFLAGS=\"{Skip}\"")]
+    [InlineData($"REPAIR={Skip}")]
+    [InlineData($"JVMFLAGS={Skip}\nJVMFLAGS=-Xmx1g")]
+    [InlineData($"JVMFLAGS={Skip}\nunset JVMFLAGS")]
+    [InlineData($"JVMFLAGS=\"{Skip} -Dzookeeper.skipACL=$MISSING\"")]
+    [InlineData($"A=1;# JVMFLAGS={Skip}")]
+    [InlineData($"echo JVMFLAGS={Skip}")]
+    [InlineData($"HELP='\nJVMFLAGS={Skip}\n'")]
+    [InlineData($"export A={Skip} JVMFLAGS=$A")]
+    [InlineData("JVMFLAGS=", $"JVMFLAGS={Skip}")]
+    public void Properties_that_do_not_reach_the_server_are_ignored(string script, string earlier = "") =>
+        Assert.False(Load(script, earlier).Replica.SkipAcl);
+
+    [Theory]
+    [InlineData(3, $"A='\n'\nif [ -n \"$REPAIR\" ]; then\nJVMFLAGS={Skip}\nfi")]
+    [InlineData(1, $"false &&\nJVMFLAGS={Skip}")]
+    [InlineData(1, $"A=1 || JVMFLAGS={Skip}")]
+    [InlineData(1, $"repair() {{\nJVMFLAGS={Skip}\n}}")]
+    [InlineData(1, $"echo <<END\nJVMFLAGS={Skip}\nEND")]
+    [InlineData(1, $"return\nJVMFLAGS={Skip}")]
+    [InlineData(2, $"JVMFLAGS={Skip}\n. other.sh")]
+    [InlineData(1, $"JVMFLAGS={Skip} echo")]
+    [InlineData(1, $"JVMFLAGS=${{REPAIR:+{Skip}}}")]
+    [InlineData(1, $"JVMFLAGS=$(false && echo {Skip})")]
+    [InlineData(1, $"JVMFLAGS=\"{Skip} $(cat flags)\"")]
+    [InlineData(1, $"JVMFLAGS=\"\n# {Skip}\n\"")]
+    [InlineData(1, $"JVMFLAGS=\"{Skip}")]
+    [InlineData(1, $"JAVA_TOOL_OPTIONS={Skip}")]
+    [InlineData(1, "KAFKA_OPTS=-Dzookeeper.sessionRequireClientSASLAuth=true")]
+    [InlineData(1, "JVMFLAGS=-Dzookeeper.sessionRequireClientSASLAuth=`cat hidden`")]
+    [InlineData(1, "JVMFLAGS=-Djava.security.auth.login.config=$ZOOBINDIR/hidden")]
+    [InlineData(1, "true && JVMFLAGS=", $"JVMFLAGS={Skip}")]
+    [InlineData(1, "JVMFLAGS=-Dzookeeper.skipACL=$A", "A=yes; true && A=no")]
+    public void Script_with_doubtful_properties_is_refused(int line, string script, string earlier = "")
+    {
+        var problems = Assert.Throws<ConfigurationException>(() => Load(script, earlier)).Problems;
+
+        var error = Assert.Single(problems, p => p.IsError);
+        Assert.EndsWith($"java.env:{line}", error.Where, StringComparison.Ordinal);
+        Assert.StartsWith("move the server's properties to zoo.cfg", error.Remedy, StringComparison.Ordinal);
+        Assert.DoesNotContain("hidden", string.Join('\n', problems), StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("#", 1024 * 1024 + 1, "1048576 bytes")]
+    [InlineData("A=a$A$A\n", 64, "131072 characters")]
+    [InlineData("A+=a\n", 10_000, "16777216")]
+    public void Oversized_script_is_refused(string part, int count, string limit) => Assert.Contains(
+        limit,
+        Assert.Throws<ConfigurationException>(() => Load(string.Concat(Enumerable.Repeat(part, count)))).Message,
+        StringComparison.Ordinal);
+
+    [Fact]
+    public void Script_does_not_remove_the_authentication_of_the_environment()
+    {
+        var c = Load(
+            "JVMFLAGS=-Xmx1g", flags: "-Dzookeeper.enforce.auth.enabled=true -Dzookeeper.enforce.auth.schemes=digest");
+
+        Assert.Equal(["digest"], c.Replica.RequiredSchemes);
+        Assert.Contains(c.Warnings, w => w.What == "the properties of the environment variable still apply");
+    }
+
+    [Theory]
+    [InlineData("server.realm")]
+    [InlineData("server.principal")]
+    [InlineData("sasl.client.username")]
+    [InlineData("sasl.clientconfig")]
+    [InlineData("client.secure")]
+    [InlineData("clientCnxnSocket")]
+    [InlineData("request.timeout")]
+    public void Property_of_clients_only_causes_a_warning(string key)
+    {
+        Assert.Contains(Load(string.Empty, flags: $"-Dzookeeper.{key}=a").Warnings, w => w.Key == $"zookeeper.{key}");
+        Assert.Contains(Load($"JVMFLAGS=-Dzookeeper.{key}=a").Warnings, w => w.Key == $"zookeeper.{key}");
+    }
+
+    private ServerConfiguration Load(string script, string earlier = "", string flags = "")
+    {
+        using var mounted = new TemporaryConfiguration(script, "java.env");
+        File.WriteAllText(Path.Combine(mounted.Directory, "zookeeper-env.sh"), earlier);
+        return ServerConfigurationLoader.Load(new ConfigurationSources
+        {
+            File = _image.File,
+            Settings = [$"dataDir={_image.Directory}"],
+            Environment = new Dictionary<string, string>
+            {
+                ["ZOO_CONF_DIR"] = mounted.Directory, ["JVMFLAGS"] = flags, ["ANSWER"] = "yes",
+            },
+        });
+    }
+}
