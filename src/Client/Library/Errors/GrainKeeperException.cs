@@ -7,13 +7,35 @@ namespace GrainKeeper.Client.Errors;
 /// <param name="inner">The cause, or null.</param>
 public class GrainKeeperException(ErrorCode code, string message, string? path = null, Exception? inner = null) : Exception(message, inner)
 {
+    private readonly bool? _isNotApplied;
+
     /// <summary>ZooKeeper's error code.</summary>
     public ErrorCode Code { get; } = code;
 
     /// <summary>The path as the caller gave it, or null.</summary>
     public string? Path { get; } = path;
 
-    /// <summary>Whether the operation may have been carried out despite the error.</summary>
+    /// <summary>Whether the operation certainly had no effect. Otherwise it may have one, even later.</summary>
+    public bool IsNotApplied
+    {
+        get => _isNotApplied ?? !(IsOutcomeUnknown || Code == ErrorCode.MarshallingError);
+        internal init => _isNotApplied = value;
+    }
+
+    /// <summary>
+    /// Whether the cause can pass, so that a later attempt may succeed: an outage, the end of a session, overload, a
+    /// full quota or a full server. Repeat a change only if it is idempotent, or <see cref="IsNotApplied"/> is true.
+    /// </summary>
+    public bool IsTransient { get; internal init; } = code
+        is ErrorCode.ConnectionLoss or ErrorCode.OperationTimeout or ErrorCode.RequestTimeout or ErrorCode.NotReadOnly
+        or ErrorCode.SessionExpired or ErrorCode.SessionMoved or ErrorCode.UnknownSession
+        or ErrorCode.Throttled or ErrorCode.QuotaExceeded or ErrorCode.SystemError
+        or ErrorCode.ReconfigInProgress or ErrorCode.NewConfigNoQuorum;
+
+    /// <summary>
+    /// Whether the operation may have been carried out, judging by the kind of error. It is also true for a write that
+    /// was never sent, so prefer <see cref="IsNotApplied"/>.
+    /// </summary>
     public virtual bool IsOutcomeUnknown => Code is ErrorCode.ConnectionLoss or ErrorCode.OperationTimeout or ErrorCode.RequestTimeout;
 
     /// <summary>Creates the exception for an error code.</summary>
