@@ -2,6 +2,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Json;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Core.Jute;
 
@@ -9,7 +10,8 @@ namespace GrainKeeper.Client;
 
 /// <summary>
 /// The client's operations for nodes that contain JSON. Without a <see cref="JsonTypeInfo{T}"/>, they use reflection
-/// and <see cref="JsonSerializerOptions.Web"/>.
+/// and <see cref="JsonSerializerOptions.Web"/>, and also keep public fields and properties without a public setter.
+/// A write throws <see cref="JsonException"/> if its value would be read back differently.
 /// </summary>
 public static class ClientJson
 {
@@ -20,22 +22,21 @@ public static class ClientJson
     /// <summary>Reads a node's value.</summary>
     /// <exception cref="NoNodeException">The node does not exist.</exception>
     /// <exception cref="JsonException">Its data is empty, <c>null</c>, or no JSON of this type.</exception>
-    public static async Task<T> GetJsonAsync<T>(
+    public static Task<T> GetJsonAsync<T>(
         this IGrainKeeperClient client,
         string path,
         JsonTypeInfo<T> typeInfo,
         CancellationToken cancellationToken = default) =>
-        Parse(await client.GetDataAsync(path, cancellationToken).OnPool(), path, typeInfo)
-        ?? throw new JsonException($"{path} contains null: read it with GetJsonOrDefaultAsync");
+        GetAsync<T>(client, path, new(typeInfo), cancellationToken);
 
     /// <summary>Reads a node's value. Returns the type's default if the node is missing or empty.</summary>
     /// <exception cref="JsonException">Its data is no JSON of this type.</exception>
-    public static async Task<T?> GetJsonOrDefaultAsync<T>(
+    public static Task<T?> GetJsonOrDefaultAsync<T>(
         this IGrainKeeperClient client,
         string path,
         JsonTypeInfo<T> typeInfo,
         CancellationToken cancellationToken = default) =>
-        ParseOrDefault(await FindAsync(client, path, null, cancellationToken).OnPool(), path, typeInfo);
+        GetOrDefaultAsync<T>(client, path, new(typeInfo), cancellationToken);
 
     /// <inheritdoc cref="ClientShortcuts.PutDataAsync"/>
     public static Task<Stat> PutJsonAsync<T>(
@@ -44,31 +45,75 @@ public static class ClientJson
         T value,
         JsonTypeInfo<T> typeInfo,
         CancellationToken cancellationToken = default) =>
-        client.PutDataAsync(path, JsonSerializer.SerializeToUtf8Bytes(value, typeInfo), cancellationToken);
+        client.PutDataAsync(path, new JsonFormat<T>(typeInfo).Encode(path, value), cancellationToken);
 
     /// <summary>
     /// Replaces a node's value by a function of it, and returns the new value. After a concurrent change the function
     /// runs again. For a missing or empty node it receives the type's default. Missing parents are created.
     /// </summary>
     /// <exception cref="BadVersionException">All of 200 attempts met a conflict. The value is unchanged.</exception>
-    public static async Task<T> UpdateJsonAsync<T>(
+    public static Task<T> UpdateJsonAsync<T>(
         this IGrainKeeperClient client,
         string path,
         Func<T?, T> update,
         JsonTypeInfo<T> typeInfo,
-        CancellationToken cancellationToken = default)
+        CancellationToken cancellationToken = default) =>
+        UpdateAsync(client, path, update, new(typeInfo), cancellationToken);
+
+    /// <summary>Reads a node's value. Throws if the node is missing, or has no JSON of this type.</summary>
+    [RequiresUnreferencedCode(Reflection), RequiresDynamicCode(Reflection)]
+    public static Task<T> GetJsonAsync<T>(
+        this IGrainKeeperClient client, string path, CancellationToken cancellationToken = default) =>
+        GetAsync(client, path, DefaultJson.Of<T>(), cancellationToken);
+
+    /// <summary>Reads a node's value. Returns the type's default if the node is missing or empty.</summary>
+    [RequiresUnreferencedCode(Reflection), RequiresDynamicCode(Reflection)]
+    public static Task<T?> GetJsonOrDefaultAsync<T>(
+        this IGrainKeeperClient client, string path, CancellationToken cancellationToken = default) =>
+        GetOrDefaultAsync(client, path, DefaultJson.Of<T>(), cancellationToken);
+
+    /// <summary>Replaces a node's value, or creates the node and its missing parents.</summary>
+    [RequiresUnreferencedCode(Reflection), RequiresDynamicCode(Reflection)]
+    public static Task<Stat> PutJsonAsync<T>(
+        this IGrainKeeperClient client, string path, T value, CancellationToken cancellationToken = default) =>
+        client.PutDataAsync(path, DefaultJson.Of<T>().Encode(path, value), cancellationToken);
+
+    /// <summary>Stores and returns a function of a node's value, or of the default. Repeats on conflicts.</summary>
+    [RequiresUnreferencedCode(Reflection), RequiresDynamicCode(Reflection)]
+    public static Task<T> UpdateJsonAsync<T>(
+        this IGrainKeeperClient client,
+        string path,
+        Func<T?, T> update,
+        CancellationToken cancellationToken = default) =>
+        UpdateAsync(client, path, update, DefaultJson.Of<T>(), cancellationToken);
+
+    private static async Task<T> GetAsync<T>(
+        IGrainKeeperClient client, string path, JsonFormat<T> format, CancellationToken token) =>
+        format.Decode(path, (await client.GetDataAsync(path, token).OnPool()).Data.Span)
+        ?? throw new JsonException($"{path} contains null: read it with GetJsonOrDefaultAsync");
+
+    private static async Task<T?> GetOrDefaultAsync<T>(
+        IGrainKeeperClient client, string path, JsonFormat<T> format, CancellationToken token) =>
+        ParseOrDefault(await FindAsync(client, path, null, token).OnPool(), path, format);
+
+    private static async Task<T> UpdateAsync<T>(
+        IGrainKeeperClient client,
+        string path,
+        Func<T?, T> update,
+        JsonFormat<T> format,
+        CancellationToken cancellationToken)
     {
         var caller = CallerScheduler.Capture();
         for (var attempt = 1; attempt <= MaxAttempts; attempt++)
         {
             var node = await FindAsync(client, path, ReadConsistency.Linearizable, cancellationToken).OnPool();
-            var value = ParseOrDefault(node, path, typeInfo);
+            var value = ParseOrDefault(node, path, format);
             await caller.RunAsync(() =>
             {
                 value = update(value);
                 return Task.CompletedTask;
             }).OnPool();
-            var data = JsonSerializer.SerializeToUtf8Bytes(value!, typeInfo);
+            var data = format.Encode(path, value!);
             try
             {
                 Task write = node is null
@@ -86,38 +131,11 @@ public static class ClientJson
         }
 
         throw new BadVersionException(
-            $"{path} was changed during each of {MaxAttempts} attempts to update it: let its writers use a lock", path);
+            $"{path} was changed during each of {MaxAttempts} attempts to update it: let its writers use a lock", path)
+        {
+            IsTransient = true,
+        };
     }
-
-    /// <summary>Reads a node's value. Throws if the node is missing, or has no JSON of this type.</summary>
-    [RequiresUnreferencedCode(Reflection), RequiresDynamicCode(Reflection)]
-    public static Task<T> GetJsonAsync<T>(
-        this IGrainKeeperClient client, string path, CancellationToken cancellationToken = default) =>
-        client.GetJsonAsync(path, TypeOf<T>(), cancellationToken);
-
-    /// <summary>Reads a node's value. Returns the type's default if the node is missing or empty.</summary>
-    [RequiresUnreferencedCode(Reflection), RequiresDynamicCode(Reflection)]
-    public static Task<T?> GetJsonOrDefaultAsync<T>(
-        this IGrainKeeperClient client, string path, CancellationToken cancellationToken = default) =>
-        client.GetJsonOrDefaultAsync(path, TypeOf<T>(), cancellationToken);
-
-    /// <summary>Replaces a node's value, or creates the node and its missing parents.</summary>
-    [RequiresUnreferencedCode(Reflection), RequiresDynamicCode(Reflection)]
-    public static Task<Stat> PutJsonAsync<T>(
-        this IGrainKeeperClient client, string path, T value, CancellationToken cancellationToken = default) =>
-        client.PutJsonAsync(path, value, TypeOf<T>(), cancellationToken);
-
-    /// <summary>Stores and returns a function of a node's value, or of the default. Repeats on conflicts.</summary>
-    [RequiresUnreferencedCode(Reflection), RequiresDynamicCode(Reflection)]
-    public static Task<T> UpdateJsonAsync<T>(
-        this IGrainKeeperClient client,
-        string path,
-        Func<T?, T> update,
-        CancellationToken cancellationToken = default) =>
-        client.UpdateJsonAsync(path, update, TypeOf<T>(), cancellationToken);
-
-    [RequiresUnreferencedCode(Reflection), RequiresDynamicCode(Reflection)]
-    internal static JsonTypeInfo<T> TypeOf<T>() => (JsonTypeInfo<T>)JsonSerializerOptions.Web.GetTypeInfo(typeof(T));
 
     private static async Task<NodeData?> FindAsync(
         IGrainKeeperClient client, string path, ReadConsistency? consistency, CancellationToken token)
@@ -132,20 +150,6 @@ public static class ClientJson
         }
     }
 
-    private static T? ParseOrDefault<T>(NodeData? node, string path, JsonTypeInfo<T> typeInfo) =>
-        node is { Data.IsEmpty: false } ? Parse(node, path, typeInfo) : default;
-
-    private static T? Parse<T>(NodeData node, string path, JsonTypeInfo<T> typeInfo)
-    {
-        try
-        {
-            // A file that was uploaded from Windows may begin with a byte order mark.
-            var json = node.Data.Span;
-            return JsonSerializer.Deserialize(json is [0xEF, 0xBB, 0xBF, .. var rest] ? rest : json, typeInfo);
-        }
-        catch (JsonException e)
-        {
-            throw new JsonException($"{path} does not contain {typeof(T).Name} as JSON: {e.Message}", e);
-        }
-    }
+    private static T? ParseOrDefault<T>(NodeData? node, string path, JsonFormat<T> format) =>
+        node is { Data.IsEmpty: false } ? format.Decode(path, node.Data.Span) : default;
 }

@@ -1,7 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Text;
-using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
+using GrainKeeper.Client.Json;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 
@@ -29,12 +29,12 @@ public abstract record TreeOperation
     /// <summary>Creates a node that holds JSON.</summary>
     public static Create CreateJson<T>(
         string path, T value, JsonTypeInfo<T> typeInfo, CreateMode mode = CreateMode.Persistent) =>
-        new(path, JsonSerializer.SerializeToUtf8Bytes(value, typeInfo), mode);
+        new(path, new JsonFormat<T>(typeInfo).Encode(path, value), mode);
 
     /// <summary>Creates a node that holds JSON.</summary>
     [RequiresUnreferencedCode(ClientJson.Reflection), RequiresDynamicCode(ClientJson.Reflection)]
     public static Create CreateJson<T>(string path, T value, CreateMode mode = CreateMode.Persistent) =>
-        CreateJson(path, value, ClientJson.TypeOf<T>(), mode);
+        new(path, DefaultJson.Of<T>().Encode(path, value), mode);
 
     /// <summary>Replaces a node's data by a text. The version −1 matches any.</summary>
     public static SetData SetText(string path, string text, int version = -1) =>
@@ -42,12 +42,12 @@ public abstract record TreeOperation
 
     /// <summary>Replaces a node's data by JSON. The version −1 matches any.</summary>
     public static SetData SetJson<T>(string path, T value, JsonTypeInfo<T> typeInfo, int version = -1) =>
-        new(path, JsonSerializer.SerializeToUtf8Bytes(value, typeInfo), version);
+        new(path, new JsonFormat<T>(typeInfo).Encode(path, value), version);
 
     /// <summary>Replaces a node's data by JSON. The version −1 matches any.</summary>
     [RequiresUnreferencedCode(ClientJson.Reflection), RequiresDynamicCode(ClientJson.Reflection)]
     public static SetData SetJson<T>(string path, T value, int version = -1) =>
-        SetJson(path, value, ClientJson.TypeOf<T>(), version);
+        new(path, DefaultJson.Of<T>().Encode(path, value), version);
 
     /// <summary>Creates a node.</summary>
     /// <param name="Path">Its path.</param>
