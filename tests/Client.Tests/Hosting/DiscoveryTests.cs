@@ -4,6 +4,8 @@ using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Tests.Recipes;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Hosting;
+using Microsoft.AspNetCore.Hosting.Server;
+using Microsoft.AspNetCore.Hosting.Server.Features;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
 using Microsoft.Extensions.Configuration;
@@ -104,6 +106,59 @@ public sealed class DiscoveryTests : RecipeTest
         Assert.False(await SoonAsync(seenEarly.Task));
         await Eventually.Is(() => TokenOfGrainKeeper(first).HasChanged, "the change");
         Assert.Equal("http://127.0.0.1:2/", await FindAsync(caller, "http://orders"));
+    }
+
+    [Fact]
+    public async Task Callers_get_the_instances_in_different_orders()
+    {
+        string[] urls = [.. Enumerable.Range(10, 30).Select(port => $"http://127.0.0.1:{port}/")];
+        await StoreAsync(string.Join('\n', urls));
+        await using var one = await CallerAsync();
+        await using var two = await CallerAsync();
+
+        string[] lists = [await FindAsync(one, "http://orders"), await FindAsync(two, "http://orders")];
+
+        Assert.Distinct(lists);
+        Assert.All(lists, list => Assert.Equal(urls, list.Split(' ').Order(StringComparer.Ordinal)));
+    }
+
+    // No address is contacted: only several ports without TLS are asked for their protocol.
+    [Theory]
+    [InlineData("one:1", "https://a:1/ https://localhost:2/ https://[::1]:3/", "https://a:1/", null)]
+    [InlineData("one:1", "https://a:1/ https://b:1/", null, null)]
+    [InlineData("one:1", "https://a:1/ http://a:2/", null, null)]
+    [InlineData("one:1", "https://a:1/ https://a:2/", null, "spread over https://a:1/, https://a:2/")]
+    [InlineData("one:1", "https://a:1/ http://127.0.0.2:2/", null, "loopback addresses http://127.0.0.2:2/")]
+    [InlineData("127.0.0.1:1", "http://localhost:1/", null, null)]
+    public async Task Addresses_at_which_calls_may_fail_are_omitted_or_logged(
+        string servers, string urls, string? registered, string? warning)
+    {
+        using var log = new RecordingLoggerProvider();
+        var builder = WebApplication.CreateEmptyBuilder(new());
+        builder.WebHost.UseKestrelCore();
+        builder.Logging.AddProvider(log);
+        await using var site = builder.Build();
+        var feature = site.Services.GetRequiredService<IServer>().Features.Get<IServerAddressesFeature>()!;
+        Array.ForEach(urls.Split(' '), feature.Addresses.Add);
+        var client = await ConnectAsync(LoopbackReplica.Options(servers));
+
+        var found = await new HostAddresses(site.Services, client, "orders").FindAsync(new(), default);
+
+        Assert.Equal((registered ?? urls, warning is null ? 0 : 1), (string.Join(' ', found), log.Problems.Count));
+        Assert.All(log.Problems, line => Assert.Contains(warning!, line, StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public void Oversized_name_is_refused_with_a_short_message()
+    {
+        var (services, name) = (new ServiceCollection(), new string('a', 1_000_000));
+        Action[] calls =
+        [
+            () => services.AddGrainKeeperServiceInstance(name),
+            () => services.AddGrainKeeperServiceInstance("orders", o => o.NamedPorts[name] = 1),
+        ];
+
+        Assert.All(calls, call => Assert.InRange(Assert.Throws<ArgumentException>(call).Message.Length, 1, 200));
     }
 
     [Fact]

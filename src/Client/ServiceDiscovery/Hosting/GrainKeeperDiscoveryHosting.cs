@@ -57,7 +57,7 @@ public static class GrainKeeperDiscoveryHosting
         this IServiceCollection services, string service, Action<ServiceInstanceOptions> configure)
     {
         var name = NameOf(service) ?? throw new ArgumentException(
-            $"'{service}' is not a service name: use 1 to 63 letters, digits, '-' and '_'", nameof(service));
+            $"'{Clip(service)}' is not a service name: use 1 to 63 letters, digits, '-' and '_'", nameof(service));
         var options = new ServiceInstanceOptions();
         configure(options);
         options.Validate();
@@ -71,6 +71,9 @@ public static class GrainKeeperDiscoveryHosting
         && name.All(c => char.IsAsciiLetterOrDigit(c) || c is '-' or '_')
             ? name
             : null;
+
+    /// <summary>Shortens an invalid name for a message.</summary>
+    internal static string Clip(string name) => name.Length > 64 ? name[..64] + "…" : name;
 }
 
 /// <summary>How and when a host is registered as an instance of a service.</summary>
@@ -115,7 +118,8 @@ public sealed class ServiceInstanceOptions
 
         if (NamedPorts.Keys.FirstOrDefault(name => GrainKeeperDiscoveryHosting.NameOf(name) is null) is { } invalid)
         {
-            throw new ArgumentException($"'{invalid}' is not a port's name: use 1 to 63 letters, digits, '-' and '_'");
+            throw new ArgumentException($"'{GrainKeeperDiscoveryHosting.Clip(invalid)}' is not a port's name: "
+                + "use 1 to 63 letters, digits, '-' and '_'");
         }
     }
 }

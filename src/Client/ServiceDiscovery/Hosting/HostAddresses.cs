@@ -7,11 +7,12 @@ using Microsoft.AspNetCore.Hosting.Server.Features;
 using Microsoft.AspNetCore.Http;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Hosting;
 
 /// <summary>Finds the addresses under which a host registers itself. Its web server must have started.</summary>
-internal sealed class HostAddresses(IServiceProvider services, GrainKeeperClient client, string service)
+internal sealed partial class HostAddresses(IServiceProvider services, GrainKeeperClient client, string service)
 {
     private const int FrameHeaderSize = 9;
     private const byte SettingsFrame = 4;
@@ -19,6 +20,8 @@ internal sealed class HostAddresses(IServiceProvider services, GrainKeeperClient
     /// <summary>The first bytes of an HTTP/2 client: the preface, and an empty SETTINGS frame.</summary>
     private static readonly byte[] Http2Opening =
         [.. "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"u8, 0, 0, 0, SettingsFrame, 0, 0, 0, 0, 0];
+
+    private readonly ILogger _logger = services.GetRequiredService<ILogger<HostAddresses>>();
 
     public async Task<List<InstanceAddress>> FindAsync(ServiceInstanceOptions options, CancellationToken token)
     {
@@ -37,12 +40,35 @@ internal sealed class HostAddresses(IServiceProvider services, GrainKeeperClient
             usual = isHttp2.Contains(false) ? [.. usual.Except(plain.Where((_, i) => isHttp2[i]))] : usual;
         }
 
+        usual = options.Addresses is null ? [.. usual.GroupBy(url => url.Scheme).SelectMany(Choose)] : usual;
         return
         [
             .. usual.Select(url => new InstanceAddress(null, url)),
             .. options.NamedPorts.Concat(ConfiguredPorts())
                 .Join(urls, port => port.Value, url => url.Port, (port, url) => new InstanceAddress(port.Key, url)),
         ];
+    }
+
+    private static bool IsLoopback(string host) => IPAddress.TryParse(host, out var address)
+        ? IPAddress.IsLoopback(address)
+        : $".{host}".EndsWith(".localhost", StringComparison.OrdinalIgnoreCase);
+
+    /// <summary>Returns the addresses of one scheme that share its calls, and warns if calls may fail there.</summary>
+    private List<Uri> Choose(IEnumerable<Uri> urls)
+    {
+        var isLocal = urls.All(url => IsLoopback(url.Host));
+        var chosen = urls.Where(url => isLocal || !IsLoopback(url.Host)).ToList();
+        if (isLocal && !client.Session.Options.Servers.Servers.All(server => IsLoopback(server.Host)))
+        {
+            LogLoopback(service, chosen);
+        }
+
+        if (chosen.Exists(url => url.Port != chosen[0].Port))
+        {
+            LogSeveralPorts(service, chosen);
+        }
+
+        return chosen;
     }
 
     private IEnumerable<KeyValuePair<string, int>> ConfiguredPorts() =>
@@ -120,6 +146,14 @@ internal sealed class HostAddresses(IServiceProvider services, GrainKeeperClient
             .FirstOrDefault(a => a.AddressFamily == AddressFamily.InterNetwork && !IPAddress.IsLoopback(a))
             ?? IPAddress.Loopback;
     }
+
+    [LoggerMessage(1, LogLevel.Warning, "Service {Service} registers the loopback addresses {Urls}, which other "
+        + "machines cannot reach: listen on another address, or pass the addresses to AddGrainKeeperServiceInstance")]
+    private partial void LogLoopback(string service, List<Uri> urls);
+
+    [LoggerMessage(2, LogLevel.Warning, "Calls of service {Service} are spread over {Urls}. If a port has another "
+        + "purpose, list it in NamedPorts, or pass the addresses to AddGrainKeeperServiceInstance")]
+    private partial void LogSeveralPorts(string service, List<Uri> urls);
 }
 
 /// <summary>A line of an instance's node: <c>URL</c>, or <c>NAME=URL</c>, which version 0.5.0 ignores.</summary>

@@ -24,7 +24,9 @@ internal sealed class InstanceEndpointProvider(Func<ServiceWatch> service, Servi
         // Of a query such as https+http://orders, the first scheme that has instances applies.
         var scheme = query.IncludedSchemes.FirstOrDefault(s => urls.Exists(url => url.Scheme == s));
         var allowsAll = !query.ToString()!.Contains("://", StringComparison.Ordinal);
-        foreach (var url in urls.Where(url => allowsAll || url.Scheme == scheme))
+
+        // Each new or idle caller begins its rotation at the same place of the list.
+        foreach (var url in urls.Where(url => allowsAll || url.Scheme == scheme).Shuffle())
         {
             if (ServiceEndpoint.TryParse(url.AbsoluteUri, out var endpoint))
             {
