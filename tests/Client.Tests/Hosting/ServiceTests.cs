@@ -7,6 +7,8 @@ using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Http;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Options;
 
 namespace GrainKeeper.Client.Tests.Hosting;
 
@@ -47,6 +49,7 @@ public sealed class ServiceTests : RecipeTest
         await ExpectAsync(hour: 2, completed: 1);
 
         slow.Minutes = 120;
+        one.Services.GetRequiredService<IOptions<HostOptions>>().Value.ShutdownTimeout = TimeSpan.FromSeconds(0.2);
         await one.StopAsync();
         await StatusAsync("Interrupted");
         slow.Minutes = 180;
@@ -56,6 +59,160 @@ public sealed class ServiceTests : RecipeTest
         slow.Minutes = (10_000 * 60) + 30;
         await ExpectAsync(hour: 10_000, completed: 1);
     }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Stopping_host_completes_its_run_and_starts_no_other(bool isConcurrent)
+    {
+        var clock = new SetClock();
+        using var one = await StartHourlyAsync(clock);
+        var options = one.Services.GetRequiredService<IOptions<HostOptions>>().Value;
+        (options.ServicesStopConcurrently, options.ShutdownTimeout) = (isConcurrent, TimeSpan.FromHours(1));
+        clock.Minutes = 60;
+        var run = await ExpectAsync(hour: 1, completed: null);
+
+        var stopping = one.StopAsync();
+        clock.Minutes = 120;
+        using var two = await StartHourlyAsync(clock, status: "Started");
+        Assert.False(run.Stop.IsCancellationRequested);
+        run.End.SetResult();
+        await SoonAsync(stopping);
+
+        Assert.NotEqual(run.Leadership, (await ExpectAsync(hour: 2, completed: 1)).Leadership);
+    }
+
+    [Fact]
+    public async Task Run_gets_no_more_time_than_the_stop_of_its_host()
+    {
+        var clock = new SetClock();
+        using var host = await StartHourlyAsync(clock);
+        host.Services.GetRequiredService<IOptions<HostOptions>>().Value.ShutdownTimeout = TimeSpan.Zero;
+        clock.Minutes = 60;
+        await ExpectAsync(hour: 1, completed: null);
+
+        var drain = host.Services.GetRequiredKeyedService<ScheduleRunner>("/schedules/a").DrainAsync(default);
+
+        Assert.IsType<TimeoutException>(drain.Exception?.InnerException);
+    }
+
+    [Fact]
+    public async Task Lost_leadership_cancels_a_run_while_its_host_waits_for_it()
+    {
+        var clock = new SetClock();
+        using var host = await StartHourlyAsync(clock);
+        host.Services.GetRequiredService<IOptions<HostOptions>>().Value.ShutdownTimeout = TimeSpan.FromHours(1);
+        clock.Minutes = 60;
+        var run = await ExpectAsync(hour: 1, completed: null);
+
+        var stopping = host.StopAsync();
+        await (await ConnectAsync()).DeleteAsync(run.Leadership.Holding.Path);
+
+        await SoonAsync(stopping);
+        Assert.True(run.Stop.IsCancellationRequested);
+    }
+
+    [Fact]
+    public async Task Schedule_keeps_the_data_of_a_program_in_its_node()
+    {
+        var (clock, client) = (new SetClock(), await ConnectAsync());
+        await client.CreateAsync("/schedules");
+        await client.CreateAsync("/schedules/a", "mine");
+        using var one = await StartHourlyAsync(clock, status: "mine");
+        await StatusAsync("Created", "/schedules/a/schedule-state");
+        clock.Minutes = 60;
+        (await ExpectAsync(hour: 1, completed: null)).End.SetResult();
+        await one.StopAsync();
+
+        clock.Minutes = 120;
+        using var two = await StartHourlyAsync(clock, status: "mine");
+
+        await ExpectAsync(hour: 2, completed: 1);
+        Assert.Equal("mine", await client.GetTextAsync("/schedules/a"));
+    }
+
+    [Fact]
+    public async Task Schedule_repeats_nothing_after_its_parent_was_deleted()
+    {
+        var clock = new SetClock();
+        using var host = await StartHourlyAsync(clock);
+        clock.Minutes = 60;
+        (await ExpectAsync(hour: 1, completed: null)).End.SetResult();
+        await StatusAsync(":\"Completed");
+
+        clock.Minutes = 59;
+        await (await ConnectAsync()).DeleteSubtreeAsync("/schedules");
+        await StatusAsync("\"Last\":\"2030-01-01T01:00:00");
+        clock.Minutes = 120;
+
+        await ExpectAsync(hour: 2, completed: 1);
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Result_that_was_refused_is_stored_in_the_next_leadership()
+    {
+        var (clock, client) = (new SetClock(), await ConnectAsync());
+        using var host = await StartHourlyAsync(clock);
+        clock.Minutes = 60;
+        var run = await ExpectAsync(hour: 1, completed: null);
+
+        await client.SetDataAsync("/schedules/a", await client.GetTextAsync("/schedules/a"));
+        run.End.SetResult();
+        clock.Minutes = 120;
+
+        await ExpectAsync(hour: 2, completed: 1);
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Full_quota_delays_an_occurrence_and_loses_no_result()
+    {
+        await using var silo = await TestSilo.StartNewAsync(
+            change: c => c with { Servers = [c.Servers[0]], Replica = c.Replica with { EnforceQuota = true } });
+        await using var client = await GrainKeeperClient.ConnectAsync(silo.ClientOptions);
+        using var log = new RecordingLoggerProvider();
+        var clock = new SetClock();
+        using var host = await StartAsync(s => s.AddSingleton<IGrainKeeperClient>(client)
+            .AddSingleton<ILoggerProvider>(log).AddSingleton<TimeProvider>(clock)
+            .AddScheduledService<Work>("a", "0 * * * *"));
+        await Eventually.Is(async () => (await client.ExistsAsync("/schedules/a"))?.DataLength > 0, "the schedule");
+        await client.CreateAsync("/schedules/a/backlog", new byte[500_000]);
+        Task LimitAsync(string bytes) =>
+            Gk.RunAsync(silo.Address("--auth", TestSilo.Administrator, "setquota", "/schedules", "-B", bytes));
+
+        await LimitAsync("1");
+        clock.Minutes = 60;
+        await Eventually.Is(() => log.Contains("the schedule waits"), "the warning");
+        Assert.False(_started.Reader.TryPeek(out _));
+        await LimitAsync("1000000");
+        var run = await ExpectAsync(hour: 1, completed: null);
+        await LimitAsync("1");
+        run.End.SetResult();
+        clock.Minutes = 120;
+
+        await ExpectAsync(hour: 2, completed: 1);
+        Assert.Contains("quota", Assert.Single(log.Problems), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Oversized_cron_expression_is_refused()
+    {
+        static string Minutes(int count) => string.Join(',', Enumerable.Repeat(1, count)) + " * * * * ";
+
+        Assert.Equal(Midnight.AddMinutes(1), new CronSchedule(Minutes(2_044), new()).After(Midnight));
+        Assert.Equal(
+            "the cron expression has 1000008 characters, and the limit is 4096: use ranges or steps",
+            Assert.Throws<FormatException>(() => new CronSchedule(Minutes(500_000), new())).Message);
+    }
+
+    // The first day is a Tuesday.
+    [Theory]
+    [InlineData("0 0 * * 0", 5)]
+    [InlineData("0 0 * * 7", 5)]
+    [InlineData("0 0 1,15 * FRI", 31)]
+    public void Days_follow_the_documented_dialect(string cron, int days) =>
+        Assert.Equal(Midnight.AddDays(days), new CronSchedule(cron, new()).After(Midnight));
 
     [Fact]
     public async Task Occurrence_that_is_later_than_the_limit_is_skipped()
@@ -244,19 +401,20 @@ public sealed class ServiceTests : RecipeTest
         return host;
     }
 
-    private async Task<IHost> StartHourlyAsync(TimeProvider clock, ScheduleOptions? options = null)
+    private async Task<IHost> StartHourlyAsync(
+        TimeProvider clock, ScheduleOptions? options = null, string status = "Created")
     {
         var host = await StartAsync(s => s.AddSingleton(clock).AddScheduledService<Work>("a", "0 * * * *", options));
-        await StatusAsync("Created");
+        await StatusAsync(status);
         return host;
     }
 
-    private async Task StatusAsync(string status)
+    private async Task StatusAsync(string status, string node = "/schedules/a")
     {
         var client = await ConnectAsync();
         await Eventually.Is(
-            async () => await client.ExistsAsync("/schedules/a") is not null
-                && (await client.GetTextAsync("/schedules/a")).Contains(status, StringComparison.Ordinal),
+            async () => await client.ExistsAsync(node) is not null
+                && (await client.GetTextAsync(node)).Contains(status, StringComparison.Ordinal),
             status);
     }
 

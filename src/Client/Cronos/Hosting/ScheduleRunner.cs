@@ -1,66 +1,135 @@
-using System.Text.Json;
-using System.Text.Json.Serialization;
-using GrainKeeper.Client.Errors;
+using System.Diagnostics;
 using GrainKeeper.Client.Recipes;
-using GrainKeeper.Core.Jute;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Options;
 
 namespace GrainKeeper.Client.Hosting;
 
 /// <summary>
-/// Runs a schedule during one leadership. An occurrence starts only after a conditional write has advanced the stored
+/// Runs a schedule while its host leads. An occurrence starts only after a conditional write has advanced the stored
 /// time to it. That time never decreases, so neither wrong clocks nor a replaced leader can start it again.
 /// </summary>
 internal sealed partial class ScheduleRunner(
-    IServiceProvider services, Type service, CronSchedule schedule, string path, Holding leadership)
+    IServiceProvider services, Type service, CronSchedule schedule, string path)
 {
     /// <summary>Limits each wait, so that a change of the clock is noticed.</summary>
     private static readonly TimeSpan MaxWait = TimeSpan.FromSeconds(1);
 
-    private readonly IGrainKeeperClient _client = services.GetClient();
+    /// <summary>A stored time that is further ahead shows a wrong clock.</summary>
+    private static readonly TimeSpan MaxSkew = TimeSpan.FromMinutes(1);
+
+    /// <summary>The time that a run gets from a host whose stop has no limit.</summary>
+    private static readonly TimeSpan DefaultDrainTime = TimeSpan.FromSeconds(15);
+
     private readonly TimeProvider _clock = services.GetService<TimeProvider>() ?? TimeProvider.System;
     private readonly ILogger _logger = services.GetRequiredService<ILogger<ScheduleRunner>>();
-    private int _version;
+    private readonly Lock _stop = new();
 
-    public async Task RunAsync(CancellationToken end)
+    /// <summary>When the host began to stop. No occurrence starts afterwards.</summary>
+    private long? _stoppingSince;
+
+    /// <summary>Ends when the result of the present occurrence is stored, or the leadership has ended.</summary>
+    private Task _occurrence = Task.CompletedTask;
+
+    /// <summary>The state after this host's last run, which an outage may have kept from the servers.</summary>
+    private ScheduleState? _lastRun;
+
+    public async Task RunAsync(Holding leadership, CancellationToken end)
     {
-        var state = await LoadAsync(end).ConfigureAwait(false);
+        // The host stops its services one by one, so all schedules count from the beginning of its stop.
+        using var stopping = services.GetService<IHostApplicationLifetime>()?.ApplicationStopping
+            .Register(() => BeginStop());
+        var store = new ScheduleStore(services.GetClient(), path, leadership, _logger);
+        var state = await LoadAsync(store, end).ConfigureAwait(false);
         while (true)
         {
             var (first, now) = (schedule.After(state.SettledUntil), _clock.GetUtcNow());
-            if (first > now)
+            if (first > now || TryBeginOccurrence() is not { } occurrence)
             {
                 var wait = TimeSpan.FromMilliseconds(Math.Ceiling((first - now).TotalMilliseconds));
-                await Task.Delay(wait < MaxWait ? wait : MaxWait, _clock, end).ConfigureAwait(false);
+                await Task.Delay(first > now && wait < MaxWait ? wait : MaxWait, _clock, end).ConfigureAwait(false);
                 continue;
             }
 
-            var due = schedule.Latest(first, now);
-            var isLate = now - due > schedule.Options.MaxDelay;
-            state = state with { Last = due, Status = isLate ? OccurrenceStatus.Skipped : OccurrenceStatus.Started };
-            await StoreAsync(state, end).ConfigureAwait(false);
-            if (isLate || due > first)
+            try
             {
-                LogSkipped(path, first, isLate ? schedule.After(due) : due);
-            }
+                var due = schedule.Latest(first, now);
+                var isLate = now - due > schedule.Options.MaxDelay;
+                var status = isLate ? OccurrenceStatus.Skipped : OccurrenceStatus.Started;
+                var next = state with { Last = due, Status = status };
+                if (!await store.TryWriteAsync(WithPlan(next), end).ConfigureAwait(false))
+                {
+                    occurrence.SetResult();
+                    await Task.Delay(MaxWait, _clock, end).ConfigureAwait(false);
+                    continue;
+                }
 
-            if (!isLate)
+                state = next;
+                if (isLate || due > first)
+                {
+                    LogSkipped(path, first, isLate ? schedule.After(due) : due);
+                }
+
+                if (!isLate)
+                {
+                    _lastRun = state;
+                    _lastRun = state = await TryRunAsync(new(due, state.LastCompleted), leadership, end)
+                        .ConfigureAwait(false) ? state.AsCompleted() : state with { Status = OccurrenceStatus.Failed };
+                    await StoreAsync(store, state, leadership.Lost, end).ConfigureAwait(false);
+                }
+            }
+            finally
             {
-                state = await TryRunAsync(new ScheduledOccurrence(due, state.LastCompleted), end).ConfigureAwait(false)
-                    ? new ScheduleState(due, OccurrenceStatus.Completed, due)
-                    : state with { Status = OccurrenceStatus.Failed };
-                await StoreAsync(state, leadership.Lost).ConfigureAwait(false);
+                occurrence.TrySetResult();
             }
         }
     }
 
-    private async Task<ScheduleState> LoadAsync(CancellationToken end)
+    /// <summary>Waits for a running occurrence, until the host has used half of the time for its stop.</summary>
+    /// <exception cref="TimeoutException">It still runs.</exception>
+    public Task DrainAsync(CancellationToken token)
     {
-        var node = await _client.GetDataAsync(path, null, ReadConsistency.Linearizable, end).ConfigureAwait(false);
-        _version = node.Stat.Version;
-        var state = Parse(node) ?? new ScheduleState(_clock.GetUtcNow(), OccurrenceStatus.Created, null);
+        var limit = FindShutdownTimeout();
+        var left = (limit >= TimeSpan.Zero ? limit.Value / 2 : DefaultDrainTime) - BeginStop();
+        return _occurrence.WaitAsync(left > TimeSpan.Zero ? left : TimeSpan.Zero, token);
+    }
+
+    // A reference to the package of HostOptions would force its version, and its many dependencies, on every program.
+    private TimeSpan? FindShutdownTimeout() =>
+        Type.GetType("Microsoft.Extensions.Hosting.HostOptions, Microsoft.Extensions.Hosting") is { } type
+        && services.GetService(typeof(IOptions<>).MakeGenericType(type)) is IOptions<object> options
+            ? type.GetProperty("ShutdownTimeout")?.GetValue(options.Value) as TimeSpan?
+            : null;
+
+    /// <returns>The time since the first call.</returns>
+    private TimeSpan BeginStop()
+    {
+        lock (_stop)
+        {
+            return Stopwatch.GetElapsedTime(_stoppingSince ??= Stopwatch.GetTimestamp());
+        }
+    }
+
+    private TaskCompletionSource? TryBeginOccurrence()
+    {
+        lock (_stop)
+        {
+            if (_stoppingSince is not null)
+            {
+                return null;
+            }
+
+            var occurrence = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+            _occurrence = occurrence.Task;
+            return occurrence;
+        }
+    }
+
+    private async Task<ScheduleState> LoadAsync(ScheduleStore store, CancellationToken end)
+    {
+        var state = WithLastRun(await store.ReadAsync(_clock, end).ConfigureAwait(false));
         if (state.Status == OccurrenceStatus.Started)
         {
             LogInterrupted(path, state.Last);
@@ -73,49 +142,46 @@ internal sealed partial class ScheduleRunner(
             LogChanged(path, schedule.Definition, schedule.After(state.SettledUntil));
         }
 
-        if (state.Last - _clock.GetUtcNow() > TimeSpan.FromMinutes(1))
+        if (state.Last - _clock.GetUtcNow() > MaxSkew)
         {
             LogAhead(path, state.Last);
         }
 
-        await StoreAsync(state, end).ConfigureAwait(false);
+        await StoreAsync(store, state, end, end).ConfigureAwait(false);
         return state;
     }
 
-    private ScheduleState? Parse(NodeData node)
+    /// <summary>Adds what this host knows to a stored state, or to that of a new schedule.</summary>
+    private ScheduleState WithLastRun(ScheduleState? stored)
     {
-        try
+        if (stored is not null)
         {
-            var json = node.Data.Span;
-            return json.IsEmpty ? null : JsonSerializer.Deserialize(json, ScheduleJson.Default.ScheduleState);
+            return _lastRun is { Status: OccurrenceStatus.Completed } && stored.Last == _lastRun.Last
+                && stored.Status is OccurrenceStatus.Started or OccurrenceStatus.Interrupted
+                ? stored with { Status = OccurrenceStatus.Completed, LastCompleted = stored.Last }
+                : stored;
         }
-        catch (JsonException)
+
+        // Other hosts may have run occurrences until now. Deleting the node must still undo a wrong clock.
+        var now = _clock.GetUtcNow();
+        var known = _lastRun?.Last - now <= MaxSkew ? _lastRun : null;
+        return new(known?.Last > now ? known.Last : now, OccurrenceStatus.Created, known?.LastCompleted);
+    }
+
+    private ScheduleState WithPlan(ScheduleState state) =>
+        state with { Schedule = schedule.Definition, Next = schedule.After(state.SettledUntil) };
+
+    // The host keeps its leadership while it waits, because another leader would not know the result of the run.
+    private async Task StoreAsync(
+        ScheduleStore store, ScheduleState state, CancellationToken endsWrite, CancellationToken endsWait)
+    {
+        while (!await store.TryWriteAsync(WithPlan(state), endsWrite).ConfigureAwait(false))
         {
-            LogInvalid(path);
-            return null;
+            await Task.Delay(MaxWait, _clock, endsWait).ConfigureAwait(false);
         }
     }
 
-    private async Task StoreAsync(ScheduleState state, CancellationToken end)
-    {
-        end.ThrowIfCancellationRequested();
-        state = state with { Schedule = schedule.Definition, Next = schedule.After(state.SettledUntil) };
-        var json = JsonSerializer.SerializeToUtf8Bytes(state, ScheduleJson.Default.ScheduleState);
-        TreeOperation[] operations =
-            [new TreeOperation.Check(leadership.Path, -1), new TreeOperation.SetData(path, json, _version++)];
-        if (await _client.MultiAsync(operations, end).ConfigureAwait(false) is { Succeeded: false } result)
-        {
-            var error = result.Results[result.FailedAt].Error;
-            if (error is ErrorCode.NoNode or ErrorCode.BadVersion)
-            {
-                throw new LockLostException($"the schedule {path} has another leader, or was changed");
-            }
-
-            throw GrainKeeperException.Of(error, "setData", path);
-        }
-    }
-
-    private async Task<bool> TryRunAsync(ScheduledOccurrence occurrence, CancellationToken end)
+    private async Task<bool> TryRunAsync(ScheduledOccurrence occurrence, Holding leadership, CancellationToken end)
     {
         leadership.Lost.ThrowIfCancellationRequested();
         try
@@ -146,41 +212,6 @@ internal sealed partial class ScheduleRunner(
     [LoggerMessage(4, LogLevel.Warning, "{Path}: nothing runs before {Time:u}; check the clocks, or delete the node")]
     private partial void LogAhead(string path, DateTimeOffset time);
 
-    [LoggerMessage(5, LogLevel.Warning, "{Path} contains invalid data; the schedule starts again from now")]
-    private partial void LogInvalid(string path);
-
     [LoggerMessage(6, LogLevel.Information, "{Path}: the schedule has changed to {Schedule}; it begins at {Next:u}")]
     private partial void LogChanged(string path, string schedule, DateTimeOffset next);
 }
-
-/// <summary>The data of a schedule's node.</summary>
-/// <param name="Last">No occurrence up to this time may start.</param>
-/// <param name="Status">The result of the last occurrence.</param>
-/// <param name="LastCompleted">See <see cref="ScheduledOccurrence.LastCompleted"/>.</param>
-internal sealed record ScheduleState(DateTimeOffset Last, OccurrenceStatus Status, DateTimeOffset? LastCompleted)
-{
-    /// <summary>The <see cref="CronSchedule.Definition"/> of the last leader.</summary>
-    public string? Schedule { get; init; }
-
-    /// <summary>The occurrence that this leader planned to run next.</summary>
-    public DateTimeOffset? Next { get; init; }
-
-    /// <summary>After a change of the schedule: its occurrences up to this time do not count.</summary>
-    public DateTimeOffset? ValidAfter { get; init; }
-
-    internal DateTimeOffset SettledUntil => ValidAfter > Last ? ValidAfter.Value : Last;
-}
-
-internal enum OccurrenceStatus
-{
-    Created,
-    Skipped,
-    Started,
-    Completed,
-    Failed,
-    Interrupted,
-}
-
-[JsonSourceGenerationOptions(UseStringEnumConverter = true, RespectRequiredConstructorParameters = true)]
-[JsonSerializable(typeof(ScheduleState))]
-internal sealed partial class ScheduleJson : JsonSerializerContext;

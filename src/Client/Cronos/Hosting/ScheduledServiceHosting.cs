@@ -14,12 +14,18 @@ public static class ScheduledServiceHosting
     /// <see cref="ScheduledOccurrence"/> and the <see cref="ServiceLeadership"/>. An occurrence starts at most once in
     /// the cluster, so a failed or interrupted one is not repeated. Of several missed ones, only the latest runs.
     /// </summary>
-    /// <typeparam name="TService">The service. Its token is cancelled when the leadership is lost.</typeparam>
+    /// <typeparam name="TService">
+    /// The service. Its token is cancelled when the leadership is lost, or when a stopping host has used half of its
+    /// <c>HostOptions.ShutdownTimeout</c>.
+    /// </typeparam>
     /// <param name="services">The host's services, with a GrainKeeper client.</param>
     /// <param name="name">Any text. All instances with this name share the node <c>/schedules/NAME</c>.</param>
-    /// <param name="cron">A cron expression of five fields, or of six with the seconds first.</param>
+    /// <param name="cron">
+    /// A cron expression of five fields, or of six with the seconds first. Sunday is 0 or 7. A day must match both the
+    /// day of the month and the weekday.
+    /// </param>
     /// <param name="options">The time zone and the policy for missed occurrences; null for the defaults.</param>
-    /// <exception cref="FormatException">The expression is invalid, or never occurs.</exception>
+    /// <exception cref="FormatException">The expression is invalid, never occurs, or exceeds 4,096 characters.</exception>
     public static IServiceCollection AddScheduledService<TService>(
         this IServiceCollection services, string name, string cron, ScheduleOptions? options = null)
         where TService : BackgroundService
@@ -28,8 +34,11 @@ public static class ScheduledServiceHosting
         var path = $"/schedules/{RecipeName.Of(name)}";
         services.TryAddScoped<TService>();
         services.AddScopeValue<ScheduledOccurrence>();
-        return services.AddLeaderWork($"{path}/leader", (provider, leadership, end) =>
-            new ScheduleRunner(provider, typeof(TService), schedule, path, leadership).RunAsync(end));
+        services.TryAddKeyedSingleton(path, (host, _) => new ScheduleRunner(host, typeof(TService), schedule, path));
+        return services.AddLeaderWork(
+            $"{path}/leader",
+            (host, leadership, end) => host.GetRequiredKeyedService<ScheduleRunner>(path).RunAsync(leadership, end),
+            (host, token) => host.GetRequiredKeyedService<ScheduleRunner>(path).DrainAsync(token));
     }
 }
 
@@ -47,18 +56,27 @@ public sealed record ScheduleOptions
 /// <param name="Time">Its scheduled time.</param>
 /// <param name="LastCompleted">
 /// The time of the last occurrence that is known to have completed; null if none has. A service can use it to do the
-/// work of missed, failed and interrupted ones.
+/// work of missed, failed and interrupted ones. Those may have done some or all of their work.
 /// </param>
 public sealed record ScheduledOccurrence(DateTimeOffset Time, DateTimeOffset? LastCompleted);
 
 /// <summary>Computes the occurrences of a cron expression.</summary>
 internal sealed class CronSchedule
 {
+    /// <summary>Cronos parses lists recursively. Listing all values takes under 600 characters.</summary>
+    private const int MaxLength = 4_096;
+
     private readonly CronExpression _expression;
 
     public CronSchedule(string cron, ScheduleOptions options)
     {
         ArgumentNullException.ThrowIfNull(cron);
+        if (cron.Length > MaxLength)
+        {
+            throw new FormatException(
+                $"the cron expression has {cron.Length} characters, and the limit is {MaxLength}: use ranges or steps");
+        }
+
         ArgumentOutOfRangeException.ThrowIfLessThan(
             options.MaxDelay ?? TimeSpan.MaxValue, TimeSpan.FromSeconds(1), nameof(options.MaxDelay));
         var fields = cron.Split(default(char[]), StringSplitOptions.RemoveEmptyEntries);

@@ -34,9 +34,10 @@ public static class LeaderServiceHosting
         });
     }
 
-    /// <summary>Runs work whenever this instance leads an election.</summary>
+    /// <summary>Runs work whenever this instance leads. A clean stop awaits the drain, then cancels it.</summary>
     internal static IServiceCollection AddLeaderWork(
-        this IServiceCollection services, string path, Func<IServiceProvider, Holding, CancellationToken, Task> lead)
+        this IServiceCollection services, string path, Func<IServiceProvider, Holding, CancellationToken, Task> lead,
+        Func<IServiceProvider, CancellationToken, Task>? drain = null)
     {
         if (services.Any(s => s.ServiceType == typeof(Candidate) && Equals(s.ServiceKey, path)))
         {
@@ -45,7 +46,9 @@ public static class LeaderServiceHosting
 
         services.AddScopeValue<ServiceLeadership>();
         services.AddKeyedSingleton(path, (provider, _) => new Candidate(
-            new LeaderElection(provider.GetClient(), path), (leadership, end) => lead(provider, leadership, end)));
+            new LeaderElection(provider.GetClient(), path),
+            (leadership, end) => lead(provider, leadership, end),
+            token => drain?.Invoke(provider, token) ?? Task.CompletedTask));
         return services.AddSingleton<IHostedService>(provider => provider.GetRequiredKeyedService<Candidate>(path));
     }
 
@@ -116,9 +119,20 @@ public static class LeaderServiceHosting
         return scope;
     }
 
-    private sealed class Candidate(LeaderElection election, Func<Holding, CancellationToken, Task> lead)
+    private sealed class Candidate(
+        LeaderElection election, Func<Holding, CancellationToken, Task> lead, Func<CancellationToken, Task> drain)
         : BackgroundService
     {
+        public override async Task StopAsync(CancellationToken cancellationToken)
+        {
+            if (ExecuteTask is { IsCompleted: false })
+            {
+                await drain(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            }
+
+            await base.StopAsync(cancellationToken).ConfigureAwait(false);
+        }
+
         protected override Task ExecuteAsync(CancellationToken stoppingToken) => election.RunAsync(
             Encoding.UTF8.GetBytes($"{Environment.MachineName}-{Environment.ProcessId}"), lead, stoppingToken);
     }
