@@ -127,7 +127,7 @@ internal sealed partial class ShellAssignments(IReadOnlyDictionary<string, strin
             }
             else if (Take(Substitution()).Success)
             {
-                word.Append(Unknown);
+                word.Append(Unknown[0]);
             }
             else
             {

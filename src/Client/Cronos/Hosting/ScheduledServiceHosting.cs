@@ -25,7 +25,7 @@ public static class ScheduledServiceHosting
     /// day of the month and the weekday.
     /// </param>
     /// <param name="options">The time zone and the policy for missed occurrences; null for the defaults.</param>
-    /// <exception cref="FormatException">The expression is invalid, never occurs, or exceeds 4,096 characters.</exception>
+    /// <exception cref="FormatException">The expression is invalid, too long, or never occurs.</exception>
     public static IServiceCollection AddScheduledService<TService>(
         this IServiceCollection services, string name, string cron, ScheduleOptions? options = null)
         where TService : BackgroundService
