@@ -37,12 +37,12 @@ needs() { PATH=$PATH:/usr/sbin command -v "$1" >/dev/null || refuse "This part n
 long_tests() {
   local release program=src/Silo/bin/Release/net10.0/GrainKeeper.Silo
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  for release in a8e6667b 4f6844a; do
+  for release in bc5ffb78 4f6844a; do
     mkdir "$earlier/$release"
     git archive $release | tar -x -C "$earlier/$release" || refuse "$release is missing: run git fetch --unshallow"
     CI=true built "$earlier/$release/src/Silo"
   done
-  export GRAINKEEPER_EARLIER=$earlier/a8e6667b/$program GRAINKEEPER_FIRST=$earlier/4f6844a/$program
+  export GRAINKEEPER_EARLIER=$earlier/bc5ffb78/$program GRAINKEEPER_FIRST=$earlier/4f6844a/$program
   CheckTrimming=true ./test --all
 }
 

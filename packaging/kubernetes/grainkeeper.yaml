@@ -120,7 +120,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: "grainkeeper" }
       containers:
         - name: grainkeeper
-          image: grainkeeper:0.6.0
+          image: grainkeeper:0.7.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
