@@ -10,6 +10,7 @@ using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Lab.World;
@@ -41,6 +42,7 @@ internal sealed class LoopbackReplica : ReplicaHarness, IServerDialer
         {
             Zab = new ZabOptions { RecentTxns = recentTxns },
             TickTime = 200, MinSessionTimeout = 400, MaxSessionTimeout = 60_000, ContainerCheckInterval = 100, Secret = "0123456789abcdef"u8.ToArray(),
+            EnforceQuota = true,
             ReadOnlyMode = readOnlyMode,
             RequiredSchemes = requiredSchemes,
             SuperDigest = "super:UMWQSZT9uE/x1uugstnHyJ4Iix4=",
@@ -134,6 +136,20 @@ internal sealed class LoopbackReplica : ReplicaHarness, IServerDialer
             _off.ExceptWith(ports);
         }
     }
+
+    /// <summary>Advances both clocks in small steps. After a jump, the replica would postpone all expiry.</summary>
+    internal void Pass(TimeSpan time)
+    {
+        for (var step = TimeSpan.FromMilliseconds(50); time > TimeSpan.Zero; time -= step)
+        {
+            Ahead += step;
+            Clock.Advance(step);
+            Post(new ReplicaInput.Tick());
+        }
+    }
+
+    /// <summary>Reports how much more data the replica can store.</summary>
+    internal void LimitCapacity(AvailableCapacity left) => Post(new ReplicaInput.DataCapacityChanged(left));
 
     /// <summary>Makes the replica lose its leadership, as if the other servers were unreachable.</summary>
     internal void LoseQuorum() => Post(new ReplicaInput.Zab(new ZabInput.StepDown("the test says so")));

@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.Jute;
 /// </summary>
 /// <remarks>
 /// The sync has the path <c>create-if-free</c>. The record of a create follows, then the number of rivals at which it
-/// fails (int), and a text (buffer). Rivals are the siblings whose names contain that text, and end with ten digits.
+/// fails (int), and a text (buffer). Rivals are the lock's earlier entries whose names contain that text.
 /// </remarks>
 internal static class ConditionalCreate
 {

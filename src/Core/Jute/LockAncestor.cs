@@ -3,6 +3,7 @@ namespace GrainKeeper.Core.Jute;
 /// <summary>
 /// GrainKeeper extension: a persistent node that exists only as an ancestor of locks. The leader deletes it with the
 /// last container below it. Unlike a container, it becomes an ordinary node when its data or ACL is set.
+/// Only clients and servers of 0.6.0 need it; later ones use placeholders.
 /// </summary>
 internal static class LockAncestor
 {

@@ -157,6 +157,42 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
         return true;
     }
 
+    /// <summary>Visits the children of a node as they will be after all outstanding proposals.</summary>
+    /// <param name="parent">The node's path.</param>
+    /// <param name="visit">Receives each child's name and stored kind; false ends the enumeration.</param>
+    /// <returns>False if <paramref name="visit"/> has ended the enumeration.</returns>
+    public bool VisitChildren(ReadOnlySpan<byte> parent, Func<ReadOnlySpan<byte>, NodeKind, bool> visit)
+    {
+        var start = parent.Length == 1 ? 1 : parent.Length + 1;
+        Visited += _views.EnsureCapacity(0) / 10;
+        foreach (var (key, view) in _views)
+        {
+            var path = key.Span;
+            if (view.Exists && path.Length > start && path.StartsWith(parent)
+                && path.LastIndexOf((byte)'/') == start - 1 && !IsRemovedAfter(view.Number, path)
+                && !visit(path[start..], view.Kind))
+            {
+                return false;
+            }
+        }
+
+        if (tree().TryFind(parent, out var applied))
+        {
+            var changed = _views.GetAlternateLookup<ReadOnlySpan<byte>>();
+            foreach (var child in applied.Children)
+            {
+                Visited++;
+                if (!changed.ContainsKey(child.Path) && !IsRemovedAfter(0, child.Path)
+                    && !visit(child.Name, child.StoredKind))
+                {
+                    return false;
+                }
+            }
+        }
+
+        return true;
+    }
+
     /// <summary>Begins a multi. <see cref="RollBackMulti"/> can undo all later changes.</summary>
     public void BeginMulti()
     {
@@ -478,13 +514,16 @@ internal struct OutstandingNode
         Children,
         Pzxid);
 
+    /// <inheritdoc cref="Placeholder.IsUnwritten"/>
+    public readonly bool IsUnwritten => Placeholder.IsUnwritten(Kind, Lifetime, Stat);
+
     public static OutstandingNode Of(NodeRef node)
     {
         var stat = node.Stat;
         return new OutstandingNode
         {
             Exists = true,
-            Kind = node.Kind,
+            Kind = node.StoredKind,
             Czxid = stat.Czxid,
             Mzxid = stat.Mzxid,
             Pzxid = stat.Pzxid,
@@ -493,7 +532,7 @@ internal struct OutstandingNode
             AVersion = stat.AVersion,
             CVersion = node.InternalCVersion,
             Children = stat.NumChildren,
-            Lifetime = node.Kind == NodeKind.Ephemeral ? stat.EphemeralOwner : node.Ttl,
+            Lifetime = node.StoredLifetime,
             Mtime = stat.Mtime,
             DataLength = stat.DataLength,
             Acl = node.Acl,

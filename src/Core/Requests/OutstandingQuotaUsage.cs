@@ -11,6 +11,9 @@ namespace GrainKeeper.Core.Requests;
 /// <param name="seed">Seeds the hash function.</param>
 internal sealed class OutstandingQuotaUsage(Func<DataTree> tree, ulong seed)
 {
+    private const int MinReserveOfNodes = 32;
+    private const int MinReserveOfBytes = 16 * 1024;
+
     private readonly Dictionary<ReadOnlyMemory<byte>, QuotaUsage> _ahead = new(new ByteKeyComparer(seed));
     private readonly Deque<Change> _order = new();
     private int _inMulti = -1;
@@ -26,7 +29,15 @@ internal sealed class OutstandingQuotaUsage(Func<DataTree> tree, ulong seed)
     /// <param name="count">The additional nodes.</param>
     /// <param name="bytes">The additional bytes.</param>
     /// <param name="restorer">In a restore the client: limits that it may change are ignored. Otherwise null.</param>
-    public bool Exceeds(ReadOnlySpan<byte> path, int count, int bytes, Credentials? restorer = null)
+    /// <param name="usesReserve">Whether the change may exceed each limit by a tenth, or by a small minimum.</param>
+    public bool Exceeds(
+        ReadOnlySpan<byte> path, int count, int bytes, Credentials? restorer = null, bool usesReserve = false) =>
+        ExceedsAny(path, count == 0 ? null : count, bytes, restorer, usesReserve);
+
+    /// <summary>Whether a subtree that contains the path already has more nodes than its enforced limit.</summary>
+    public bool HasTooManyNodes(ReadOnlySpan<byte> path) => ExceedsAny(path, 0, 0, null, usesReserve: false);
+
+    private bool ExceedsAny(ReadOnlySpan<byte> path, int? count, int bytes, Credentials? restorer, bool usesReserve)
     {
         var book = tree().Quotas;
         var length = path.Length;
@@ -35,7 +46,14 @@ internal sealed class OutstandingQuotaUsage(Func<DataTree> tree, ulong seed)
             var top = path[..length];
             var limits = book.LimitsOf(top);
             _ahead.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(top, out var ahead);
-            if ((count != 0 && limits.CountHard > -1 && usage.Count + ahead.Count + count > limits.CountHard)
+            if (usesReserve)
+            {
+                ahead = ahead.Plus(
+                    -Math.Max(limits.CountHard / 10, MinReserveOfNodes),
+                    -Math.Max(limits.BytesHard / 10, MinReserveOfBytes));
+            }
+
+            if ((count is not null && limits.CountHard > -1 && usage.Count + ahead.Count + count > limits.CountHard)
                 || (bytes != 0 && limits.BytesHard > -1 && usage.Bytes + ahead.Bytes + bytes > limits.BytesHard))
             {
                 if (restorer is null || !AclChecker.Allows(book.AclOfLimits(top), Permissions.Write, restorer))

@@ -33,7 +33,7 @@ internal sealed partial class RequestPreparer
             case OpCode.SetData:
                 var setData = SetDataRequest.Read(ref reader);
                 var changed = PathAt(request.Body, start, setData.Path.Length);
-                return SetData(changed, setData, request.Who, writer, zxid, wall, request.Type == OpCode.SetData);
+                return SetData(changed, setData, request, writer, zxid, wall);
             case OpCode.SetAcl:
                 var setAcl = SetAclRequest.Read(ref reader);
                 return SetAcl(PathAt(request.Body, start, setAcl.Path.Length), setAcl, request.Who, writer, zxid);
@@ -59,7 +59,10 @@ internal sealed partial class RequestPreparer
     {
         // An atomic commit has no restore flags, because a leader of an earlier version may have to finish it.
         var restoreFlag = request.SessionId == 0 ? 0 : RestoreFlagOf(record);
-        var code = KindOf(type, (CreateMode)(record.Flags - restoreFlag), record.Ttl, out var kind, out var sequential);
+        var mode = (CreateMode)(record.Flags - restoreFlag);
+        var isPlaceholder = mode == Placeholder.Mode && request.Type == OpCode.Create2 && record.Data.IsEmpty;
+        var (kind, sequential) = (NodeKind.Ttl, false);
+        var code = isPlaceholder ? ErrorCode.Ok : KindOf(type, mode, record.Ttl, out kind, out sequential);
         if (code != ErrorCode.Ok)
         {
             return code;
@@ -131,9 +134,11 @@ internal sealed partial class RequestPreparer
             return ErrorCode.BadArguments;
         }
 
-        if (changes.TryGet(path.Span, out _))
+        if (changes.TryGet(path.Span, out var existing))
         {
-            return ErrorCode.NodeExists;
+            return mode == CreateMode.Persistent && request.Type != OpCode.Multi
+                ? RefuseExisting(path, existing, request.Who)
+                : ErrorCode.NodeExists;
         }
 
         if (rules.ListsTrees && !ensemble.CanAddTree && SystemPaths.IsTree(path.Span))
@@ -146,13 +151,15 @@ internal sealed partial class RequestPreparer
             return ErrorCode.NoChildrenForEphemerals;
         }
 
-        if (!isTemporary && ExceedsQuota(path.Span, 1, record.Data.Length, request.Who))
+        var coordinates = Coordinates(request, path.Span, mode);
+        if (!isTemporary && ExceedsQuota(path.Span, 1, record.Data.Length, request.Who, coordinates)
+            && !(coordinates && record.Data.IsEmpty && DrainsQueue(path.Span, kind, parent)))
         {
             return ErrorCode.QuotaExceeded;
         }
 
         var size = SizeOf(path.Span, record.Data.Length);
-        if (!dataCapacityTracker.TryReserve(size, passes: kind is NodeKind.Ephemeral or NodeKind.Container, size))
+        if (!dataCapacityTracker.TryReserve(size, coordinates || kind is NodeKind.Ephemeral or NodeKind.Container, size))
         {
             return ErrorCode.SystemError;
         }
@@ -160,7 +167,7 @@ internal sealed partial class RequestPreparer
         var lifetime = kind switch
         {
             NodeKind.Ephemeral => request.SessionId,
-            NodeKind.Ttl => record.Ttl,
+            NodeKind.Ttl => isPlaceholder ? Placeholder.LifetimeBelow(parent.AVersion) : record.Ttl,
             _ => 0,
         };
         parent.CVersion = restoreFlag == RestoreFlags.RaiseSequence
@@ -193,21 +200,6 @@ internal sealed partial class RequestPreparer
         changes.Put(path, node, created: true);
         NoteUsage(zxid, path.Span, 1, record.Data.Length);
         return ErrorCode.Ok;
-    }
-
-    /// <summary>Reads and evaluates the condition of a <see cref="ConditionalCreate"/>.</summary>
-    private bool HasRivals(ReadOnlyMemory<byte> path, Credentials caller, ref JuteReader condition)
-    {
-        const int Digits = 10;
-        var (left, text) = (condition.ReadInt(), condition.ReadBuffer().ToArray());
-        return TrySplit(path.Span, out var slash) && ParentOf(path, slash) is var queue
-            && changes.TryGet(queue.Span, out var parent) && parent.Children >= left
-            && Allows(parent.Acl, Permissions.Read, caller) && Allows(parent.Acl, Permissions.Create, caller)
-            && !changes.VisitDescendants(queue.Span, (node, _, _) => !IsRival(node[(slash + 1)..]) || --left > 0);
-
-        bool IsRival(ReadOnlySpan<byte> name) => name.Length >= Digits && !name.Contains((byte)'/')
-            && name.IndexOf(text) >= 0
-            && int.TryParse(name[^Digits..], NumberStyles.None, CultureInfo.InvariantCulture, out _);
     }
 
     /// <summary>Decodes the create mode (CreateMode.fromFlag), and checks that the operation allows the kind of node.</summary>
@@ -283,9 +275,10 @@ internal sealed partial class RequestPreparer
     }
 
     private ErrorCode SetData(
-        ReadOnlyMemory<byte> path, SetDataRequest record, Credentials caller, TxnWriter writer, Zxid zxid, long wall,
-        bool mayMark = false)
+        ReadOnlyMemory<byte> path, SetDataRequest record, in WriteRequest request, TxnWriter writer, Zxid zxid,
+        long wall)
     {
+        var (caller, mayMark) = (request.Who, request.Type == OpCode.SetData);
         var code = Find(path.Span, Permissions.Write, caller, out var node);
         if (code != ErrorCode.Ok && (code != ErrorCode.NoAuth || !MayWriteFloor(path.Span, record.Data, caller, wall)))
         {
@@ -293,7 +286,8 @@ internal sealed partial class RequestPreparer
         }
 
         var growth = record.Data.Length - node.DataLength;
-        if (ExceedsQuota(path.Span, 0, growth, caller))
+        if (ExceedsQuota(path.Span, 0, growth, caller) && (!Coordinates(request, path.Span, CreateMode.Persistent)
+            || ExceedsQuota(path.Span, 0, growth, caller, usesReserve: true)))
         {
             return ErrorCode.QuotaExceeded;
         }
@@ -305,6 +299,11 @@ internal sealed partial class RequestPreparer
         if (record.Version != -1 && record.Version != node.Version && !marksAncestor)
         {
             return ErrorCode.BadVersion;
+        }
+
+        if (CheckMayStay(path.Span, node, caller) is not ErrorCode.Ok and var full)
+        {
+            return full;
         }
 
         if (!dataCapacityTracker.TryReserve(growth, passes: record.Data.Length <= DataCapacityTracker.SmallValue || node.Kind == NodeKind.Ephemeral, SizeOf(path.Span, record.Data.Length)))

@@ -75,7 +75,8 @@ internal sealed partial class RequestPreparer
         && Allows(root.Acl, Permissions.Admin, caller);
 
     /// <summary>Whether a change exceeds a hard quota. A restore may exceed those that its client may change.</summary>
-    private bool ExceedsQuota(ReadOnlySpan<byte> path, int count, int bytes, Credentials caller) =>
+    private bool ExceedsQuota(
+        ReadOnlySpan<byte> path, int count, int bytes, Credentials caller, bool usesReserve = false) =>
         rules.EnforceQuota && changes.Usage.Exceeds(
-            path, count, bytes, !caller.IsRestoring ? null : rules.SkipAcl ? Credentials.Server : caller);
+            path, count, bytes, !caller.IsRestoring ? null : rules.SkipAcl ? Credentials.Server : caller, usesReserve);
 }

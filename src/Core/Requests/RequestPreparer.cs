@@ -27,6 +27,7 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
     private readonly ByteBuffer _scratch = new();
     private readonly SlabAllocator _slabAllocator = new();
     private readonly List<ReadOnlyMemory<byte>> _paths = [];
+    private ReadOnlyMemory<byte> _wantedPlaceholder;
 
     /// <summary>The new configuration if the last prepared transaction is a reconfiguration; otherwise null.</summary>
     public QuorumConfiguration? Reconfigured { get; private set; }
@@ -52,6 +53,7 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
         _visitedBefore = changes.Visited;
         Reconfigured = null;
         LockStep = null;
+        _wantedPlaceholder = default;
         var writer = new TxnWriter(_scratch);
         writer.Begin(HeaderOf(request, request.Type, wall));
         var code = Result = PrepareAny(request, writer, zxid, wall);
@@ -160,13 +162,8 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
         var due = node.Kind switch
         {
             NodeKind.Container => node.CVersion > 0,
-            NodeKind.Ttl => wall - node.Mtime > node.Lifetime,
-
-            // Below a parent that was protected later, its clients might be unable to create it again.
-            NodeKind.Persistent => LockAncestor.IsMarked(node.Stat) && TrySplit(path.Span, out var slash)
-                && changes.TryGet(ParentOf(path, slash).Span, out var parent)
-                && (parent.AVersion == 0 || parent.Acl.SequenceEqual(node.Acl)),
-            _ => false,
+            NodeKind.Ttl when !Placeholder.Is(node.Kind, node.Lifetime) => wall - node.Mtime > node.Lifetime,
+            _ => Placeholder.IsUnused(node.Kind, node.Lifetime, node.Stat, wall) && CanBeCreatedAgain(path, node),
         };
         if (!due)
         {

@@ -240,6 +240,8 @@ public sealed class DataTree
         return changes.NumChildren == 0 && entry.Kind switch
         {
             NodeKind.Container => changes.CVersion > 0,
+            NodeKind.Ttl when Placeholder.Is(entry.Kind, entry.Value) =>
+                Placeholder.IsUnused(entry.Kind, entry.Value, new NodeRef(_store, entry.Node).Stat, wall),
             NodeKind.Ttl => wall - changes.Mtime > entry.Value,
             _ => false,
         };

@@ -70,10 +70,16 @@ public readonly struct NodeRef
     public AclList Acl => _store.AclOf(_index);
 
     /// <summary>The lifetime of the node.</summary>
-    public NodeKind Kind => _store.KindOf(_index);
+    public NodeKind Kind => Placeholder.VisibleKind(StoredKind, StoredLifetime);
+
+    /// <summary>The kind in logs and snapshots, which differs for a <see cref="Placeholder"/>.</summary>
+    internal NodeKind StoredKind => _store.KindOf(_index);
+
+    /// <summary>The owner or time to live that belongs to <see cref="StoredKind"/>.</summary>
+    internal long StoredLifetime => _store.LifetimeOf(_index);
 
     /// <summary>The owning session of an ephemeral node, otherwise 0.</summary>
-    public long EphemeralOwner => Kind == NodeKind.Ephemeral ? _store.LifetimeOf(_index) : 0;
+    public long EphemeralOwner => StoredKind == NodeKind.Ephemeral ? _store.LifetimeOf(_index) : 0;
 
     /// <summary>The time to live of a TTL node in milliseconds, otherwise 0.</summary>
     public long Ttl => Kind == NodeKind.Ttl ? _store.LifetimeOf(_index) : 0;

@@ -119,9 +119,17 @@ public static class ZooKeeperExport
             yield return $"ZooKeeper will end the {state.Sessions.Count} sessions, because their clients have passwords of this ensemble: to keep them, start the servers again and run 'gk migrate back' without options first";
         }
 
-        if (state.Tree.TtlNodes.Count > 0)
+        // Placeholders are exported as persistent nodes.
+        var expiring = 0;
+        foreach (var stored in state.Tree.TtlNodes)
         {
-            yield return $"set zookeeper.extendedTypesEnabled=true on every ZooKeeper server before it starts; otherwise it deletes the {state.Tree.TtlNodes.Count} nodes with a time to live";
+            expiring += stored.Ttl > 0 ? 1 : 0;
+        }
+
+        if (expiring > 0)
+        {
+            yield return "set zookeeper.extendedTypesEnabled=true on every ZooKeeper server before it starts; "
+                + $"otherwise it deletes the {expiring} nodes with a time to live";
         }
 
         if (state.Tree.SessionsWithEphemerals.Count(s => (byte)(s >> 56) == MarkOfTtl) is > 0 and var confused)

@@ -49,6 +49,8 @@ public class InspectionTests
 
     // "?" marks an entry that may hold the lock.
     [Theory]
+    [InlineData("a/l/1-lock- b/l/lock- c/l/lock-", "/l Ab?c", "DistributedLock.ZooKeeper")]
+    [InlineData("a/l/x-1- b/l/2-lock-", "/l Ab?", "different recipes")]
     [InlineData("a/l/1-lock- b/l/2-lock- c/l/3__lock__ d/l/4__lock__", "/l Abc?d", "extra_lock_patterns")]
     [InlineData("a/l/1-__WRIT__ b/l/2__rlock__ c/l/3__rlock__ d/l/4__lock__", "/l Ab?c?d", "extra_lock_patterns")]
     [InlineData("a/l/1__lock__ b/l/2-leader-lock-", "/l Ab?", "Curator also ignores")]

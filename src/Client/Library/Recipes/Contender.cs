@@ -3,6 +3,7 @@ using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Recipes;
 
@@ -16,12 +17,18 @@ namespace GrainKeeper.Client.Recipes;
 /// An event that names the entry as the first one stands for such a listing.
 /// </remarks>
 /// <param name="call">The call.</param>
-/// <param name="parent">The queue's node; created as a container if it is missing.</param>
+/// <param name="parent">The queue's node; created as a <see cref="Placeholder"/> if it is missing.</param>
 /// <param name="kind">The part of the name before the sequence number.</param>
 internal sealed class Contender(RecipeCall call, string parent, string kind = "lock-")
 {
     /// <summary>Longer timeouts exceed the range of timers, and count as infinite.</summary>
     private static readonly TimeSpan MaxTimeout = TimeSpan.FromDays(49);
+
+    /// <summary>Whether the leader may count children that are no entries, so that only a listing can decide.</summary>
+    private bool _distrustsRefusal;
+
+    /// <summary>Whether a quota has refused an ordinary create, as it does if the session caches no replies.</summary>
+    private bool _asksForReserve;
 
     internal ReadOnlyMemory<byte> Data { get; init; }
 
@@ -101,11 +108,15 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
                     return isFree.Value ? entry : null;
                 }
             }
+            catch (QuotaExceededException) when (!_asksForReserve)
+            {
+                _asksForReserve = true;
+            }
             catch (GrainKeeperException e) when (call.MayRetry(e))
             {
                 // A try would take its own earlier entry for a holder.
                 await call.WaitAsync(GivesUp ? entry.RemoveAsync() : Task.CompletedTask);
-                await call.BackOffAsync();
+                await call.BackOffAsync(e);
             }
             finally
             {
@@ -121,31 +132,41 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
     private async Task<bool?> ContendAsync(OwnedNode entry)
     {
         // The parent, the entry and the listing share one round trip.
-        var isNewParent = call.Client.Recipes.IsNewParent(parent, call.Session.Time);
-        var isConditional = GivesUp && !call.Client.Recipes.HasEarlierServers;
+        var recipes = call.Client.Recipes;
+        var isNewParent = recipes.IsNewParent(parent, call.Session.Time);
+        var limit = GivesUp && !_distrustsRefusal ? Permits : int.MaxValue;
+        var isConditional = (GivesUp || _asksForReserve) && !recipes.HasEarlierServers;
+        PendingRequest<CreatedNode?>? node = null;
         if (isNewParent)
         {
-            var container = call.Create(parent, CreateMode.Container);
-            _ = call.SendAsync(isConditional ? container.Unless(int.MaxValue, string.Empty) : container);
+            node = call.Create(parent, recipes.LacksPlaceholders ? CreateMode.Container : Placeholder.Mode);
+            _ = call.SendAsync(node = isConditional ? node.Unless(int.MaxValue, string.Empty) : node);
         }
 
-        var creating = entry.CreateAsync(call, Data, isConditional ? (Permits, Rivals) : null);
+        var creating = entry.CreateAsync(call, Data, isConditional ? (limit, Rivals) : null);
         var listing = QueueListing.ReadAsync(call, parent);
-        switch (await creating)
+        var code = await creating;
+
+        // Any leader may give this answer for a system node.
+        recipes.LacksPlaceholders |= node?.Code == ErrorCode.BadArguments && parent.Length > 1
+            && !parent.Contains("/zookeeper", StringComparison.Ordinal);
+        switch (code)
         {
             case ErrorCode.Unimplemented:
-                call.Client.Recipes.HasEarlierServers = true;
+                recipes.HasEarlierServers = true;
                 return null;
             case ErrorCode.NotEmpty:
-                return await ListAsync(listing) is { Barriers: [var barrier, ..] } queue
+                var queue = await ListAsync(listing);
+                _distrustsRefusal = queue.HasOtherNumbers && queue.Names.Count(Conflicts) < Permits;
+                return _distrustsRefusal || (queue.Barriers is [var barrier, ..]
                     && queue.Names.Count - queue.Barriers.Count < Permits
-                    && await TryClearAsync(Chroot.Child(parent, barrier)) ? null : false;
+                    && await TryClearAsync(Chroot.Child(parent, barrier))) ? null : false;
         }
 
         if (entry.Created is not { Path: var path })
         {
-            await (KeepsAncestors ? call.EnsureAsync(Chroot.Parent(parent)) : Task.CompletedTask);
-            await call.EnsureAsync(parent, CreateMode.Container);
+            await (KeepsAncestors ? call.EnsureUnlessFullAsync(Chroot.Parent(parent)) : Task.CompletedTask);
+            await call.EnsureAsync(parent, Placeholder.Mode);
             return null;
         }
 
@@ -157,7 +178,9 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
         for (var leaves = 0; entry.IsCurrent; listing = null)
         {
             var watchesAll = listing is null && Permits > 1;
-            var queue = watchesAll ? new(await call.ListAsync(parent, watch: true)) : await ListAsync(listing);
+            var queue = watchesAll
+                ? await call.EntriesAsync(parent, await call.ListAsync(parent, watch: true))
+                : await ListAsync(listing);
             if (!entry.IsCurrent)
             {
                 break;

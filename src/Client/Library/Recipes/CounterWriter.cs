@@ -1,6 +1,5 @@
 using System.Globalization;
 using System.Text;
-using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Recipes;
 
@@ -57,11 +56,8 @@ internal sealed class CounterWriter(GrainKeeperClient client, string path)
             var batch = Waiting();
             try
             {
-                if (await call.GetAsync(path) is not { } node)
-                {
-                    await call.EnsureAsync(path, CreateMode.Persistent, "0"u8.ToArray());
-                }
-                else if (await TryWriteAsync(call, node, batch = Waiting()))
+                var node = await call.GetOrInitializeAsync(path, "0"u8.ToArray());
+                if (await TryWriteAsync(call, node, batch = Waiting()))
                 {
                     conflicts = 0;
                 }

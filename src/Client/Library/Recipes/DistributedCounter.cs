@@ -32,5 +32,7 @@ public sealed class DistributedCounter(GrainKeeperClient client, string path)
         client, "Counter.Add", _path, call => CounterWriter.AddAsync(call, _path, amount), cancellationToken);
 
     private async Task<long> ReadAsync(RecipeCall call) =>
-        await call.GetAsync(_path) is { } node ? CounterWriter.Parse(_path, node) : 0;
+        await call.GetAsync(_path) is { } node and not { Data.IsEmpty: true, Stat.Version: 0 }
+            ? CounterWriter.Parse(_path, node)
+            : 0;
 }

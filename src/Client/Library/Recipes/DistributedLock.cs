@@ -15,7 +15,7 @@ namespace GrainKeeper.Client.Recipes;
 /// </code>
 /// </example>
 /// <param name="client">The client.</param>
-/// <param name="path">The lock's node; created if it is missing, and deleted by the servers some time after its last use.</param>
+/// <param name="path">The lock's node. A missing one is created, and later deleted unless a program writes it.</param>
 public sealed class DistributedLock(GrainKeeperClient client, string path)
 {
     private readonly string _path = Chroot.Node(path);

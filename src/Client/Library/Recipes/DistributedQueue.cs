@@ -206,9 +206,20 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
     /// <summary>Waits until this consumer is the first, and an item has no claim.</summary>
     private async Task<(OwnedNode Turn, Item Item)> FirstAsync(RecipeCall call)
     {
+        call.WaitsWhileFull = true;
         while (true)
         {
-            var turn = (await new Contender(call, _path + "/takers").EnterAsync())!;
+            OwnedNode turn;
+            try
+            {
+                turn = (await new Contender(call, _path + "/takers").EnterAsync())!;
+            }
+            catch (LockLostException)
+            {
+                // The queue was deleted, perhaps to free its space. A waiting consumer has lost only its place.
+                continue;
+            }
+
             try
             {
                 while (turn.IsCurrent)

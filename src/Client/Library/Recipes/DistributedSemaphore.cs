@@ -59,12 +59,7 @@ public sealed class DistributedSemaphore
     private async Task AgreeAsync(RecipeCall call)
     {
         var text = _permits.ToString(CultureInfo.InvariantCulture);
-        NodeData? node;
-        while ((node = await call.GetAsync(_path)) is null)
-        {
-            await call.EnsureAsync(_path, data: Encoding.UTF8.GetBytes(text));
-        }
-
+        var node = await call.GetOrInitializeAsync(_path, Encoding.UTF8.GetBytes(text));
         if (node.GetText() != text)
         {
             throw new InvalidOperationException($"semaphore {_path} has {node.GetText()} permits, not {text}: "

@@ -3,7 +3,7 @@ using GrainKeeper.Client.Caching;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Recipes;
 
@@ -63,8 +63,9 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
                     .ConfigureAwait(client.KeepsContext);
                 hasFailed = false;
             }
-            catch (Exception e) when (!client.IsSessionEnded && e is LockLostException or SessionExpiredException
-                or ThrottledException or GrainKeeperException { IsOutcomeUnknown: true } or CommitAbortedException)
+            catch (Exception e) when (!client.IsSessionEnded
+                && e is LockLostException or CommitAbortedException or GrainKeeperException { IsTransient: true }
+                    or GrainKeeperException { IsOutcomeUnknown: true })
             {
                 hasFailed = true;
                 client.ReportCallbackFailure(e);
@@ -91,7 +92,7 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
     public async IAsyncEnumerable<ReadOnlyMemory<byte>?> ObserveAsync([EnumeratorCancellation] CancellationToken cancellationToken = default)
     {
         await RecipeCall.RunAsync(
-            client, null, _path, call => call.EnsureObservedAsync(_path, CreateMode.Container), cancellationToken)
+            client, null, _path, call => call.EnsureObservedAsync(_path, Placeholder.Mode), cancellationToken)
             .ConfigureAwait(client.KeepsContext);
         var cache = new SubtreeCache(client, _path, SubtreeCacheOptions.Largest);
         await using var cacheEnd = cache.ConfigureAwait(client.KeepsContext);
@@ -99,7 +100,9 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
         for (long? reported = -1; ;)
         {
             snapshot = await cache.NextAsync(snapshot, cancellationToken).ConfigureAwait(client.KeepsContext);
-            var leader = FindLeader(snapshot);
+            var leader = await RecipeCall
+                .RunAsync(client, null, _path, call => FindLeaderAsync(call, snapshot), cancellationToken)
+                .ConfigureAwait(client.KeepsContext);
             if (leader?.Czxid != reported)
             {
                 reported = leader?.Czxid;
@@ -112,17 +115,20 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
     private Task<Holding> EnterAsync(RecipeCall call, ReadOnlyMemory<byte> name) =>
         new Contender(call, _path, "leader-lock-") { Data = name }.AcquireAsync();
 
-    private CachedNode? FindLeader(SubtreeSnapshot snapshot)
+    private async Task<CachedNode?> FindLeaderAsync(RecipeCall call, SubtreeSnapshot snapshot)
     {
-        var candidates = snapshot.ChildrenOf(_path).Select(node => node.Path).Concat(snapshot.Unreadable);
-        var first = snapshot.Unreadable.Contains(_path) ? _path : FirstOf(candidates);
+        call.OutlastsOutages = true;
+        var names = snapshot.ChildrenOf(_path).Select(node => node.Path)
+            .Concat(snapshot.Unreadable.Where(node => Chroot.Parent(node) == _path))
+            .Select(node => node[(node.LastIndexOf('/') + 1)..]);
+        var first = snapshot.Unreadable.Contains(_path) ? _path : FirstOf(await call.EntriesAsync(_path, [.. names]));
         return first is null ? null
             : snapshot.Find(first) ?? throw GrainKeeperException.Of(ErrorCode.NoAuth, "getData", first);
     }
 
     private async Task<ReadOnlyMemory<byte>?> ReadLeaderAsync(RecipeCall call)
     {
-        while (FirstOf((await call.ListAsync(_path) ?? []).Select(name => Chroot.Child(_path, name))) is { } first)
+        while (FirstOf(await call.EntriesAsync(_path, await call.ListAsync(_path))) is { } first)
         {
             if (await call.GetAsync(first) is { } leader)
             {
@@ -133,6 +139,6 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
         return null;
     }
 
-    private static string? FirstOf(IEnumerable<string> paths) =>
-        QueueListing.Sort(paths).Find(path => !QueueListing.IsBarrier(path));
+    private string? FirstOf(QueueListing queue) =>
+        queue.Names.Find(name => !QueueListing.IsBarrier(name)) is { } first ? Chroot.Child(_path, first) : null;
 }

@@ -41,7 +41,7 @@ internal sealed class OwnedNode(GrainKeeperClient client, string path, CreateMod
         finally
         {
             if (request.Sends == 0 || request.Code is ErrorCode.NoNode or ErrorCode.NodeExists or ErrorCode.NoAuth
-                or ErrorCode.NotEmpty or ErrorCode.Unimplemented)
+                or ErrorCode.NotEmpty or ErrorCode.Unimplemented or ErrorCode.QuotaExceeded or ErrorCode.SystemError)
             {
                 _generation = before;
             }
@@ -68,7 +68,7 @@ internal sealed class OwnedNode(GrainKeeperClient client, string path, CreateMod
             }
             catch (GrainKeeperException e) when (call.MayRetry(e))
             {
-                await call.BackOffAsync();
+                await call.BackOffAsync(e);
             }
         }
     }

@@ -1,28 +1,59 @@
-using System.Globalization;
+using System.Text;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Client.Sessions;
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Recipes;
 
-/// <summary>The sequential children of a node, in the order of their numbers.</summary>
+/// <summary>The entries of a lock, in the order of their numbers.</summary>
 internal sealed class QueueListing
 {
-    private const int Digits = 10;
+    private const int MaxConcurrentReads = 256;
+    private const int MaxStackBytes = 256;
 
     private Dictionary<string, int>? _places;
     private bool _isShared;
 
-    internal QueueListing(IEnumerable<string>? names)
-    {
-        Names = names is IReadOnlyList<string> and [var only] && Number(only) is not null ? [only] : Sort(names ?? []);
-        Barriers = Names.FindAll(IsBarrier);
-    }
+    private QueueListing(List<string> names) => (Names, Barriers) = (names, names.FindAll(IsBarrier));
 
     internal List<string> Names { get; }
 
     /// <summary>The entries that stand for unfinished commits of holders.</summary>
     internal List<string> Barriers { get; }
+
+    /// <summary>Whether a child that is no entry ends with a number. A server of 0.6.0 takes it for a holder.</summary>
+    internal bool HasOtherNumbers { get; private init; }
+
+    /// <summary>Selects the entries among a lock's children. It reads those whose names do not suffice.</summary>
+    internal static async ValueTask<QueueListing> OfAsync(RecipeCall call, string parent, IReadOnlyList<string>? names)
+    {
+        if (names is [var only] && Number(only, isEphemeral: false) is not null)
+        {
+            return new([only]);
+        }
+
+        var others = new HashSet<string>(StringComparer.Ordinal);
+        var unknown = (names ?? []).Where(name => Number(name, isEphemeral: false) is null && Number(name) is not null);
+        foreach (var batch in unknown.Chunk(MaxConcurrentReads))
+        {
+            var reads = Array.ConvertAll(batch, name => call.Session.Enqueue(call.Exists(Chroot.Child(parent, name))));
+            foreach (var (name, read) in batch.Zip(reads))
+            {
+                try
+                {
+                    _ = (await read)?.Stat is not { EphemeralOwner: not 0 } && others.Add(name);
+                }
+                catch (NoAuthException)
+                {
+                    // It may belong to a holder.
+                }
+            }
+        }
+
+        return new(Sort((names ?? []).Where(name => !others.Contains(name)))) { HasOtherNumbers = others.Count > 0 };
+    }
 
     internal static bool IsBarrier(string name) => EnlistedTransactionRecord.IsBarrier(name);
 
@@ -64,7 +95,8 @@ internal sealed class QueueListing
             next[parent] = null;
             try
             {
-                shared.SetResult(new QueueListing((await first.Session.Enqueue(first.List(parent)))?.Names));
+                var children = await first.Session.Enqueue(first.List(parent));
+                shared.SetResult(await OfAsync(first, parent, children?.Names));
             }
             catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException or ArgumentException)
             {
@@ -77,16 +109,11 @@ internal sealed class QueueListing
         next.Remove(parent);
     }
 
-    /// <summary>Parses the number that the servers append. After an overflow, a sign follows the kind.</summary>
-    private static int? Number(string name)
+    /// <summary>Returns the sequence number of a child; null if it is no entry.</summary>
+    private static int? Number(string name, bool isEphemeral = true)
     {
-        var (length, style) = name switch
-        {
-            [.., '-' or '_', '-', '1' or '2', _, _, _, _, _, _, _, _, _] => (Digits + 1, NumberStyles.AllowLeadingSign),
-            [.., '-' or '_', '-', _, _, _, _, _, _, _, _, _] => (Digits, NumberStyles.AllowLeadingSign),
-            _ => (Digits, NumberStyles.None),
-        };
-        var text = name.Length >= length ? name.AsSpan()[^length..] : default;
-        return int.TryParse(text, style, CultureInfo.InvariantCulture, out var number) ? number : null;
+        Span<byte> bytes = stackalloc byte[MaxStackBytes];
+        bytes = Encoding.UTF8.TryGetBytes(name, bytes, out var length) ? bytes[..length] : Encoding.UTF8.GetBytes(name);
+        return LockQueue.IsEntry(bytes, isEphemeral, out var number) ? number : null;
     }
 }

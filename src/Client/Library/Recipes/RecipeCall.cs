@@ -3,6 +3,7 @@ using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Core.Watches;
+using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Recipes;
 
@@ -15,6 +16,8 @@ internal sealed class RecipeCall : IDisposable
     private const int MinPauseMilliseconds = 25;
     private const int MaxDoublings = 6;
 
+    private static readonly TimeSpan WarningInterval = TimeSpan.FromMinutes(1);
+
     private readonly List<PendingRequest> _requests = [];
     private readonly HashSet<(ClientWatchKind Kind, string Path)> _watches = [];
     private readonly long _begun;
@@ -22,6 +25,7 @@ internal sealed class RecipeCall : IDisposable
     private Exception? _abortedBy;
     private Task _cleanup = Task.CompletedTask;
     private bool _isSignalled;
+    private bool _isFull;
     private int _generation;
     private int _failures;
 
@@ -41,6 +45,9 @@ internal sealed class RecipeCall : IDisposable
     /// <see cref="GrainKeeperClientOptions.QueueTimeout"/>, like a single request.
     /// </summary>
     internal bool OutlastsOutages { get; set; }
+
+    /// <summary>Whether it waits while a quota or the servers are full. By default, like for other outages.</summary>
+    internal bool? WaitsWhileFull { get; set; }
 
     /// <summary>Called as soon as a watched node is deleted, or found to be missing.</summary>
     internal Action? Deleted { get; init; }
@@ -122,13 +129,15 @@ internal sealed class RecipeCall : IDisposable
             try
             {
                 var result = await SendAsync(request);
-                _failures = 0;
+
+                // Reads also succeed while the servers are full.
+                _failures = _isFull && !request.IsWrite ? _failures : 0;
                 return result;
             }
             catch (GrainKeeperException e)
                 when (MayRetry(e) && (isRepeatable || request.Sends == 0 || !e.IsOutcomeUnknown))
             {
-                await BackOffAsync();
+                await BackOffAsync(e);
             }
         }
     }
@@ -138,14 +147,30 @@ internal sealed class RecipeCall : IDisposable
         Session.EndedBy is null && error.Code switch
         {
             ErrorCode.SessionExpired or ErrorCode.SessionMoved => true,
-            ErrorCode.Throttled => OutlastsOutages,
-            _ => error.IsOutcomeUnknown
-                && (OutlastsOutages || Session.Time.GetElapsedTime(_begun) < Session.Options.QueueTimeout),
+            _ when IsFull(error) => WaitsWhileFull ?? OutlastsOutages,
+            _ => error.IsTransient && (OutlastsOutages
+                || (error.IsOutcomeUnknown && Session.Time.GetElapsedTime(_begun) < Session.Options.QueueTimeout)),
         };
 
+    /// <summary>Whether a write was refused because a quota or the servers are full.</summary>
+    internal static bool IsFull(GrainKeeperException error) =>
+        error.Code is ErrorCode.QuotaExceeded or ErrorCode.SystemError;
+
     /// <summary>Pauses after a failure, twice as long as after the previous one.</summary>
-    internal Task BackOffAsync() =>
-        PauseAsync(TimeSpan.FromMilliseconds(MinPauseMilliseconds << Math.Min(_failures++, MaxDoublings)));
+    /// <param name="error">The failure of a write. A lack of space is logged, because the session seems well.</param>
+    internal Task BackOffAsync(GrainKeeperException? error = null)
+    {
+        _isFull = error is not null && IsFull(error);
+        if (_isFull && (Client.Recipes.FullAt is not { } last || Session.Time.GetElapsedTime(last) >= WarningInterval))
+        {
+            Client.Recipes.FullAt = Session.Time.GetTimestamp();
+            Session.Log.LogWarning(
+                "A recipe waits for space ({Reason}). Delete unused nodes, which 'gk du' shows, or raise the limit",
+                error!.Message);
+        }
+
+        return PauseAsync(TimeSpan.FromMilliseconds(MinPauseMilliseconds << Math.Min(_failures++, MaxDoublings)));
+    }
 
     internal async Task PauseAsync(TimeSpan time)
     {
@@ -281,6 +306,12 @@ internal sealed class RecipeState
     /// <summary>Whether a server has recently ignored a conditional create.</summary>
     internal bool HasEarlierServers { get; set; }
 
+    /// <summary>Whether the leader has recently refused a placeholder, as those before 0.7.0 do.</summary>
+    internal bool LacksPlaceholders { get; set; }
+
+    /// <summary>When a call last logged that it waits for space.</summary>
+    internal long? FullAt { get; set; }
+
     /// <summary>Whether the client has not used a parent recently, so that it may be missing.</summary>
     internal bool IsNewParent(string path, TimeProvider time)
     {
@@ -288,7 +319,7 @@ internal sealed class RecipeState
         {
             _parentsSince = time.GetTimestamp();
             _parents.Clear();
-            HasEarlierServers = false;
+            HasEarlierServers = LacksPlaceholders = false;
         }
 
         return _parents.Add(path);

@@ -1,6 +1,7 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Recipes;
 
@@ -16,11 +17,29 @@ internal static class RecipeRequests
 
     /// <summary>Reads a node's stat. A missing node gets a watch too.</summary>
     internal static async Task<Stat?> StatAsync(this RecipeCall call, string path, bool watch = false) =>
-        (await call.RetryAsync(() => call.Read<NodeStat?>(OpCode.Exists, path, watch, ReplyBodies.StatIfAny)))?.Stat;
+        (await call.RetryAsync(() => call.Exists(path, watch)))?.Stat;
 
     /// <summary>Reads the names of a node's children. A missing node gets no watch.</summary>
     internal static async Task<IReadOnlyList<string>?> ListAsync(this RecipeCall call, string path, bool watch = false)
         => (await call.RetryAsync(() => call.List(path, watch)))?.Names;
+
+    /// <summary>Selects the entries among the children of a lock.</summary>
+    internal static async Task<QueueListing> EntriesAsync(this RecipeCall call, string path, IReadOnlyList<string>? all)
+    {
+        while (true)
+        {
+            var selection = QueueListing.OfAsync(call, path, all).AsTask();
+            try
+            {
+                await call.WaitAsync(selection);
+                return await selection;
+            }
+            catch (GrainKeeperException e) when (call.MayRetry(e))
+            {
+                await call.BackOffAsync();
+            }
+        }
+    }
 
     /// <summary>Waits until a node does not exist.</summary>
     internal static async Task WaitForDeletionAsync(this RecipeCall call, string path)
@@ -31,24 +50,58 @@ internal static class RecipeRequests
         }
     }
 
-    /// <summary>Creates a node if it is missing, and its ancestors. Those of a container disappear with it.</summary>
+    /// <summary>Creates a node if it is missing, and its ancestors with the same mode.</summary>
     internal static async Task EnsureAsync(
         this RecipeCall call, string path, CreateMode mode = CreateMode.Persistent, ReadOnlyMemory<byte> data = default,
-        bool isLockAncestor = false)
+        bool isAncestor = false)
     {
-        PendingRequest<CreatedNode?>? last = null;
-        while (await call.RetryAsync(() => last = call.Create(path, mode, data)) is null
-            && last!.Code == ErrorCode.NoNode)
+        var sent = mode;
+        for (PendingRequest<CreatedNode?>? last = null; ;)
         {
+            try
+            {
+                await call.RetryAsync(() => last = call.Create(path, sent, data));
+            }
+            catch (BadArgumentsException) when (sent == Placeholder.Mode)
+            {
+                // A leader before 0.7.0 needs a container below marked ancestors.
+                sent = isAncestor ? CreateMode.Persistent : CreateMode.Container;
+                continue;
+            }
+
+            if (last!.Code != ErrorCode.NoNode)
+            {
+                // If the mark is refused, the node only stays.
+                if (isAncestor && sent != mode && last.Code == ErrorCode.Ok)
+                {
+                    _ = call.Session.Enqueue(call.Set(path, default, LockAncestor.MarkingVersion));
+                }
+
+                return;
+            }
+
             var parent = Chroot.Parent(path);
             await (parent.Length <= 1 ? throw call.Session.DescribeMissingChroot(path)
-                : call.EnsureAsync(parent, isLockAncestor: isLockAncestor || mode == CreateMode.Container));
+                : call.EnsureAsync(parent, mode, isAncestor: true));
         }
+    }
 
-        // If the mark is refused, the node only stays.
-        if (isLockAncestor && last!.Code == ErrorCode.Ok)
+    /// <summary>Creates a node that the caller can do without, unless a quota or the servers are full.</summary>
+    internal static async Task EnsureUnlessFullAsync(
+        this RecipeCall call, string path, CreateMode mode = CreateMode.Persistent)
+    {
+        (var before, call.WaitsWhileFull) = (call.WaitsWhileFull, false);
+        try
         {
-            _ = call.Session.Enqueue(call.Set(path, default, LockAncestor.MarkingVersion));
+            await call.EnsureAsync(path, mode);
+        }
+        catch (GrainKeeperException e) when (RecipeCall.IsFull(e))
+        {
+            // A later call creates it.
+        }
+        finally
+        {
+            call.WaitsWhileFull = before;
         }
     }
 
@@ -58,13 +111,35 @@ internal static class RecipeRequests
         call.OutlastsOutages = true;
         try
         {
-            await call.EnsureAsync(path, mode);
+            await call.EnsureUnlessFullAsync(path, mode);
         }
         catch (NoAuthException)
         {
             // The stream reports it if the node cannot be read either.
         }
     }
+
+    /// <summary>Reads a node that has a recipe's value, and first gives it one if it is missing or empty.</summary>
+    internal static async Task<NodeData> GetOrInitializeAsync(this RecipeCall call, string path, byte[] initial)
+    {
+        for (var stays = false; ;)
+        {
+            var node = await call.GetAsync(path);
+            if (node is { Data.IsEmpty: false } or { Stat.Version: not 0 })
+            {
+                return node;
+            }
+
+            // The create keeps a placeholder. Otherwise a new node with a value could take its place and its version.
+            await (node is not null && stays
+                ? call.RetryAsync(() => call.Set(path, initial, 0))
+                : call.EnsureAsync(path, data: initial));
+            stays = true;
+        }
+    }
+
+    internal static PendingRequest<NodeStat?> Exists(this RecipeCall call, string path, bool watch = false) =>
+        call.Read<NodeStat?>(OpCode.Exists, path, watch, ReplyBodies.StatIfAny);
 
     internal static PendingRequest<NodeChildren?> List(this RecipeCall call, string path, bool watch = false) =>
         call.Read<NodeChildren?>(OpCode.GetChildren2, path, watch, ReplyBodies.Children);

@@ -66,7 +66,8 @@ internal sealed class AuditBacklog
                     // The servers' own changes are not audited.
                     break;
                 case var type when type.IsCreate():
-                    entries.Add(Of("create", operation.Path) with { Kind = KindOf(operation.Kind) });
+                    var kind = Placeholder.VisibleKind(operation.Kind, operation.Lifetime);
+                    entries.Add(Of("create", operation.Path) with { Kind = KindOf(kind) });
                     break;
                 case OpCode.Delete:
                     entries.Add(Of("delete", operation.Path));

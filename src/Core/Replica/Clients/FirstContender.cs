@@ -1,4 +1,3 @@
-using System.Globalization;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Replica.Clients;
@@ -11,8 +10,6 @@ internal sealed class FirstContender
 {
     /// <summary>Limits the work of one release.</summary>
     public const int MaxEntries = 1_024;
-
-    private const int Digits = 10;
 
     private NodeRef? _queue;
     private (long Owner, long Czxid) _first;
@@ -54,9 +51,8 @@ internal sealed class FirstContender
         return first.Czxid == oldest ? first : default;
     }
 
-    private static long? NumberOf(ReadOnlySpan<byte> name) => name.Length > Digits && name.StartsWith("_c_"u8)
-        && name[..^Digits] is not [.., (byte)'-' or (byte)'_', (byte)'-']
-        && long.TryParse(name[^Digits..], NumberStyles.None, CultureInfo.InvariantCulture, out var number)
+    private static long? NumberOf(ReadOnlySpan<byte> name) =>
+        name.StartsWith("_c_"u8) && LockQueue.IsEntry(name, isEphemeral: true, out var number) && number >= 0
             ? number
             : null;
 }

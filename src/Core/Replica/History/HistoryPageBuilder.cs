@@ -104,8 +104,8 @@ public sealed class HistoryPageBuilder(HistoryQuery query, Zxid oldest)
             operation.Data.ToArray(),
             operation.Version,
             operation.Acl.IsEmpty ? null : AclList.Decode(operation.Acl),
-            operation.Kind,
-            operation.Kind == NodeKind.Ttl ? operation.Lifetime : 0)
+            Placeholder.VisibleKind(operation.Kind, operation.Lifetime),
+            Placeholder.VisibleKind(operation.Kind, operation.Lifetime) == NodeKind.Ttl ? operation.Lifetime : 0)
         {
             DataIsNull = operation.DataIsNull,
             ParentSequence = operation.ParentCVersion,

@@ -1,5 +1,4 @@
 using System.Buffers;
-using System.Buffers.Text;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Replica.Inspection;
@@ -10,8 +9,6 @@ namespace GrainKeeper.Core.Replica.Inspection;
 /// <param name="Leases">The parent of a semaphore's holders; otherwise −1.</param>
 internal readonly record struct LockLayout(int Top, int Queue, int Leases = NodeStore.None)
 {
-    private const int Digits = 10;
-
     private static readonly SearchValues<byte> Hexadecimal = SearchValues.Create("0123456789abcdef"u8);
 
     private static ReadOnlySpan<byte> KazooQueue => "-__lock__"u8;
@@ -31,7 +28,7 @@ internal readonly record struct LockLayout(int Top, int Queue, int Leases = Node
         // DistributedSemaphore, and Curator's InterProcessSemaphoreV2.
         if ((name.SequenceEqual("leases"u8) || name.SequenceEqual("queue"u8) || name.SequenceEqual("locks"u8))
             && Child(above, "leases"u8) is >= 0 and var leases && store.FirstChildOf(leases) is >= 0 and var first
-            && ModeOf(store.NameOf(first), out _) == LockEntryMode.Permit)
+            && ModeOf(store.NameOf(first)) == LockEntryMode.Permit)
         {
             return new(above, Math.Max(Child(above, "queue"u8), Child(above, "locks"u8)), leases);
         }
@@ -73,22 +70,9 @@ internal readonly record struct LockLayout(int Top, int Queue, int Leases = Node
     /// <summary>Whether a name is that of a commit barrier, which keeps the place of a holder.</summary>
     public static bool IsBarrier(ReadOnlySpan<byte> name) => NodeStore.IsBarrierName(name);
 
-    /// <summary>Parses the name of an entry; null if it is another name.</summary>
-    public static LockEntryMode? ModeOf(ReadOnlySpan<byte> name, out int sequence)
-    {
-        // A number that has overflowed may need one more character for its sign.
-        for (var length = Digits; length <= Digits + 1 && length < name.Length; length++)
-        {
-            if (ModeOfPrefix(name[..^length]) is { } mode
-                && Utf8Parser.TryParse(name[^length..], out sequence, out var used) && used == length)
-            {
-                return mode;
-            }
-        }
-
-        sequence = 0;
-        return null;
-    }
+    /// <summary>Returns what an entry requests; null if no known recipe uses such a name.</summary>
+    public static LockEntryMode? ModeOf(ReadOnlySpan<byte> name) =>
+        LockQueue.TrySplit(name, out var prefix, out _) ? ModeOfPrefix(prefix) : null;
 
     private static LockEntryMode? ModeOfPrefix(ReadOnlySpan<byte> prefix) =>
         prefix.EndsWith("-leader-lock-"u8) || prefix.EndsWith("-latch-"u8) ? LockEntryMode.Leader

@@ -145,8 +145,8 @@ public sealed class LockScan : TreeScan
         {
             var (node, kind) = (Store.AutoDeleted[number].Node, Store.AutoDeleted[number].Kind);
 
-            // A container may have only the barrier of a crashed holder, which is not ephemeral.
-            node = node >= 0 && kind == NodeKind.Container ? Store.FirstChildOf(node) : node;
+            // A lock may have only the barrier of a crashed holder, which is not ephemeral.
+            node = node >= 0 && kind != NodeKind.Ephemeral ? Store.FirstChildOf(node) : node;
             if (node > 0 && Store.IsLive(node) && IsEntry(node))
             {
                 yield return Store[node].Parent;
@@ -160,11 +160,13 @@ public sealed class LockScan : TreeScan
 
         bool IsEntry(int node) => MayBeEntry(node) && (LockLayout.IsKazooLease(Store.NameOf(node))
             ? LockLayout.Of(Store, Store[node].Parent).Leases >= 0
-            : LockLayout.ModeOf(Store.NameOf(node), out _) is not null);
+            : LockLayout.ModeOf(Store.NameOf(node)) is not null);
     }
 
-    private bool MayBeEntry(int node) =>
-        Store.KindOf(node) == NodeKind.Ephemeral || LockLayout.IsBarrier(Store.NameOf(node));
+    private bool MayBeEntry(int node) => Store.KindOf(node) == NodeKind.Ephemeral || IsQueued(node, out _);
+
+    private bool IsQueued(int node, out int sequence) =>
+        LockQueue.IsEntry(Store.NameOf(node), Store.KindOf(node) == NodeKind.Ephemeral, out sequence);
 
     private bool IsSelected(int node) =>
         _path.Length == 1 || Store.PathOf(node).SequenceEqual(_path) || NodeStore.IsBelow(Store.PathOf(node), _path);
@@ -230,10 +232,10 @@ public sealed class LockScan : TreeScan
             {
                 yield return Pause;
             }
-            else if (MayBeEntry(node) && LockLayout.ModeOf(Store.NameOf(node), out var sequence) is var mode
-                && (mode is not null || areLeases))
+            else if (IsQueued(node, out var sequence) || (areLeases && MayBeEntry(node)))
             {
                 count++;
+                var mode = LockLayout.ModeOf(Store.NameOf(node)) ?? (areLeases ? null : LockEntryMode.Exclusive);
                 var rank = mode is null ? -Store[node].Czxid : unchecked(next - sequence);
                 first.Add((node, Store[node].Czxid, sequence, mode ?? LockEntryMode.Permit), rank);
             }

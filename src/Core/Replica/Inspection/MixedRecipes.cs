@@ -7,6 +7,7 @@ namespace GrainKeeper.Core.Replica.Inspection;
 internal static class MixedRecipes
 {
     private const string Kazoo = "kazoo";
+    private const string Medallion = "DistributedLock.ZooKeeper";
 
     /// <summary>Returns the same locks in the same order, with a warning on those that are mixed.</summary>
     public static LockReport[] Mark(LockReport[] locks)
@@ -27,6 +28,9 @@ internal static class MixedRecipes
             ? "kazoo ignores the nodes of other libraries, so there can be two holders. Pass "
                 + "extra_lock_patterns=['-lock-', '__READ__', '__WRIT__'] to kazoo's lock. That suffices beside the "
                 + ".NET client, but Curator also ignores kazoo's nodes"
+            : recipes.Contains(Medallion)
+            ? $"{Medallion}, and other libraries that name their nodes lock-NUMBER, may ignore the other nodes, so "
+                + "there can be two holders. Use the same library in all programs"
             : "different recipes use this path, so each can have a holder. Use the same recipe in all programs";
     }
 
@@ -44,8 +48,10 @@ internal static class MixedRecipes
 
     private static string RecipeOf(LockEntry entry) =>
         entry.Node.Contains("lock__", StringComparison.Ordinal) || entry.Node.All(char.IsAsciiHexDigit) ? Kazoo
+        : entry.Node.StartsWith("lock-", StringComparison.Ordinal) ? Medallion
         : entry.Mode is LockEntryMode.Read or LockEntryMode.Write ? "read-write lock"
         : entry.Mode is LockEntryMode.Permit ? "semaphore"
         : entry.Node.Contains("-latch-", StringComparison.Ordinal) ? "latch"
-        : "lock";
+        : entry.Node.Contains("-lock-", StringComparison.Ordinal) ? "lock"
+        : "other";
 }

@@ -2,6 +2,7 @@ using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sessions;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Replica.Leader;
@@ -76,7 +77,8 @@ internal sealed class ExpiredNodeCollector(ReplicaOptions options, ReplicaState 
             requests.Submit(new(0, 0, OpCode.DeleteContainer, Credentials.Server, _body.Written.ToArray()));
             path = path[..path.LastIndexOf((byte)'/')];
         }
-        while (!path.IsEmpty && state.Tree.TryFind(path, out var node) && LockAncestor.IsMarked(node.Stat));
+        while (!path.IsEmpty && state.Tree.TryFind(path, out var node)
+            && Placeholder.IsUnwritten(node.StoredKind, node.StoredLifetime, node.Stat));
     }
 }
 

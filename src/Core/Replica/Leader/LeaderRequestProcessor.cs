@@ -53,8 +53,8 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     private readonly long _since;
     private long _revalidations;
 
-    // The last proposal that deletes a part of a closing session's nodes.
-    private Zxid _lastTrim;
+    // The last proposal after which postponed requests continue: it trims a closing session, or keeps a placeholder.
+    private Zxid _retryAfter;
 
     public LeaderRequestProcessor(
         ServerId self, ReplicaOptions options, ReplicaState state, ZabPeer peer, ILeaderResponseHandler clients,
@@ -310,7 +310,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     {
         _changes.Applied(zxid);
         _proposals.Applied(zxid);
-        if (zxid == _lastTrim)
+        if (zxid == _retryAfter)
         {
             _waiters.RetryAll();
         }
@@ -528,7 +528,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         }
 
         _proposals.Propose(payload);
-        _lastTrim = _proposals.LastProposed;
+        _retryAfter = _proposals.LastProposed;
         return true;
     }
 
@@ -537,6 +537,15 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         var request = held.Request;
         if (!_preparer.TryPrepare(request, _peer.NextZxid, _proposals.Now.Wall, out var payload))
         {
+            return;
+        }
+
+        if (_preparer.TryKeepPlaceholder(_peer.NextZxid, _proposals.Now.Wall, out var keeping))
+        {
+            // The refusal has changed nothing. The request is prepared again after this transaction.
+            _proposals.Propose(keeping);
+            _retryAfter = _proposals.LastProposed;
+            _waiters.Postpone(held);
             return;
         }
 

@@ -1,0 +1,125 @@
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Tree;
+
+namespace GrainKeeper.Core.Requests;
+
+/// <content>The rules for the recipes of GrainKeeper's client: tries, placeholders, and the use of reserves.</content>
+internal sealed partial class RequestPreparer
+{
+    /// <summary>
+    /// If a request creates a persistent node where an unwritten <see cref="Placeholder"/> exists, creates the
+    /// transaction that makes it stay. It must precede the answer NodeExists, on which the program relies.
+    /// </summary>
+    /// <returns>False if the last prepared request needs no such transaction.</returns>
+    public bool TryKeepPlaceholder(Zxid zxid, long wall, out ReadOnlyMemory<byte> payload)
+    {
+        payload = default;
+        if (Result != ErrorCode.NodeExists || _wantedPlaceholder.IsEmpty)
+        {
+            return false;
+        }
+
+        // Setting the same ACL triggers no watch, and leaves the version of the data.
+        Invariant.That(changes.TryGet(_wantedPlaceholder.Span, out var node));
+        (node.AVersion, node.Zxid) = (After(node.AVersion), zxid);
+        changes.Put(_wantedPlaceholder, node);
+        _scratch.Clear();
+        var writer = new TxnWriter(_scratch);
+        writer.Begin(new TxnHeader(0, 0, wall, OpCode.SetAcl));
+        writer.SetAcl(_wantedPlaceholder.Span, node.Acl, node.AVersion);
+        writer.End();
+        payload = _slabAllocator.Take(_scratch);
+        return true;
+    }
+
+    /// <summary>Returns the error of a create of a persistent node that exists.</summary>
+    private ErrorCode RefuseExisting(ReadOnlyMemory<byte> path, in OutstandingNode node, Credentials caller)
+    {
+        _wantedPlaceholder = node.IsUnwritten ? path : default;
+        return CheckMayStay(path.Span, node, caller) is not ErrorCode.Ok and var full ? full : ErrorCode.NodeExists;
+    }
+
+    /// <summary>Refuses to turn a placeholder into data while reserves are in use, which it would use up.</summary>
+    private ErrorCode CheckMayStay(ReadOnlySpan<byte> path, in OutstandingNode node, Credentials caller)
+    {
+        if (node.Kind != NodeKind.Ttl || !node.IsUnwritten)
+        {
+            return ErrorCode.Ok;
+        }
+
+        if (rules.EnforceQuota && !caller.IsRestoring && changes.Usage.HasTooManyNodes(path))
+        {
+            return ErrorCode.QuotaExceeded;
+        }
+
+        return dataCapacityTracker.Available.PersistentData > 0 ? ErrorCode.Ok : ErrorCode.SystemError;
+    }
+
+    /// <summary>Below a parent that was protected later, clients might be unable to create the node again.</summary>
+    private bool CanBeCreatedAgain(ReadOnlyMemory<byte> path, in OutstandingNode node) =>
+        TrySplit(path.Span, out var slash) && changes.TryGet(ParentOf(path, slash).Span, out var parent)
+        && (!Placeholder.HasParentChanged(node.Lifetime, parent.AVersion) || parent.Acl.SequenceEqual(node.Acl));
+
+    /// <summary>Reads and evaluates the condition of a <see cref="ConditionalCreate"/>.</summary>
+    private bool HasRivals(ReadOnlyMemory<byte> path, Credentials caller, ref JuteReader condition)
+    {
+        var (left, text) = (condition.ReadInt(), condition.ReadBuffer().ToArray());
+        return TrySplit(path.Span, out var slash) && ParentOf(path, slash) is var queue
+            && changes.TryGet(queue.Span, out var parent) && parent.Children >= left
+            && Allows(parent.Acl, Permissions.Read, caller) && Allows(parent.Acl, Permissions.Create, caller)
+            && !changes.VisitChildren(queue.Span, (name, kind) => !IsRival(name, kind, parent.CVersion) || --left > 0);
+
+        bool IsRival(ReadOnlySpan<byte> name, NodeKind kind, int next) => name.IndexOf(text) >= 0
+            && LockQueue.IsEntry(name, kind == NodeKind.Ephemeral, out var sequence) && unchecked(sequence - next) < 0;
+    }
+
+    /// <summary>
+    /// Whether GrainKeeper's client needs a node only for a short time, in order to process data or to delete it. Such
+    /// a node may use the reserves of quotas and of the capacity. Requests of ZooKeeper's clients never qualify.
+    /// </summary>
+    private static bool Coordinates(in WriteRequest request, ReadOnlySpan<byte> path, CreateMode mode)
+    {
+        if (request is { CachesReply: false, IsConditional: false, SessionId: not 0 })
+        {
+            return mode == Placeholder.Mode;
+        }
+
+        var slash = path.LastIndexOf((byte)'/');
+        var name = path[(slash + 1)..];
+        return mode switch
+        {
+            Placeholder.Mode => true,
+            CreateMode.EphemeralSequential => name.StartsWith("_c_"u8),
+
+            // Clients before 0.7.0 create containers instead of placeholders.
+            CreateMode.Container => IsListOfConsumers(path),
+
+            // The barriers and records of transactions, and an item that a cancelled consumer puts back.
+            CreateMode.Persistent => NodeStore.IsBarrierName(name) || path.EndsWith("/grainkeeper"u8)
+                || path.IndexOf("/grainkeeper/transactions"u8) >= 0
+                || (path[..slash].EndsWith("/items"u8) && LockQueue.TrySplit(name, out var prefix, out _)
+                    && prefix.SequenceEqual("item-"u8)),
+            _ => false,
+        };
+    }
+
+    private static bool IsListOfConsumers(ReadOnlySpan<byte> path) =>
+        path.EndsWith("/takers"u8) || path.EndsWith("/claims"u8);
+
+    /// <summary>
+    /// Whether the only consumer of a queue with items needs this node. No quota refuses these four nodes of a queue,
+    /// so it can also be drained if other locks have used up the reserve, or if the quota was lowered.
+    /// </summary>
+    private bool DrainsQueue(ReadOnlySpan<byte> path, NodeKind kind, in OutstandingNode parent)
+    {
+        var list = kind == NodeKind.Ephemeral && parent.Children == 0 ? path[..path.LastIndexOf((byte)'/')] : path;
+        if (kind == NodeKind.Persistent || !IsListOfConsumers(list))
+        {
+            return false;
+        }
+
+        byte[] items = [.. list[..list.LastIndexOf((byte)'/')], .. "/items"u8];
+        return changes.TryGet(items, out var node) && node.Children > 0;
+    }
+}

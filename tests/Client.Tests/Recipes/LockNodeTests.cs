@@ -1,0 +1,138 @@
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Recipes;
+using GrainKeeper.Client.Tests.Recipes.Contract;
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Tree;
+
+namespace GrainKeeper.Client.Tests.Recipes;
+
+/// <summary>Tests which nodes of locks stay, which children are entries, and what may exceed a quota.</summary>
+public sealed class LockNodeTests
+{
+    [Fact]
+    public async Task Node_of_a_lock_stays_once_a_program_wants_it_but_a_container_does_not()
+    {
+        await using var w = await ContractWorld.StartAsync();
+        await w.Other.CreateAsync("/container", mode: CreateMode.Container);
+        string[] paths = ["/container", "/unused/a", "/written", "/emptied", "/multi", "/wanted", "/ancestor/a"];
+        var releases = await Task.WhenAll(paths.Select(w.HoldAsync));
+
+        await w.Client.SetDataAsync("/container", "value");
+        await w.Client.SetDataAsync("/written", "value", version: 0);
+        await w.Client.SetDataAsync("/emptied", string.Empty);
+        await w.Client.MultiOrThrowAsync([new TreeOperation.SetData("/multi", "value"u8.ToArray())]);
+        string[] wanted = ["/container", "/wanted", "/ancestor"];
+        Assert.All(await Task.WhenAll(wanted.Select(path => w.Client.CreateIfMissingAsync(path))), Assert.Null);
+        await Task.WhenAll(releases.Select(release => release()));
+        await w.CollectAsync();
+
+        // Backups copy the kind that a read or the history reports.
+        var nodes = await w.NodesAsync();
+        Assert.Equal(
+            ["/ancestor 0", "/emptied 1", "/multi 1", "/wanted 0", "/written 1"],
+            nodes.Select(node => $"{node.Key} {node.Value.Stat.Version}"));
+        Assert.All(nodes.Values, node => Assert.Equal((NodeKind.Persistent, null), (node.Kind, node.TimeToLive)));
+        Assert.Equal(NodeKind.Persistent, (await w.Client.GetHistoryPageAsync("/written")).Changes[0].Kind);
+    }
+
+    [Fact]
+    public async Task Nodes_of_locks_disappear_below_a_parent_that_had_its_own_acl_before()
+    {
+        await using var w = await ContractWorld.StartAsync();
+        await w.Other.CreateAsync("/l");
+        await w.Other.SetAclAsync("/l", new(AclList.Open.Select(
+            entry => entry with { Permissions = Permissions.Read | Permissions.Create })));
+
+        await (await w.HoldAsync("/l/a/b"))();
+        await w.CollectAsync();
+
+        Assert.Equal(["/l"], (await w.NodesAsync()).Keys);
+    }
+
+    [Fact]
+    public async Task Leader_without_placeholders_gets_a_container_below_marked_ancestors()
+    {
+        await using var w = await ContractWorld.StartAsync();
+        w.Replica.OnFrames = batch =>
+        {
+            while (batch.AsSpan().IndexOf("anyone\0\0\u0004\0"u8) is >= 0 and var at)
+            {
+                batch[at + 8] = 8;
+            }
+
+            return true;
+        };
+
+        var releases = await Task.WhenAll(w.HoldAsync("/a/b/c"), w.HoldAsync("/wanted/c"));
+        Assert.Equal(NodeKind.Container, (await w.Other.GetNodeAsync("/a/b/c")).Kind);
+        await w.Other.CreateIfMissingAsync("/wanted");
+        await Task.WhenAll(releases.Select(release => release()));
+        await w.CollectAsync();
+
+        Assert.Equal(["/wanted"], (await w.NodesAsync()).Keys);
+    }
+
+    [Theory]
+    [InlineData("lock-", CreateMode.EphemeralSequential, true)]
+    [InlineData("0123abcd__lock__", CreateMode.EphemeralSequential, true)]
+    [InlineData("x-72057594-", CreateMode.EphemeralSequential, true)]
+    [InlineData("", CreateMode.EphemeralSequential, true)]
+    [InlineData("_c_1-lock-", CreateMode.PersistentSequential, true)]
+    [InlineData("order-", CreateMode.PersistentSequential, false)]
+    [InlineData("door-lock-", CreateMode.PersistentSequential, false)]
+    [InlineData("worker-1204983317", CreateMode.Ephemeral, false)]
+    public async Task Leader_and_client_agree_whether_a_child_holds_a_lock(string name, CreateMode mode, bool holds)
+    {
+        await using var w = await ContractWorld.StartAsync();
+        await w.Other.CreateAsync("/l");
+        await w.Other.CreateAsync("/l/" + name, mode: mode);
+        var before = w.Other.LastZxid;
+
+        await using (var byLeader = await w.Client.GetLock("/l").TryAcquireAsync(TimeSpan.Zero))
+        {
+            Assert.Equal((holds, holds ? 0 : 1), (byLeader is null, w.Client.LastZxid - before));
+        }
+
+        await using var byClient = await w.Client.GetLock("/l").TryAcquireAsync(TimeSpan.FromMilliseconds(1));
+        Assert.Equal(holds, byClient is null);
+    }
+
+    [Theory]
+    [InlineData(128)]
+    [InlineData(0)]
+    public async Task Reserve_of_a_quota_is_bounded_and_takes_no_data(int cachedReplies)
+    {
+        await using var w = await ContractWorld.StartAsync();
+        w.Replica.ReplyCacheSize = cachedReplies;
+        var client = await w.ConnectAsync(w.Options);
+        await w.LimitAsync(1);
+
+        for (var i = 0; i < 16; i++)
+        {
+            await client.GetLock($"/l{i}").AcquireAsync();
+        }
+
+        await Assert.ThrowsAsync<QuotaExceededException>(() => client.GetLock("/more").AcquireAsync());
+        await Assert.ThrowsAsync<QuotaExceededException>(() => client.SetDataAsync("/l0", "value"));
+        await Assert.ThrowsAsync<QuotaExceededException>(() => client.CreateIfMissingAsync("/l0"));
+        Assert.Equal(32, (await w.NodesAsync()).Count);
+    }
+
+    [Theory]
+    [InlineData("/q/takers/_c_1-lock-", CreateMode.EphemeralSequential)]
+    [InlineData("/q/claims", CreateMode.Container)]
+    [InlineData("/q/items/item-0000000007", CreateMode.Persistent)]
+    [InlineData("/grainkeeper/transactions", CreateMode.Persistent)]
+    public async Task Clients_of_ZooKeeper_get_no_reserve(string path, CreateMode mode)
+    {
+        await using var w = await ContractWorld.StartAsync();
+        await new DistributedQueue(w.Other, "/q").EnqueueAsync("job");
+        await Task.WhenAll(w.Other.CreateAsync("/q/takers"), w.Other.CreateAsync("/grainkeeper"));
+        w.Replica.ReplyCacheSize = 0;
+        var likeCurator = await w.ConnectAsync(w.Options);
+        await w.LimitAsync(6);
+
+        await Assert.ThrowsAsync<QuotaExceededException>(() => likeCurator.CreateAsync(path, mode: mode));
+        Assert.StartsWith(path, (await w.Client.CreateAsync(path, mode: mode)).Path, StringComparison.Ordinal);
+    }
+}
