@@ -34,6 +34,26 @@ public sealed partial class EverydayCallTests : RecipeTest
     }
 
     [Fact]
+    public async Task Typed_calls_keep_a_tuple_and_do_not_write_a_value_that_would_change()
+    {
+        var client = await ConnectAsync();
+        await client.PutJsonAsync("/a", (1, 2));
+        await client.UpdateJsonAsync<(int A, int B)>("/a", pair => (pair.B, pair.A + pair.B));
+        var stack = new Stack<int>([1, 2]);
+
+        Exception[] errors =
+        [
+            await Assert.ThrowsAsync<JsonException>(() => client.PutJsonAsync("/a", stack)),
+            await Assert.ThrowsAsync<JsonException>(() => client.UpdateJsonAsync<Stack<int>>("/b", _ => stack)),
+        ];
+
+        Assert.All(errors, e => Assert.True(e is { IsNotApplied: true, IsTransient: false }));
+        Assert.Equal((2, 3), await client.GetJsonAsync<(int, int)>("/a"));
+        Assert.Equal((2, 3), await client.GetJsonOrDefaultAsync<(int, int)>("/a"));
+        Assert.Null(await client.ExistsAsync("/b"));
+    }
+
+    [Fact]
     public async Task Invalid_JSON_names_its_node_and_is_not_overwritten()
     {
         var client = await ConnectAsync();

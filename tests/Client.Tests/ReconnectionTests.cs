@@ -144,7 +144,7 @@ public sealed class ReconnectionTests : IAsyncLifetime
         _replica.BreakAll();
 
         var error = await Assert.ThrowsAsync<ConnectionLossException>(() => write);
-        Assert.True(error.IsOutcomeUnknown);
+        Assert.True(error is { IsNotApplied: false, IsTransient: true, IsOutcomeUnknown: true });
         Assert.Contains("may or may not", error.Message, StringComparison.Ordinal);
         Assert.Equal(1, (await read)!.Value.Version);
     }
@@ -171,6 +171,7 @@ public sealed class ReconnectionTests : IAsyncLifetime
         _replica.SwitchOff(1, 2, 3);
         await Eventually.Is(() => client.State == ClientState.Connecting, "the loss");
         var error = await Assert.ThrowsAsync<ConnectionLossException>(() => client.CreateAsync("/never").WaitAsync(TimeSpan.FromSeconds(30)));
+        Assert.True(error is { IsNotApplied: true, IsTransient: true, IsOutcomeUnknown: true });
         Assert.Contains("was not sent", error.Message, StringComparison.Ordinal);
     }
 

@@ -62,5 +62,20 @@ public class RequestQueueTests
         Assert.IsType<ConnectionLossException>(burst[2].Result.Exception?.InnerException);
     }
 
+    [Fact]
+    public void Sent_write_has_an_unknown_outcome_at_the_end_of_a_session_without_stored_answers()
+    {
+        var queue = new RequestQueue(capacity: 100, maxDelay: TimeSpan.FromSeconds(30), new FakeTimeProvider());
+        var (sent, waiting, unknown) = (Write("/sent"), Write("/waiting"), new IOException());
+        queue.Add(sent);
+        queue.Collect(new FrameWriter());
+        queue.Add(waiting);
+
+        queue.Close(new AuthFailedException("wrong password"), _ => unknown);
+
+        Assert.Same(unknown, sent.Result.Exception?.InnerException);
+        Assert.IsType<AuthFailedException>(waiting.Result.Exception?.InnerException);
+    }
+
     private static PendingRequest<bool> Write(string path) => new(OpCode.SetData, new byte[20], path, static (ref JuteReader _) => true);
 }

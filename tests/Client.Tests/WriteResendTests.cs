@@ -72,9 +72,10 @@ public sealed class WriteResendTests : IAsyncLifetime
 
         var unknown = await Assert.ThrowsAsync<OutcomeUnknownException>(() => sent.WaitAsync(Limit));
         Assert.Equal((client.SessionId, 2, OpCode.SetData, "/n", seen), (unknown.SessionId, unknown.RequestNumber, unknown.Operation, unknown.Path, unknown.LastZxid));
-        Assert.True(unknown.IsOutcomeUnknown);
+        Assert.True(unknown is { IsNotApplied: false, IsTransient: false, IsOutcomeUnknown: true });
         Assert.IsType<SessionExpiredException>(unknown.InnerException);
-        Assert.False((await Assert.ThrowsAsync<SessionExpiredException>(() => notSent)).IsOutcomeUnknown);
+        var expired = await Assert.ThrowsAsync<SessionExpiredException>(() => notSent);
+        Assert.True(expired is { IsNotApplied: true, IsTransient: false, IsOutcomeUnknown: false });
         await Assert.ThrowsAsync<SessionExpiredException>(() => read);
 
         // The exception allows the caller to find out that the write was applied.
@@ -163,7 +164,7 @@ public sealed class WriteResendTests : IAsyncLifetime
         };
         var write = client.SetDataAsync("/n", default);
         var error = await Assert.ThrowsAsync<OperationTimeoutException>(() => write.WaitAsync(Limit));
-        Assert.True(error.IsOutcomeUnknown);
+        Assert.True(error is { IsNotApplied: false, IsTransient: true, IsOutcomeUnknown: true });
         Assert.Contains("is sent again once a server accepts the session", error.Message, StringComparison.Ordinal);
         _replica.SwitchOn(1, 2, 3);
         await Eventually.Is(() => client.State == ClientState.Connected, "another connection");

@@ -107,6 +107,12 @@ public static class ClientJson
         for (var attempt = 1; attempt <= MaxAttempts; attempt++)
         {
             var node = await FindAsync(client, path, ReadConsistency.Linearizable, cancellationToken).OnPool();
+            if (node is { Data.IsEmpty: true, Stat.Version: 0 })
+            {
+                await KeepAsync(client, path, cancellationToken).OnPool();
+                node = await FindAsync(client, path, ReadConsistency.Linearizable, cancellationToken).OnPool();
+            }
+
             var value = ParseOrDefault(node, path, format);
             await caller.RunAsync(() =>
             {
@@ -135,6 +141,20 @@ public static class ClientJson
         {
             IsTransient = true,
         };
+    }
+
+    // The servers delete the unused node of a lock. Another program could then create it with a value, and the same
+    // version 0 would not reveal that.
+    private static async Task KeepAsync(IGrainKeeperClient client, string path, CancellationToken token)
+    {
+        try
+        {
+            await client.CreateIfMissingAsync(path, token).OnPool();
+        }
+        catch (GrainKeeperException e) when (e is { IsNotApplied: true, IsTransient: false })
+        {
+            // The parent was deleted, or the program may only change this node.
+        }
     }
 
     private static async Task<NodeData?> FindAsync(

@@ -143,7 +143,12 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
         catch (TimeoutException)
         {
             throw new ConnectionLossException(
-                $"no server accepted a session within {_options.ConnectTimeout.TotalSeconds:0.###} s ({_session.Failures}): check that the servers run, that a majority of them is up, and that the ports are their gateway or client ports");
+                $"no server accepted a session within {_options.ConnectTimeout.TotalSeconds:0.###} s "
+                + $"({_session.Failures}): check that the servers run, that a majority of them is up, and that the "
+                + "ports are their gateway or client ports")
+            {
+                IsNotApplied = true,
+            };
         }
 
         // WaitAsync would observe the session's task outside of a ProgramContext.

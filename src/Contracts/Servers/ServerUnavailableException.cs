@@ -4,4 +4,9 @@ namespace GrainKeeper.Contracts.Servers;
 /// <param name="message">The server and the remedy.</param>
 [GenerateSerializer]
 [Alias("GrainKeeper.ServerUnavailable")]
-public sealed class ServerUnavailableException(string message) : Exception(message);
+public sealed class ServerUnavailableException(string message) : Exception(message), IFailure
+{
+    bool IFailure.IsNotApplied => true;
+
+    bool IFailure.IsTransient => true;
+}

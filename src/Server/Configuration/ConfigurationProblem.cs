@@ -1,3 +1,5 @@
+using GrainKeeper.Contracts;
+
 namespace GrainKeeper.Silo.Configuration;
 
 /// <summary>An error or a warning about the configuration.</summary>
@@ -28,8 +30,12 @@ public sealed record ConfigurationProblem(bool IsError, string Key, string? Wher
 /// <summary>The configuration has errors. The message lists all of them, one per line.</summary>
 /// <param name="problems">All problems found, errors and warnings.</param>
 public sealed class ConfigurationException(IReadOnlyList<ConfigurationProblem> problems)
-    : Exception(string.Join(Environment.NewLine, problems.Where(p => p.IsError)))
+    : Exception(string.Join(Environment.NewLine, problems.Where(p => p.IsError))), IFailure
 {
     /// <summary>All problems found, errors and warnings.</summary>
     public IReadOnlyList<ConfigurationProblem> Problems { get; } = problems;
+
+    bool IFailure.IsNotApplied => true;
+
+    bool IFailure.IsTransient => false;
 }

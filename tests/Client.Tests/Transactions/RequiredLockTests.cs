@@ -76,7 +76,7 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
             Transaction.Current!.Require(held);
             await ShopDatabases.RunAsync(shop.Orders, $"INSERT INTO orders VALUES ({order})");
             scope.Complete();
-        }) is not TransactionAbortedException;
+        }) is not TransactionAbortedException { IsNotApplied: true, IsTransient: true };
     }
 
     [Theory]
@@ -271,6 +271,53 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
             var transaction = await workers.Client.Transactions.BeginAsync(null, stop.Token);
             await transaction.Require(held).Tree("root").CommitOrThrowAsync(stop.Token);
             await stop.CancelAsync();
+        }
+    }
+
+    [Theory]
+    [InlineData(1)]
+    [InlineData(300)]
+    public async Task Abort_names_the_lost_lock(int length)
+    {
+        await using var held = await workers.Client.GetLock(Queue + new string('x', length)).AcquireAsync();
+        await using var transaction = (await workers.Client.Transactions.BeginAsync()).Require(held).Tree("root");
+        await workers.Client.DeleteAsync(held.Path);
+
+        var error = await Assert.ThrowsAsync<CommitAbortedException>(() => transaction.CommitOrThrowAsync());
+
+        Assert.Equal($"the required lock {held.Path} is not held: acquire it again", error.Outcome.Reason);
+        Assert.EndsWith(error.Outcome.Reason, error.Message, StringComparison.Ordinal);
+        Assert.True(error is { IsNotApplied: true, IsTransient: true, InnerException: LockLostException });
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Cancelled_commit_tells_the_outcome_that_it_knows(bool commits)
+    {
+        // A commit that takes longer than its grace knows no outcome, and loses the holding.
+        await Eventually.Is(TryAsync, "a commit that ends soon after its cancellation");
+
+        async Task<bool> TryAsync()
+        {
+            using var cancel = new CancellationTokenSource();
+            var path = $"/{shop.NextOrder()}";
+            await using var held = await workers.Client.GetLock(path + "-lock").AcquireAsync();
+            await using var transaction = (await workers.Client.Transactions.BeginAsync()).Require(held)
+                .Tree("root", TreeOperation.CreateText(commits ? path : path + "/orphan", ""))
+                .Enlist(new SlowDatabase(() => Task.CompletedTask, cancel.CancelAsync));
+            var error = await Record.ExceptionAsync(() => transaction.CommitOrThrowAsync(cancel.Token));
+            if (held.Lost.IsCancellationRequested || error is OperationCanceledException { InnerException: null })
+            {
+                return false;
+            }
+
+            Assert.Equal((commits, commits), (error is null, await workers.Client.ExistsAsync(path) is not null));
+            Assert.True(error is null or OperationCanceledException
+            {
+                IsNotApplied: true, InnerException: CommitAbortedException { IsTransient: false },
+            });
+            return true;
         }
     }
 

@@ -41,7 +41,8 @@ public sealed class EnsembleAdministration
 
             if (answer.Leader is not { } leader || leader == server || moves == MaxMoves)
             {
-                throw new GrainKeeperException(ErrorCode.SystemError, $"the leadership of tree '{tree}' was not transferred: {answer.Reason}");
+                throw GrainKeeperException.OfAdministration(
+                    $"the leadership of tree '{tree}' was not transferred: {answer.Reason}");
             }
 
             server = leader;
@@ -59,7 +60,9 @@ public sealed class EnsembleAdministration
         var access = await ServerSearch.FindAsync(_servers, _options.ConnectTimeout, cancellationToken).ConfigureAwait(false);
         await using var accessEnd = access.ConfigureAwait(false);
         var answer = await AskAsync(access, access.Info.Server, TreeName.Root, a => a.FindConsistentCut([.. trees], _proofs()), cancellationToken).ConfigureAwait(false);
-        return answer.Reason.Length == 0 && answer.Zxids.Length == trees.Count ? answer.Zxids : throw new GrainKeeperException(ErrorCode.SystemError, answer.Reason);
+        return answer.Reason.Length == 0 && answer.Zxids.Length == trees.Count
+            ? answer.Zxids
+            : throw GrainKeeperException.OfAdministration(answer.Reason);
     }
 
     private static async Task<T> AskAsync<T>(IRpcClientLease access, int server, string tree, Func<ITreeAdministration, Task<T>> call, CancellationToken cancellationToken)
@@ -74,7 +77,8 @@ public sealed class EnsembleAdministration
         }
         catch (ServerConnectionException e)
         {
-            throw new GrainKeeperException(ErrorCode.SystemError, $"server {server}: {e.Message}. Servers of earlier versions cannot do this", inner: e);
+            throw GrainKeeperException.OfAdministration(
+                $"server {server}: {e.Message}. Servers of earlier versions cannot do this", e);
         }
     }
 }

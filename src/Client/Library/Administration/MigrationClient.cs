@@ -40,7 +40,7 @@ internal sealed class MigrationClient : IAsyncDisposable
         try
         {
             var status = await AskAsync(access, access.Info.Server, request, Timeout, cancellationToken).ConfigureAwait(false);
-            return status.Refusal.Length == 0 ? status : throw new GrainKeeperException(ErrorCode.SystemError, status.Refusal);
+            return status.Refusal.Length == 0 ? status : throw GrainKeeperException.OfAdministration(status.Refusal);
         }
         catch (TimeoutException)
         {
@@ -48,7 +48,8 @@ internal sealed class MigrationClient : IAsyncDisposable
         }
         catch (ServerConnectionException e)
         {
-            throw new GrainKeeperException(ErrorCode.SystemError, $"server {access.Info.Server}: {e.Message}. Servers of earlier versions cannot do this", inner: e);
+            throw GrainKeeperException.OfAdministration(
+                $"server {access.Info.Server}: {e.Message}. Servers of earlier versions cannot do this", e);
         }
     }
 

@@ -62,8 +62,7 @@ internal sealed class RecoveryClient(
             server, tree, a => a.Recover(bytes, signature, _proofs), Timeout, token);
         if (await TryAsync(call).ConfigureAwait(false) is { Length: > 0 } refusal)
         {
-            throw new GrainKeeperException(
-                ErrorCode.SystemError, $"server {server}: {Encoding.UTF8.GetString(refusal)}");
+            throw GrainKeeperException.OfAdministration($"server {server}: {Encoding.UTF8.GetString(refusal)}");
         }
     }
 

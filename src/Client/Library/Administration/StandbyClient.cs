@@ -76,7 +76,7 @@ internal sealed class StandbyClient : IAsyncDisposable
         try
         {
             var report = await AskAsync(access, server, request with { Proofs = _proofs }, CommandTimeout, cancellationToken).ConfigureAwait(false);
-            return report.Refusal.Length == 0 ? report : throw new GrainKeeperException(ErrorCode.SystemError, report.Refusal);
+            return report.Refusal.Length == 0 ? report : throw GrainKeeperException.OfAdministration(report.Refusal);
         }
         catch (TimeoutException)
         {
@@ -84,7 +84,7 @@ internal sealed class StandbyClient : IAsyncDisposable
         }
         catch (ServerConnectionException e)
         {
-            throw new GrainKeeperException(ErrorCode.SystemError, $"server {server}: {e.Message}", inner: e);
+            throw GrainKeeperException.OfAdministration($"server {server}: {e.Message}", e);
         }
     }
 

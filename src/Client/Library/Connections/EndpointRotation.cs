@@ -62,7 +62,12 @@ internal static class ServerSearch
             // The last remaining server, or this machine, may be overloaded.
             if (!isSlow || Environment.TickCount64 >= until)
             {
-                throw new ConnectionLossException($"no server answers ({string.Join("; ", failures)}): check that the servers run, and that the ports are their gateway or client ports");
+                throw new ConnectionLossException(
+                    $"no server answers ({string.Join("; ", failures)}): check that the servers run, and that the "
+                    + "ports are their gateway or client ports")
+                {
+                    IsNotApplied = true,
+                };
             }
         }
     }

@@ -1,6 +1,7 @@
 using System.Data.Common;
-using GrainKeeper.Client.Bulk;
-using GrainKeeper.Client.Recipes;
+using System.Transactions;
+using GrainKeeper.Client.Transactions;
+using GrainKeeper.Contracts;
 
 namespace GrainKeeper.Client.Errors;
 
@@ -9,17 +10,32 @@ namespace GrainKeeper.Client.Errors;
 /// </summary>
 public static class ExceptionOutcomes
 {
+    /// <summary>The key in <see cref="Exception.Data"/> that marks a refusal with one of .NET's types.</summary>
+    internal const string NotApplied = "GrainKeeper.IsNotApplied";
+
     // A common base class would change which catch blocks of existing programs run.
     extension(Exception error)
     {
-        /// <summary>Whether the failed call certainly had no effect. False for other libraries' exceptions.</summary>
-        public bool IsNotApplied => error is GrainKeeperException { IsNotApplied: true } or LockLostException;
+        /// <summary>
+        /// Whether the failed call certainly had no effect. False for other libraries' exceptions, even if they wrap
+        /// one of GrainKeeper, because their call may have done more.
+        /// </summary>
+        public bool IsNotApplied => error is IFailure { IsNotApplied: true } or TransactionAbortedException
+            or OperationCanceledException { InnerException: CommitAbortedException }
+            || error.Data.Contains(NotApplied);
 
         /// <summary>
-        /// Whether the cause can pass, so that a later attempt may succeed. False for other libraries' exceptions,
-        /// except a transient <see cref="DbException"/>.
+        /// Whether the cause can pass, so that a later attempt may succeed. A <see cref="DbException"/> gives its own
+        /// answer, and other libraries' exceptions that of their inner exception. False for a cancellation.
         /// </summary>
-        public bool IsTransient => (error is BulkLoadException ? error.InnerException : error)
-            is GrainKeeperException { IsTransient: true } or LockLostException or DbException { IsTransient: true };
+        public bool IsTransient => error switch
+        {
+            IFailure failure => failure.IsTransient,
+            DbException database => database.IsTransient,
+            OperationCanceledException => false,
+            TransactionInDoubtException or TransactionAbortedException { InnerException: null or TimeoutException } =>
+                true,
+            _ => error.InnerException is { IsTransient: true },
+        };
     }
 }

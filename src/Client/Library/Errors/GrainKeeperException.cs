@@ -1,3 +1,5 @@
+using GrainKeeper.Contracts;
+
 namespace GrainKeeper.Client.Errors;
 
 /// <summary>An operation failed. Subclasses exist for the error codes that callers usually distinguish; all other codes use this class.</summary>
@@ -5,9 +7,10 @@ namespace GrainKeeper.Client.Errors;
 /// <param name="message">A description of the error, with the path if one is involved.</param>
 /// <param name="path">The path as the caller gave it, or null.</param>
 /// <param name="inner">The cause, or null.</param>
-public class GrainKeeperException(ErrorCode code, string message, string? path = null, Exception? inner = null) : Exception(message, inner)
+public class GrainKeeperException(ErrorCode code, string message, string? path = null, Exception? inner = null)
+    : Exception(message, inner), IFailure
 {
-    private readonly bool? _isNotApplied;
+    private bool? _isNotApplied;
 
     /// <summary>ZooKeeper's error code.</summary>
     public ErrorCode Code { get; } = code;
@@ -23,7 +26,7 @@ public class GrainKeeperException(ErrorCode code, string message, string? path =
     }
 
     /// <summary>
-    /// Whether the cause can pass, so that a later attempt may succeed: an outage, the end of a session, overload, a
+    /// Whether the cause can pass, so that a later attempt may succeed: an outage, a renewed session, overload, a
     /// full quota or a full server. Repeat a change only if it is idempotent, or <see cref="IsNotApplied"/> is true.
     /// </summary>
     public bool IsTransient { get; internal init; } = code
@@ -38,6 +41,22 @@ public class GrainKeeperException(ErrorCode code, string message, string? path =
     /// </summary>
     public virtual bool IsOutcomeUnknown => Code is ErrorCode.ConnectionLoss or ErrorCode.OperationTimeout or ErrorCode.RequestTimeout;
 
+    /// <summary>Returns a copy for a call whose earlier attempt may have had an effect.</summary>
+    internal GrainKeeperException AfterUnknownOutcome()
+    {
+        // The exception that has ended a session is shared by all of its calls.
+        var copy = (GrainKeeperException)MemberwiseClone();
+        copy._isNotApplied = false;
+        return copy;
+    }
+
+    /// <summary>Creates the exception for an administrative request that has failed, perhaps halfway.</summary>
+    internal static GrainKeeperException OfAdministration(string message, Exception? connectionError = null) =>
+        new(ErrorCode.SystemError, message, null, connectionError)
+        {
+            IsNotApplied = false, IsTransient = connectionError is not null,
+        };
+
     /// <summary>Creates the exception for an error code.</summary>
     internal static GrainKeeperException Of(ErrorCode code, string operation, string? path)
     {
@@ -45,7 +64,7 @@ public class GrainKeeperException(ErrorCode code, string message, string? path =
         return WithMessage(code, message, path);
     }
 
-    /// <summary>Creates the exception for an error code with a specific message.</summary>
+    /// <summary>Creates the exception for a server's error code with a specific message.</summary>
     internal static GrainKeeperException WithMessage(ErrorCode code, string message, string? path = null) => code switch
     {
         ErrorCode.NoNode => new NoNodeException(message, path),
@@ -59,7 +78,7 @@ public class GrainKeeperException(ErrorCode code, string message, string? path =
         ErrorCode.ConnectionLoss => new ConnectionLossException(message, path),
         ErrorCode.SessionExpired => new SessionExpiredException(message, path),
         ErrorCode.SessionMoved => new SessionMovedException(message, path),
-        ErrorCode.OperationTimeout => new OperationTimeoutException(message, path),
+        ErrorCode.OperationTimeout => new OperationTimeoutException(message, path) { IsNotApplied = true },
         ErrorCode.BadArguments => new BadArgumentsException(message, path),
         ErrorCode.Unimplemented => new UnimplementedException(message, path),
         ErrorCode.NoWatcher => new NoWatcherException(message, path),
@@ -100,7 +119,7 @@ public class GrainKeeperException(ErrorCode code, string message, string? path =
         ErrorCode.ConnectionLoss => "the connection was lost before the answer arrived; the operation may or may not have been carried out",
         ErrorCode.SessionExpired => "the session has expired; open a new one",
         ErrorCode.SessionMoved => "the session has been attached to another server",
-        ErrorCode.OperationTimeout => "no answer arrived in time; the operation may or may not be carried out",
+        ErrorCode.OperationTimeout => "a transaction has locked the node for too long; try again later",
         ErrorCode.BadArguments => "an argument is not allowed",
         ErrorCode.Unimplemented => "the server does not know the operation, or it is not enabled",
         ErrorCode.NoWatcher => "there is no such watch",

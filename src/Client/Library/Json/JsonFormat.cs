@@ -1,5 +1,6 @@
 using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Contracts.Values;
 
 namespace GrainKeeper.Client.Json;
@@ -27,8 +28,13 @@ internal sealed class JsonFormat<T>(JsonTypeInfo<T> contract, JsonTypeInfo<T>? f
         {
             loss = e.Message;
         }
+        catch (Exception e) when (e is JsonException or NotSupportedException or ArgumentException)
+        {
+            e.Data[ExceptionOutcomes.NotApplied] = true;
+            throw;
+        }
 
-        throw new JsonException(
+        throw Refusal(
             $"{path} was not written, because JSON would change the value: {loss}. Use properties with public "
             + "setters, lists, and [JsonDerivedType] for subclasses, or mark the member [JsonIgnore]");
     }
@@ -44,9 +50,12 @@ internal sealed class JsonFormat<T>(JsonTypeInfo<T> contract, JsonTypeInfo<T>? f
         }
         catch (JsonException e)
         {
-            throw new JsonException($"{path} does not contain {typeof(T).Name} as JSON: {e.Message}", e);
+            throw Refusal($"{path} does not contain {typeof(T).Name} as JSON: {e.Message}", e);
         }
     }
+
+    private static JsonException Refusal(string message, Exception? cause = null) =>
+        new(message, cause) { Data = { [ExceptionOutcomes.NotApplied] = true } };
 
     private string? FindLoss(T value, byte[] json, JsonTypeInfo writer)
     {

@@ -1,7 +1,9 @@
+using GrainKeeper.Contracts;
+
 namespace GrainKeeper.Client.Recipes;
 
 /// <summary>A place in a queue, or a <see cref="Holding"/>, was lost.</summary>
-public sealed class LockLostException : Exception
+public sealed class LockLostException : Exception, IFailure
 {
     /// <summary>Creates the exception.</summary>
     /// <param name="message">The reason.</param>
@@ -14,4 +16,8 @@ public sealed class LockLostException : Exception
         : base(message, cause)
     {
     }
+
+    bool IFailure.IsNotApplied => true;
+
+    bool IFailure.IsTransient => true;
 }

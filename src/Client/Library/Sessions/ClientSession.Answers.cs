@@ -94,7 +94,10 @@ internal sealed partial class ClientSession
         Id,
         request.Xid,
         LastZxid,
-        reason);
+        reason)
+    {
+        IsTransient = reason.IsTransient,
+    };
 
     private void UpdateLastZxid(long zxid)
     {

@@ -485,7 +485,10 @@ internal sealed partial class ClientSession : IAsyncDisposable
         catch (UnknownSessionException e)
         {
             // If the client has closed the session itself, the servers no longer know it, which is no error.
-            Finish(Closing ? ClientState.Closed : ClientState.Expired, GrainKeeperException.WithMessage(ErrorCode.SessionExpired, e.Message + ": its ephemeral nodes and watches no longer exist; open a new session"));
+            var message = e.Message + ": its ephemeral nodes and watches no longer exist; open a new session";
+            Finish(
+                Closing ? ClientState.Closed : ClientState.Expired,
+                new SessionExpiredException(message) { IsTransient = false });
         }
         catch (AuthFailedException e)
         {
@@ -493,12 +496,16 @@ internal sealed partial class ClientSession : IAsyncDisposable
         }
         catch (ConnectionLossException e)
         {
-            Finish(ClientState.Closed, e);
+            Finish(
+                ClientState.Closed,
+                new ConnectionLossException(e.Message) { IsNotApplied = true, IsTransient = false });
         }
         catch (Exception e)
         {
             // A bug in this client: pending callers must receive an error instead of waiting forever.
-            Finish(ClientState.Closed, GrainKeeperException.WithMessage(ErrorCode.SystemError, "the client failed: " + e));
+            Finish(
+                ClientState.Closed,
+                new GrainKeeperException(ErrorCode.SystemError, "the client failed: " + e) { IsTransient = false });
         }
     }
 

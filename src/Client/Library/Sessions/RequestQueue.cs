@@ -368,7 +368,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
 
         foreach (var request in all)
         {
-            request.Fail(IsNumbered(request) ? unknown(request) : reason);
+            request.Fail(request is { IsWrite: true, Sends: > 0 } ? unknown(request) : reason);
         }
     }
 
@@ -399,17 +399,18 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
 
     private bool IsNumbered(PendingRequest request) => _window.HasReplyCache && request.IsWrite && request.Xid != 0;
 
-    private static GrainKeeperException Overdue(PendingRequest request, TimeSpan limit, string reason) => GrainKeeperException.WithMessage(
-        ErrorCode.OperationTimeout,
+    private static OperationTimeoutException Overdue(PendingRequest request, TimeSpan limit, string reason) => new(
         $"{request.Type} {request.Path} was sent, but no server was available to answer it for {limit.TotalSeconds:0.###} s ({reason}); it may or may not have been carried out, and is sent again once a server accepts the session",
         request.Path);
 
-    private static GrainKeeperException Lost(PendingRequest request, string reason) => GrainKeeperException.WithMessage(
-        ErrorCode.ConnectionLoss,
+    private static ConnectionLossException Lost(PendingRequest request, string reason) => new(
         request.Xid == 0
             ? $"{request.Type}{(request.Path is null ? string.Empty : " " + request.Path)} was not sent: no server is connected ({reason})"
             : $"the connection was lost before {request.Type}{(request.Path is null ? string.Empty : " " + request.Path)} was answered; it may or may not have been carried out ({reason})",
-        request.Path);
+        request.Path)
+    {
+        IsNotApplied = request is { Sends: 0 } or { IsRead: true, IsConditional: false },
+    };
 }
 
 /// <summary>

@@ -30,7 +30,8 @@ internal sealed class SessionAuthenticator
 
             if (_authData.Count == MaxIdentities)
             {
-                return Task.FromException(GrainKeeperException.WithMessage(ErrorCode.Throttled, $"a session can authenticate at most {MaxIdentities} identities"));
+                var message = $"a session can authenticate at most {MaxIdentities} identities";
+                return Task.FromException(new ThrottledException(message) { IsTransient = false });
             }
 
             var body = new ArrayBufferWriter<byte>();

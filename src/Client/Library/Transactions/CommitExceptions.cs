@@ -1,19 +1,48 @@
+using System.Text.RegularExpressions;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
+using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>A transaction has aborted. Nothing has changed, so the work can be repeated in a new transaction.</summary>
-/// <param name="outcome">The outcome.</param>
-/// <param name="inner">
-/// The exception of an enlisted connection or of the session, a <see cref="LockLostException"/>, or null.
-/// </param>
-public sealed class CommitAbortedException(TransactionOutcome.Aborted outcome, Exception? inner = null)
-    : GrainKeeperException(
-        ErrorCode.RuntimeInconsistency, $"transaction {outcome.Id} has aborted: {outcome.Reason}", null, inner)
+public sealed partial class CommitAbortedException : GrainKeeperException
 {
+    /// <summary>Creates the exception.</summary>
+    /// <param name="outcome">The outcome.</param>
+    /// <param name="inner">
+    /// The exception of an enlisted connection or of the session, a <see cref="LockLostException"/>, or null.
+    /// </param>
+    public CommitAbortedException(TransactionOutcome.Aborted outcome, Exception? inner = null)
+        : base(ErrorCode.RuntimeInconsistency, Describe(outcome, inner), null, inner)
+    {
+        Outcome = outcome;
+        IsTransient = inner is null
+            ? !outcome.Votes.Any(IsPermanent)
+            : inner is IOException or TimeoutException or { IsTransient: true };
+    }
+
     /// <summary>The outcome, with the participants that have voted No.</summary>
-    public TransactionOutcome.Aborted Outcome { get; } = outcome;
+    public TransactionOutcome.Aborted Outcome { get; }
+
+    private static string Describe(TransactionOutcome.Aborted outcome, Exception? inner) =>
+        $"transaction {outcome.Id} has aborted: "
+        + (inner is LockLostException && !outcome.Reason.Contains(" is not held", StringComparison.Ordinal)
+            ? $"{inner.Message} ({outcome.Reason})"
+            : outcome.Reason);
+
+    // Servers of all versions end a tree's reason with the code of the operation that has failed.
+    private static bool IsPermanent(TransactionNo vote) => vote.Participant.Split('.')[0] switch
+    {
+        "tree" => Enum.TryParse<ErrorCode>(vote.Reason.Split(": ")[^1], out var code)
+            && !WithMessage(code, vote.Reason).IsTransient,
+        "postgres" => FailedStatement().IsMatch(vote.Reason),
+        _ => false,
+    };
+
+    // An unexpected number of rows, or the SQLSTATE of wrong data, a constraint, wrong SQL or RAISE.
+    [GeneratedRegex(@"^statement \d+ affected |^(statement \d+: )?(2[123]|42|P0)\w{3}: ")]
+    private static partial Regex FailedStatement();
 }
 
 /// <summary>

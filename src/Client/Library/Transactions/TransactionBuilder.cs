@@ -46,6 +46,9 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// <summary>See <see cref="TransactionSettings.LockWait"/>.</summary>
     internal TimeSpan? LockWait => _settings.LockWait;
 
+    /// <summary>The coordinator of the enlisted resources; null without any.</summary>
+    internal EnlistedTransactionCoordinator? Enlisted => _enlisted;
+
     private string OwnTree => _client.OwnTree;
 
     private bool HasOtherParticipants => _participants.Keys.Any(p => p != OwnTree);
@@ -62,6 +65,8 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// <remarks>
     /// When the commit ends, in any way, its outcome is visible at all participants, or <see cref="Holding.Lost"/> is
     /// cancelled. With participants outside of the client's tree, the transaction uses 2PC.
+    /// A cancelled commit waits 250 ms more. If it has committed by then, it returns. If it has aborted, the
+    /// cancellation has an inner <see cref="CommitAbortedException"/>.
     /// </remarks>
     /// <param name="held">The holding, in the tree and chroot of this transaction's client.</param>
     /// <exception cref="ArgumentException">The transaction requires more than 64 holdings.</exception>
@@ -202,7 +207,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
     public async Task<TransactionOutcome.Committed> CommitOrThrowAsync(CancellationToken cancellationToken = default) =>
         await CommitAsync(cancellationToken).OnPool() switch
         {
-            TransactionOutcome.Aborted aborted => throw new CommitAbortedException(aborted, FindCause(aborted)),
+            TransactionOutcome.Aborted aborted => throw ErrorOf(aborted),
             TransactionOutcome.InDoubt doubt => throw new CommitInDoubtException(doubt),
             var outcome => (TransactionOutcome.Committed)outcome,
         };
@@ -232,15 +237,8 @@ public sealed class TransactionBuilder : IAsyncDisposable
     internal Task<string> EnlistNamedAsync(ITransactionResource resource, CancellationToken cancellationToken) =>
         Enlist(resource)._enlisted!.GetLastBranchAsync(cancellationToken);
 
-    private Exception? FindCause(TransactionOutcome.Aborted aborted) =>
-        _enlisted?.Cause is not DbException
-        && _required.All.FirstOrDefault(h => h.HasEnded || IsMissing(h, aborted)) is { } lost
-            ? new LockLostException($"the required lock {lost.Path} is not held: acquire it again")
-            : _enlisted?.Cause;
-
-    // The servers may notice the loss before the holder.
-    private static bool IsMissing(Holding held, TransactionOutcome.Aborted aborted) =>
-        aborted.Reason.Contains(held.Path, StringComparison.Ordinal);
+    private CommitAbortedException ErrorOf(TransactionOutcome.Aborted aborted) =>
+        new(aborted, _enlisted?.Cause is DbException error ? error : _required.FindLoss(aborted) ?? _enlisted?.Cause);
 
     private async Task<TransactionOutcome> CommitUnderLocksAsync(CancellationToken token)
     {
@@ -252,15 +250,21 @@ public sealed class TransactionBuilder : IAsyncDisposable
                 ? CommitWithChecksAsync(grace.Token)
                 : CommitEnlistedAsync(_enlisted, grace.Token);
             await commit.EndedOnPool();
-
-            // A cancellation of the wait for a slow participant does not hide the decision.
-            if (_required.IsFinished
-                || commit is not { IsCompletedSuccessfully: true, Result: TransactionOutcome.Committed })
+            switch (commit.IsCompletedSuccessfully ? commit.Result : null)
             {
-                token.ThrowIfCancellationRequested();
-            }
+                case TransactionOutcome.Committed committed:
+                    return committed;
 
-            return await commit.OnPool();
+                // A program that passes Lost or a stopping token expects a cancellation, and may catch nothing else.
+                case TransactionOutcome.Aborted aborted when token.IsCancellationRequested:
+                    var error = ErrorOf(_required.Explain(aborted));
+                    throw new OperationCanceledException($"the wait was cancelled, and {error.Message}", error, token);
+                case TransactionOutcome.Aborted aborted:
+                    return _required.Explain(aborted);
+                default:
+                    token.ThrowIfCancellationRequested();
+                    return await commit.OnPool();
+            }
         }
         finally
         {
@@ -339,10 +343,15 @@ public sealed class TransactionBuilder : IAsyncDisposable
 
             return ReportOpenNodes(outcome);
         }
-        catch (TransactionRefusedException)
+        catch (TransactionRefusedException e)
         {
             _mayRun = false;
             _required.NoteFinished(!_isContinued);
+            if (_isContinued)
+            {
+                throw e.AfterUnknownOutcome();
+            }
+
             throw;
         }
     }

@@ -466,7 +466,11 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     }
 
     private static ConnectionLossException NotReached(string tree, TimeSpan timeout, LeaderRpcClient calls) => new(
-        $"the leader of tree '{tree}' could not be reached within {timeout.TotalSeconds:0.###} s ({calls.LastError}): check with 'gk status' that it has one, and that the ports are gateway or client ports");
+        $"the leader of tree '{tree}' could not be reached within {timeout.TotalSeconds:0.###} s ({calls.LastError}): "
+        + "check with 'gk status' that it has one, and that the ports are gateway or client ports")
+    {
+        IsNotApplied = true,
+    };
 
     private Task<IRpcClientLease> ConnectAsync(CancellationToken cancellationToken) => ServerSearch.FindAsync(_servers, _options.ConnectTimeout, cancellationToken);
 

@@ -299,7 +299,9 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
                 singlePhaseEnlistment.Committed();
                 break;
             case TransactionOutcome.Aborted aborted:
-                singlePhaseEnlistment.Aborted(new TransactionAbortedException(aborted.Reason));
+                var cause = new CommitAbortedException(
+                    aborted, _coordinator.Required.FindLoss(aborted) ?? _coordinator.Cause);
+                singlePhaseEnlistment.Aborted(new TransactionAbortedException(aborted.Reason, cause));
                 break;
             default:
                 _coordinator.Required.NoteWaitEnded();
