@@ -48,9 +48,9 @@ internal static class MixedRecipes
 
     private static string RecipeOf(LockEntry entry) =>
         entry.Node.Contains("lock__", StringComparison.Ordinal) || entry.Node.All(char.IsAsciiHexDigit) ? Kazoo
-        : entry.Node.StartsWith("lock-", StringComparison.Ordinal) ? Medallion
         : entry.Mode is LockEntryMode.Read or LockEntryMode.Write ? "read-write lock"
         : entry.Mode is LockEntryMode.Permit ? "semaphore"
+        : entry.Node.StartsWith("lock-", StringComparison.Ordinal) ? Medallion
         : entry.Node.Contains("-latch-", StringComparison.Ordinal) ? "latch"
         : entry.Node.Contains("-lock-", StringComparison.Ordinal) ? "lock"
         : "other";
