@@ -65,7 +65,7 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
             }
             catch (Exception e) when (!client.IsSessionEnded
                 && e is LockLostException or CommitAbortedException or GrainKeeperException { IsTransient: true }
-                    or GrainKeeperException { IsOutcomeUnknown: true })
+                    or SessionExpiredException or GrainKeeperException { IsOutcomeUnknown: true })
             {
                 hasFailed = true;
                 client.ReportCallbackFailure(e);

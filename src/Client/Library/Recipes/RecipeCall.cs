@@ -25,6 +25,7 @@ internal sealed class RecipeCall : IDisposable
     private Exception? _abortedBy;
     private Task _cleanup = Task.CompletedTask;
     private bool _isSignalled;
+    private bool _mayHaveWritten;
     private bool _isFull;
     private int _generation;
     private int _failures;
@@ -75,9 +76,14 @@ internal sealed class RecipeCall : IDisposable
             {
                 return await body(call);
             }
-            catch
+            catch (Exception e)
             {
                 await call.WaitForCleanupAsync();
+                if (call._mayHaveWritten && e is GrainKeeperException { IsNotApplied: true } last)
+                {
+                    throw last.AfterUnknownOutcome();
+                }
+
                 throw;
             }
             finally
@@ -137,6 +143,7 @@ internal sealed class RecipeCall : IDisposable
             catch (GrainKeeperException e)
                 when (MayRetry(e) && (isRepeatable || request.Sends == 0 || !e.IsOutcomeUnknown))
             {
+                _mayHaveWritten |= request.IsWrite && !e.IsNotApplied;
                 await BackOffAsync(e);
             }
         }
