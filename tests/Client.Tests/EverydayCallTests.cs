@@ -54,6 +54,24 @@ public sealed partial class EverydayCallTests : RecipeTest
     }
 
     [Fact]
+    public async Task Update_at_the_path_of_a_released_lock_loses_no_concurrent_update()
+    {
+        var (client, other) = (await ConnectAsync(), await ConnectAsync());
+        var held = await other.GetLock("/a").AcquireAsync();
+        var interference = new Lazy<Task<int>>(() => Task.Run(async () =>
+        {
+            await held.DisposeAsync();
+            await (await other.GetLock("/b").AcquireAsync()).DisposeAsync();
+            await Eventually.Is(async () => await other.ExistsAsync("/b") is null, "the deletion of unused locks");
+            return await other.UpdateJsonAsync<int>("/a", n => n + 1);
+        }));
+
+        Assert.Equal(2, await Task.Run(() => client.UpdateJsonAsync<int>("/a", Add)));
+
+        int Add(int n) => n + interference.Value.GetAwaiter().GetResult();
+    }
+
+    [Fact]
     public async Task Invalid_JSON_names_its_node_and_is_not_overwritten()
     {
         var client = await ConnectAsync();
