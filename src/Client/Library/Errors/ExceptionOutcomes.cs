@@ -13,6 +13,9 @@ public static class ExceptionOutcomes
     /// <summary>The key in <see cref="Exception.Data"/> that marks a refusal with one of .NET's types.</summary>
     internal const string NotApplied = "GrainKeeper.IsNotApplied";
 
+    /// <summary>The key in <see cref="Exception.Data"/> that marks a transient failure of another library.</summary>
+    internal const string Transient = "GrainKeeper.IsTransient";
+
     // A common base class would change which catch blocks of existing programs run.
     extension(Exception error)
     {
@@ -35,7 +38,7 @@ public static class ExceptionOutcomes
             OperationCanceledException => false,
             TransactionInDoubtException or TransactionAbortedException { InnerException: null or TimeoutException } =>
                 true,
-            _ => error.InnerException is { IsTransient: true },
+            _ => error.Data.Contains(Transient) || error.InnerException is { IsTransient: true },
         };
     }
 }
