@@ -5,24 +5,24 @@ namespace GrainKeeper.Silo.Tests;
 /// <summary>Tests how the image reads the scripts of ZooKeeper's configuration directory.</summary>
 public sealed class ImageScriptTests : IDisposable
 {
-    private const string Skip = "-Dzookeeper.skipACL=yes";
+    private const string Open = "-Dzookeeper.skipACL=yes";
     private readonly TemporaryConfiguration _image = new(Repository.Read("packaging/image/zoo.cfg"));
 
     public void Dispose() => _image.Dispose();
 
     [Theory]
-    [InlineData($"JVMFLAGS={Skip}; export JVMFLAGS")]
-    [InlineData($"#!/bin/sh\r\nset -euo pipefail\r\nulimit -n 9\r\nexport A=1 JVMFLAGS='{Skip}' # it's on\r\n")]
-    [InlineData($"A={Skip}\nSERVER_JVMFLAGS=\"$SERVER_JVMFLAGS ${{A}}\"\nSERVER_JVMFLAGS+=' -Xmx1g'")]
+    [InlineData($"JVMFLAGS={Open}; export JVMFLAGS")]
+    [InlineData($"#!/bin/sh\r\nset -euo pipefail\r\nulimit -n 9\r\nexport A=1 JVMFLAGS='{Open}' # it's on\r\n")]
+    [InlineData($"A={Open}\nSERVER_JVMFLAGS=\"$SERVER_JVMFLAGS ${{A}}\"\nSERVER_JVMFLAGS+=' -Xmx1g'")]
     [InlineData("JVMFLAGS=-Dzookeeper.skipACL=${MISSING:-yes}")]
     [InlineData("JVMFLAGS=-Dzookeeper.skipACL=${ANSWER:-no}")]
-    [InlineData($"JVMFLAGS={Skip}\nSERVER_JVMFLAGS=-Dzookeeper.skipACL=no")]
-    [InlineData($"JVMFLAGS=\"-Xloggc:$(date +%F) -Dzookeeper.log.dir=`pwd`/$LOGS \\\n {Skip}\"")]
-    [InlineData($"export JAVA_TOOL_OPTIONS={Skip}")]
-    [InlineData($"set -a; _JAVA_OPTIONS={Skip}")]
-    [InlineData($"JAVA_OPTS={Skip} JVMFLAGS=$JAVA_OPTS")]
-    [InlineData($"JVMFLAGS=\"$JVMFLAGS {Skip}\"", "if true; then JVMFLAGS=-Xmx1g; fi")]
-    [InlineData("JVMFLAGS=$A", $"A={Skip}")]
+    [InlineData($"JVMFLAGS={Open}\nSERVER_JVMFLAGS=-Dzookeeper.skipACL=no")]
+    [InlineData($"JVMFLAGS=\"-Xloggc:$(date +%F) -Dzookeeper.log.dir=`pwd`/$LOGS \\\n {Open}\"")]
+    [InlineData($"export JAVA_TOOL_OPTIONS={Open}")]
+    [InlineData($"set -a; _JAVA_OPTIONS={Open}")]
+    [InlineData($"JAVA_OPTS={Open} JVMFLAGS=$JAVA_OPTS")]
+    [InlineData($"JVMFLAGS=\"$JVMFLAGS {Open}\"", "if true; then JVMFLAGS=-Xmx1g; fi")]
+    [InlineData("JVMFLAGS=$A", $"A={Open}")]
     public void Plain_assignments_for_the_server_apply(string script, string earlier = "")
     {
         var c = Load(script, earlier);
@@ -32,40 +32,40 @@ public sealed class ImageScriptTests : IDisposable
     }
 
     [Theory]
-    [InlineData($"CLIENT_JVMFLAGS={Skip}")]
-    [InlineData($"if true; then export CLIENT_JVMFLAGS=\"$CLIENT_JVMFLAGS {Skip}\"; fi")]
-    [InlineData($"if true; then JVMFLAGS=-Dzookeeper.log.dir=/logs; fi\n# JVMFLAGS=\"{Skip}\"")]
-    [InlineData($"REPAIR={Skip}")]
-    [InlineData($"JVMFLAGS={Skip}\nJVMFLAGS=-Xmx1g")]
-    [InlineData($"JVMFLAGS={Skip}\nunset JVMFLAGS")]
-    [InlineData($"JVMFLAGS=\"{Skip} -Dzookeeper.skipACL=$MISSING\"")]
-    [InlineData($"A=1;# JVMFLAGS={Skip}")]
-    [InlineData($"echo JVMFLAGS={Skip}")]
-    [InlineData($"HELP='\nJVMFLAGS={Skip}\n'")]
-    [InlineData($"export A={Skip} JVMFLAGS=$A")]
-    [InlineData("JVMFLAGS=", $"JVMFLAGS={Skip}")]
+    [InlineData($"CLIENT_JVMFLAGS={Open}")]
+    [InlineData($"if true; then export CLIENT_JVMFLAGS=\"$CLIENT_JVMFLAGS {Open}\"; fi")]
+    [InlineData($"if true; then JVMFLAGS=-Dzookeeper.log.dir=/logs; fi\n# JVMFLAGS=\"{Open}\"")]
+    [InlineData($"REPAIR={Open}")]
+    [InlineData($"JVMFLAGS={Open}\nJVMFLAGS=-Xmx1g")]
+    [InlineData($"JVMFLAGS={Open}\nunset JVMFLAGS")]
+    [InlineData($"JVMFLAGS=\"{Open} -Dzookeeper.skipACL=$MISSING\"")]
+    [InlineData($"A=1;# JVMFLAGS={Open}")]
+    [InlineData($"echo JVMFLAGS={Open}")]
+    [InlineData($"HELP='\nJVMFLAGS={Open}\n'")]
+    [InlineData($"export A={Open} JVMFLAGS=$A")]
+    [InlineData("JVMFLAGS=", $"JVMFLAGS={Open}")]
     public void Properties_that_do_not_reach_the_server_are_ignored(string script, string earlier = "") =>
         Assert.False(Load(script, earlier).Replica.SkipAcl);
 
     [Theory]
-    [InlineData(3, $"A='\n'\nif [ -n \"$REPAIR\" ]; then\nJVMFLAGS={Skip}\nfi")]
-    [InlineData(1, $"false &&\nJVMFLAGS={Skip}")]
-    [InlineData(1, $"A=1 || JVMFLAGS={Skip}")]
-    [InlineData(1, $"repair() {{\nJVMFLAGS={Skip}\n}}")]
-    [InlineData(1, $"echo <<END\nJVMFLAGS={Skip}\nEND")]
-    [InlineData(1, $"return\nJVMFLAGS={Skip}")]
-    [InlineData(2, $"JVMFLAGS={Skip}\n. other.sh")]
-    [InlineData(1, $"JVMFLAGS={Skip} echo")]
-    [InlineData(1, $"JVMFLAGS=${{REPAIR:+{Skip}}}")]
-    [InlineData(1, $"JVMFLAGS=$(false && echo {Skip})")]
-    [InlineData(1, $"JVMFLAGS=\"{Skip} $(cat flags)\"")]
-    [InlineData(1, $"JVMFLAGS=\"\n# {Skip}\n\"")]
-    [InlineData(1, $"JVMFLAGS=\"{Skip}")]
-    [InlineData(1, $"JAVA_TOOL_OPTIONS={Skip}")]
+    [InlineData(3, $"A='\n'\nif [ -n \"$REPAIR\" ]; then\nJVMFLAGS={Open}\nfi")]
+    [InlineData(1, $"false &&\nJVMFLAGS={Open}")]
+    [InlineData(1, $"A=1 || JVMFLAGS={Open}")]
+    [InlineData(1, $"repair() {{\nJVMFLAGS={Open}\n}}")]
+    [InlineData(1, $"echo <<END\nJVMFLAGS={Open}\nEND")]
+    [InlineData(1, $"return\nJVMFLAGS={Open}")]
+    [InlineData(2, $"JVMFLAGS={Open}\n. other.sh")]
+    [InlineData(1, $"JVMFLAGS={Open} echo")]
+    [InlineData(1, $"JVMFLAGS=${{REPAIR:+{Open}}}")]
+    [InlineData(1, $"JVMFLAGS=$(false && echo {Open})")]
+    [InlineData(1, $"JVMFLAGS=\"{Open} $(cat flags)\"")]
+    [InlineData(1, $"JVMFLAGS=\"\n# {Open}\n\"")]
+    [InlineData(1, $"JVMFLAGS=\"{Open}")]
+    [InlineData(1, $"JAVA_TOOL_OPTIONS={Open}")]
     [InlineData(1, "KAFKA_OPTS=-Dzookeeper.sessionRequireClientSASLAuth=true")]
     [InlineData(1, "JVMFLAGS=-Dzookeeper.sessionRequireClientSASLAuth=`cat hidden`")]
     [InlineData(1, "JVMFLAGS=-Djava.security.auth.login.config=$ZOOBINDIR/hidden")]
-    [InlineData(1, "true && JVMFLAGS=", $"JVMFLAGS={Skip}")]
+    [InlineData(1, "true && JVMFLAGS=", $"JVMFLAGS={Open}")]
     [InlineData(1, "JVMFLAGS=-Dzookeeper.skipACL=$A", "A=yes; true && A=no")]
     public void Script_with_doubtful_properties_is_refused(int line, string script, string earlier = "")
     {
