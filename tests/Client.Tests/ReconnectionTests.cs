@@ -165,6 +165,22 @@ public sealed class ReconnectionTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Recipe_has_an_unknown_outcome_although_its_last_attempt_was_not_sent()
+    {
+        _replica.ReplyCacheSize = 0;
+        await using var client = await _replica.ConnectAsync(
+            LoopbackReplica.Options() with { QueueTimeout = TimeSpan.FromSeconds(1) });
+        _replica.DropsReplies = true;
+        var before = _replica.Requests;
+        var raising = new Client.Recipes.DistributedBarrier(client, "/gate").CloseAsync();
+        await Eventually.Is(() => _replica.Requests > before, "the request at the server");
+
+        _replica.SwitchOff(1, 2, 3);
+
+        Assert.False((await Assert.ThrowsAsync<ConnectionLossException>(() => raising)).IsNotApplied);
+    }
+
+    [Fact]
     public async Task Unsent_request_fails_after_QueueTimeout()
     {
         await using var client = await _replica.ConnectAsync(LoopbackReplica.Options() with { QueueTimeout = TimeSpan.FromMilliseconds(300) });
