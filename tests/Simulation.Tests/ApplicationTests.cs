@@ -19,7 +19,7 @@ public sealed class ApplicationTests
             Assert.True(failure is null, failure);
         }
 
-        Assert.Equal("counter, guard, invoices, leader, notes", string.Join(", ", ran));
+        Assert.Equal("counter, guard, invoices, leader, notes, two-guards", string.Join(", ", ran));
     }
 
     [Theory]

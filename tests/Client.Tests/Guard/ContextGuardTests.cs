@@ -78,7 +78,6 @@ public sealed class ContextGuardTests(GuardDatabases databases) : RecipeTest
 
         await RefusedAsync("BeginTransaction", () => db.Counters.FromSqlRaw(Insert).ToListAsync());
         await RefusedAsync("BeginTransaction", () => db.Database.SqlQueryRaw<int>(Insert).ToListAsync());
-        await RefusedAsync("BeginTransaction", () => db.Counters.FromSqlRaw("SELECT * FROM f()").CountAsync());
         await RefusedAsync("BeginTransaction", () => db.Database.ExecuteSqlRawAsync(Increment + "; commit"));
         using (new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
         {
@@ -97,8 +96,10 @@ public sealed class ContextGuardTests(GuardDatabases databases) : RecipeTest
     [Theory]
     [InlineData("select count(*), coalesce(max(n), 0) from t where (a = 1 or b in (select 2));", true)]
     [InlineData("with gone as (delete from t returning *) select * from gone", false)]
-    [InlineData("select app.max(1)", false)]
-    [InlineData("select bump /* x */ ()", false)]
+    [InlineData("/* all */ (select abs(n), now() from t) -- update later", true)]
+    [InlineData("select \"update\" from t where a = 'delete; it''s' for update", true)]
+    [InlineData("select 1 -- it's\n; delete from t where a = ''", false)]
+    [InlineData(@"select '\''; delete from t where a = ''", false)]
     [InlineData("select 1; vacuum", false)]
     [InlineData("select * into copy from t", false)]
     public void Raw_query_counts_as_a_write_unless_it_is_a_plain_select(string sql, bool onlyReads) =>
@@ -174,7 +175,7 @@ public sealed class ContextGuardTests(GuardDatabases databases) : RecipeTest
     }
 
     [Fact]
-    public async Task Context_with_old_entities_another_lock_or_no_interceptors_is_refused()
+    public async Task Context_with_old_entities_or_no_interceptors_is_refused()
     {
         var (database, client) = (await databases.ResetAsync("sqlite"), await ConnectAsync());
         var mutex = client.GetLock("/l");
@@ -188,7 +189,7 @@ public sealed class ContextGuardTests(GuardDatabases databases) : RecipeTest
         await RefusedAsync("ChangeTracker.Clear", () => mutex.AcquireAsync(Change(db)));
         db.ChangeTracker.Clear();
         await using var held = await SoonAsync(mutex.AcquireAsync(db));
-        await RefusedAsync("another lock", () => client.GetLock("/other").TryAcquireAsync(db, TimeSpan.Zero));
+        await RefusedAsync("older than", () => client.GetLock("/other").TryAcquireAsync(Change(db), TimeSpan.Zero));
         await RefusedAsync("another context", () => db.Database.GetAppliedMigrationsAsync());
     }
 
@@ -208,6 +209,85 @@ public sealed class ContextGuardTests(GuardDatabases databases) : RecipeTest
         Assert.Equal(1, await database.ClaimsAsync());
     }
 
+    [Theory]
+    [InlineData("/a")]
+    [InlineData("/b")]
+    public async Task Every_kind_of_write_checks_both_locks(string displaced)
+    {
+        var (database, client) = (await databases.ResetAsync("postgres"), await ConnectAsync());
+        foreach (var (index, write) in _writes.Index())
+        {
+            await using var db = new CounterContext(database.Options());
+            await using Holding a = await client.GetLock("/a").AcquireAsync(db),
+                b = await client.GetLock("/b").AcquireAsync(db);
+            await write(db);
+            await database.DisplaceAsync(displaced);
+
+            await Assert.ThrowsAsync<LockLostException>(() => write(db));
+
+            Assert.Equal(index + 1, await database.ValueAsync());
+        }
+    }
+
+    [Fact]
+    public async Task Ended_lock_prevents_writes_until_it_is_released_and_the_context_is_guarded_again()
+    {
+        var (database, client) = (await databases.ResetAsync("sqlite"), await ConnectAsync());
+        await using var db = new CounterContext(database.Options());
+        var first = await client.GetLock("/a").AcquireAsync(db);
+        first.Revoke();
+        await using var second = await client.GetLock("/b").AcquireAsync(db);
+
+        await Assert.ThrowsAsync<LockLostException>(() => Change(db).SaveChangesAsync());
+        await first.DisposeAsync();
+        await Assert.ThrowsAsync<LockLostException>(() => db.SaveChangesAsync());
+        db.ChangeTracker.Clear();
+        await db.GuardAsync(second);
+        await Change(db).SaveChangesAsync();
+
+        Assert.Equal(1, await database.ValueAsync());
+    }
+
+    [Fact]
+    public async Task Single_change_is_guarded_without_autocommit()
+    {
+        var (database, client) = (await databases.ResetAsync("mariadb"), await ConnectAsync());
+        await using var db = new CounterContext(database.Options());
+        await db.Database.OpenConnectionAsync();
+        await db.Database.ExecuteSqlRawAsync("SET autocommit = 0");
+        await using var held = await client.GetLock("/l").AcquireAsync(db);
+        await database.DisplaceAsync();
+
+        await Assert.ThrowsAsync<LockLostException>(() => Change(db).SaveChangesAsync());
+
+        Assert.Equal(0, await database.ValueAsync());
+    }
+
+    [Theory]
+    [InlineData(0)]
+    [InlineData(2)]
+    public async Task Claim_uses_the_execution_strategy_and_ends_the_holding_in_an_outage(int retries)
+    {
+        var (database, client) = (await databases.ResetAsync("postgres"), await ConnectAsync());
+        await using CounterContext db = Create($"Application Name=broken{retries}"),
+            unreachable = Create($"Port={LoopbackPorts.Take()}");
+        await db.Counters.CountAsync();
+        await database.RunAsync("SELECT COUNT(pg_terminate_backend(pid, 60000)) FROM pg_stat_activity "
+            + $"WHERE application_name = 'broken{retries}'");
+        await using Holding a = await client.GetLock("/a").AcquireAsync(),
+            b = await client.GetLock("/b").AcquireAsync();
+
+        var error = await Record.ExceptionAsync(() => db.GuardAsync(a));
+        await Assert.ThrowsAsync<LockLostException>(() => unreachable.GuardAsync(b));
+
+        Assert.Equal(retries == 0 ? typeof(LockLostException) : null, error?.GetType());
+        Assert.Equal((retries == 0, true), (a.HasEnded, b.HasEnded));
+
+        CounterContext Create(string settings) => new(new DbContextOptionsBuilder<CounterContext>().UseNpgsql(
+            database.With(settings).Text,
+            retries == 0 ? null : o => o.EnableRetryOnFailure(retries, TimeSpan.Zero, null)).UseLockGuard().Options);
+    }
+
     private static CounterContext Change(CounterContext db)
     {
         db.Counters.Single(c => c.Id == 1).N++;
@@ -217,6 +297,7 @@ public sealed class ContextGuardTests(GuardDatabases databases) : RecipeTest
     private static async Task InTransactionAsync(CounterContext db, Func<Task> write)
     {
         await using var transaction = await db.Database.BeginTransactionAsync();
+        await transaction.CreateSavepointAsync("step");
         try
         {
             await write();
@@ -224,6 +305,8 @@ public sealed class ContextGuardTests(GuardDatabases databases) : RecipeTest
         }
         catch (LockLostException)
         {
+            await transaction.RollbackToSavepointAsync("step");
+            await transaction.ReleaseSavepointAsync("step");
             await transaction.RollbackAsync();
             throw;
         }

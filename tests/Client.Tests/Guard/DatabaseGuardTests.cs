@@ -22,7 +22,7 @@ public sealed class DatabaseGuardTests(GuardDatabases databases) : RecipeTest
 
     [Theory]
     [MemberData(nameof(Kinds))]
-    public async Task Holder_commits_without_requests_and_leaves_no_row(string kind)
+    public async Task Holder_commits_without_requests_and_without_changing_its_row(string kind)
     {
         var (database, client) = (await databases.ResetAsync(kind), await ConnectAsync());
         var connection = database.Connect();
@@ -34,7 +34,8 @@ public sealed class DatabaseGuardTests(GuardDatabases databases) : RecipeTest
         Assert.Null(await client.GetLock("/it's").TryAcquireAsync(connection, TimeSpan.Zero));
         await connection.DisposeAsync();
         await client.SyncAsync();
-        var requests = 0;
+        const string Checksum = "SELECT (checks + used_at) % 1000000 FROM grainkeeper_locks";
+        var (requests, row) = (0, await database.RunAsync(Checksum));
         Replica.OnProcessed = batch =>
             Interlocked.Add(ref requests, RequestsIn(batch).Count(type => type != Core.Jute.OpCode.Ping)) >= 0;
 
@@ -44,8 +45,7 @@ public sealed class DatabaseGuardTests(GuardDatabases databases) : RecipeTest
         Assert.Equal((0, 1), (requests, await database.ClaimsAsync()));
         await held.DisposeAsync();
         await Assert.ThrowsAsync<LockLostException>(() => IncrementAsync(database, held));
-        await Eventually.Is(async () => await database.ClaimsAsync() == 0, "the deletion of the row");
-        Assert.Equal(2, await database.ValueAsync());
+        Assert.Equal((2, row), (await database.ValueAsync(), await database.RunAsync(Checksum)));
     }
 
     [Theory]
@@ -80,7 +80,7 @@ public sealed class DatabaseGuardTests(GuardDatabases databases) : RecipeTest
         await using var held = await client.GetLock("/app/l").AcquireAsync(connection);
         await using var transaction = await connection.BeginTransactionAsync();
         await connection.ExecuteAsync(Increment, transaction: transaction);
-        await held.Claim!.CheckAsync(transaction, default);
+        await new GuardedTransaction(transaction, [held], default).CheckAsync();
         await client.DeleteAsync(held.Path);
 
         var next = (await ConnectAsync(LoopbackReplica.Options("one:1/app"))).GetLock("/l").AcquireAsync(second);
@@ -110,6 +110,7 @@ public sealed class DatabaseGuardTests(GuardDatabases databases) : RecipeTest
     [Theory]
     [InlineData("postgres")]
     [InlineData("mariadb")]
+    [InlineData("snapshots")]
     public async Task Concurrent_transactions_and_concurrent_claims_do_not_conflict(string kind)
     {
         var (database, client) = (await databases.ResetAsync(kind, counters: 16), await ConnectAsync());
@@ -170,23 +171,76 @@ public sealed class DatabaseGuardTests(GuardDatabases databases) : RecipeTest
 
     [Theory]
     [MemberData(nameof(Kinds))]
-    public async Task Rows_are_deleted_40_days_after_their_last_commit(string kind)
+    public async Task Commit_checks_each_unreleased_lock_of_its_connection_and_each_named_one(string kind)
     {
-        var (database, calendar) = (await databases.ResetAsync(kind), new Calendar());
-        var options = LoopbackReplica.Options() with { TimeProvider = calendar };
-        await using var client = await GrainKeeperClient.ConnectAsync(options, Replica, new Random(1), default);
-        await using var later = await GrainKeeperClient.ConnectAsync(options, Replica, new Random(2), default);
-        await using var connection = database.Connect();
-        await using var idle = await client.GetLock("/idle").AcquireAsync(connection);
-        await using var busy = await client.GetLock("/busy").AcquireAsync(connection);
-        calendar.Days = 2;
-        await IncrementAsync(database, busy);
-        calendar.Days = 41;
+        var (database, client) = (await databases.ResetAsync(kind), await ConnectAsync());
+        await using DbConnection wrapper = new Wrapper(await database.OpenAsync()), other = await database.OpenAsync();
+        await using var first = await client.GetLock("/a").AcquireAsync(wrapper);
+        foreach (var connection in new[] { wrapper, other })
+        {
+            await using var second = await client.GetLock("/b").AcquireAsync(wrapper);
+            await CommitAsync();
+            await database.DisplaceAsync("/b");
 
-        await using var other = await later.GetLock("/other").AcquireAsync(connection);
+            await Assert.ThrowsAsync<LockLostException>(CommitAsync);
 
-        await IncrementAsync(database, busy);
-        await Assert.ThrowsAsync<LockLostException>(() => IncrementAsync(database, idle));
+            Assert.Equal((false, true), (first.HasEnded, second.HasEnded));
+
+            async Task CommitAsync()
+            {
+                await using var transaction = await connection.BeginTransactionAsync();
+                await connection.ExecuteAsync(Increment, transaction: transaction);
+                await (connection == other ? transaction.CommitUnderAsync([first, second])
+                    : first.CommitAsync(transaction));
+            }
+        }
+
+        await using var last = await first.BeginTransactionAsync(wrapper);
+        await first.CommitAsync(last);
+        Assert.Equal((2, LockTable.Of(other)), (await database.ValueAsync(), LockTable.Of(wrapper)));
+    }
+
+    [Theory]
+    [InlineData("postgres")]
+    [InlineData("mariadb")]
+    [InlineData("snapshots")]
+    public async Task Transaction_whose_snapshot_precedes_the_claim_is_refused(string kind)
+    {
+        var (database, client) = (await databases.ResetAsync(kind), await ConnectAsync());
+        await using DbConnection connection = await database.OpenAsync(), idle = database.Connect();
+
+        // The snapshot has no row in the first round, and the previous holder's in the second.
+        for (var round = 0; round < 2; round++)
+        {
+            await using var transaction = await connection.BeginTransactionAsync(IsolationLevel.RepeatableRead);
+            await connection.ExecuteScalarAsync("SELECT n FROM counters", transaction: transaction);
+            await using var held = await client.GetLock("/l").AcquireAsync(idle);
+            await connection.ExecuteAsync(Increment, transaction: transaction);
+
+            var error = await Record.ExceptionAsync(() => held.CommitAsync(transaction));
+
+            Assert.True(error is LockLostException || (error as DbException)?.IsConflict() == true, $"{error}");
+            Assert.Equal(0, await database.ValueAsync());
+        }
+    }
+
+    [Theory]
+    [InlineData("postgres")]
+    [InlineData("mariadb")]
+    public async Task Checked_transaction_blocks_neither_its_holding_nor_other_claims_or_their_cleanup(string kind)
+    {
+        var (database, client) = (await databases.ResetAsync(kind), await ConnectAsync());
+        await using DbConnection connection = await database.OpenAsync(), other = await database.OpenAsync();
+        await using var held = await client.GetLock("/l").AcquireAsync(connection);
+        await using var transaction = await held.BeginTransactionAsync(connection);
+
+        await IncrementAsync(database, held);
+        for (var i = 0; i <= LockTableCleaner.MinBatch; i++)
+        {
+            await (await client.GetLock($"/l{i}").AcquireAsync(other)).DisposeAsync();
+        }
+
+        Assert.Equal((1, 2), (await database.ValueAsync(), await database.ClaimsAsync()));
     }
 
     [Theory]
@@ -245,30 +299,125 @@ public sealed class DatabaseGuardTests(GuardDatabases databases) : RecipeTest
     }
 
     [Fact]
-    public async Task Full_pool_delays_only_the_first_release_and_ends_a_holding_that_cannot_claim()
+    public async Task Full_pool_ends_a_holding_that_cannot_claim()
     {
         var (database, client) = (await databases.ResetAsync("postgres"), await ConnectAsync());
         var small = database with { Text = database.Text + ";Maximum Pool Size=1;Timeout=3" };
         await using DbConnection only = await small.OpenAsync(), second = small.Connect();
-        var delays = new HashSet<long?>();
-        for (var i = 0; i < 3; i++)
-        {
-            await (await client.GetLock("/l").AcquireAsync(only)).DisposeAsync();
-            delays.Add(client.Recipes.SlowDeletionAt);
-        }
+        await (await client.GetLock("/l").AcquireAsync(only)).DisposeAsync();
 
-        Assert.NotNull(Assert.Single(delays));
         await Assert.ThrowsAsync<LockLostException>(() => client.GetLock("/l").AcquireAsync(second));
     }
 
     [Fact]
-    public async Task Holding_refuses_a_second_database()
+    public async Task Holding_guards_several_databases_and_schemas()
     {
-        await using DbConnection first = (await databases.ResetAsync("sqlite")).Connect(),
-            second = (await databases.ResetAsync("sqlite")).Connect();
-        await using var held = await (await ConnectAsync()).GetLock("/l").AcquireAsync(first);
+        var (postgres, client) = (await databases.ResetAsync("postgres"), await ConnectAsync());
+        await postgres.RunAsync("CREATE SCHEMA tenant");
+        TestDatabase[] all =
+        [
+            postgres, await postgres.With("Search Path=tenant").ResetAsync(), await databases.ResetAsync("mariadb"),
+            await databases.ResetAsync("sqlite"), await databases.ResetAsync("sqlite"),
+        ];
+        foreach (var (round, displaced) in all.Index())
+        {
+            await using var held = await client.GetLock("/l").AcquireAsync();
+            await Task.WhenAll(all.Concat(all).Select(database => ClaimAsync(database, held)));
+            await Task.WhenAll(all.Select(database => IncrementAsync(database, held)));
+            await displaced.DisplaceAsync();
+            await ClaimAsync(displaced, held);
 
-        await RefusedAsync("use a lock for each", () => held.ClaimAsync(second));
+            await Assert.ThrowsAsync<LockLostException>(() => IncrementAsync(displaced, held));
+
+            Assert.All(await Task.WhenAll(all.Select(d => d.ValueAsync())), n => Assert.Equal(round + 1, n));
+        }
+    }
+
+    [Fact]
+    public async Task Second_address_of_a_database_shares_the_claim_and_does_not_restore_a_displaced_one()
+    {
+        var (pooled, client) = (await databases.ResetAsync("pgbouncer"), await ConnectAsync());
+        var direct = (await databases.ResetAsync("postgres")).With("Database=template1");
+        await using Holding kept = await client.GetLock("/a").AcquireAsync(),
+            displaced = await client.GetLock("/b").AcquireAsync();
+        await Task.WhenAll(ClaimAsync(pooled, kept), ClaimAsync(pooled, displaced));
+        await IncrementAsync(direct, kept);
+        await pooled.DisplaceAsync("/b");
+
+        await Task.WhenAll(ClaimAsync(direct, kept), ClaimAsync(direct, displaced));
+
+        await Task.WhenAll(IncrementAsync(direct, kept), IncrementAsync(pooled, kept));
+        await Assert.ThrowsAsync<LockLostException>(() => IncrementAsync(pooled, displaced));
+        Assert.Equal(3, await pooled.ValueAsync());
+    }
+
+    [Fact]
+    public async Task Roles_that_share_data_get_no_second_table_and_can_name_the_schema()
+    {
+        var (database, client) = (await databases.ResetAsync("postgres"), await ConnectAsync());
+        await database.RunAsync("CREATE DATABASE roles TEMPLATE template0");
+        database = await database.With("Database=roles").ResetAsync();
+        await database.RunAsync("DROP TABLE grainkeeper_locks; " + string.Concat(
+            new[] { "api", "jobs", "alone" }.Select(r => $"CREATE USER {r}; CREATE SCHEMA AUTHORIZATION {r}; "))
+            + "GRANT ALL ON counters TO api, jobs");
+        await using DbConnection api = database.With("Username=api").Connect(),
+            jobs = database.With("Username=jobs").Connect(), alone = database.With("Username=alone").Connect();
+        await api.CreateLockTableAsync();
+        await alone.CreateLockTableAsync();
+
+        await RefusedAsync("in the schema api", () => jobs.CreateLockTableAsync());
+
+        await api.ExecuteAsync("GRANT USAGE ON SCHEMA api TO jobs; GRANT ALL ON grainkeeper_locks TO jobs");
+        await jobs.CreateLockTableAsync("api");
+        await using var held = await client.GetLock("/l").AcquireAsync();
+        await Assert.ThrowsAsync<ArgumentException>(() => held.ClaimAsync(jobs, "api\"; --"));
+        await held.ClaimAsync(jobs, "api");
+        await IncrementAsync(database.With("Username=jobs"), held);
+        await database.With("Username=api").DisplaceAsync();
+        await Assert.ThrowsAsync<LockLostException>(() => IncrementAsync(database.With("Username=jobs"), held));
+    }
+
+    [Theory]
+    [InlineData(1205, true, true)]
+    [InlineData(2627, true, true)]
+    [InlineData(10061, false, true)]
+    [InlineData(18456, false, false)]
+    public async Task Errors_of_SqlClient_are_known_by_their_numbers(int number, bool isOpen, bool isTemporary)
+    {
+        var (database, client) = (await databases.ResetAsync("sqlite"), await ConnectAsync());
+        var failure = new NumberedException { Data = { ["HelpLink.EvtID"] = $"{number}" } };
+        await using var connection = new Wrapper(isOpen ? await database.OpenAsync() : database.Connect(), failure);
+
+        var error = await Record.ExceptionAsync(() => client.GetLock("/l").AcquireAsync(connection));
+
+        Assert.Equal(isOpen ? null : isTemporary ? typeof(LockLostException) : failure.GetType(), error?.GetType());
+        Assert.Equal(isOpen ? 1 : 0, await database.ClaimsAsync());
+    }
+
+    [Theory]
+    [InlineData("postgres")]
+    [InlineData("mariadb")]
+    public async Task Unknown_provider_is_guarded_by_standard_SQL(string kind)
+    {
+        var (database, client) = (await databases.ResetAsync(kind), await ConnectAsync());
+        await using var connection = new UnknownProvider(await database.OpenAsync());
+        for (var round = 1; round <= 2; round++)
+        {
+            await using var held = await client.GetLock("/l").AcquireAsync(connection);
+            await CommitAsync(held);
+            await database.DisplaceAsync();
+
+            await Assert.ThrowsAsync<LockLostException>(() => CommitAsync(held));
+
+            Assert.Equal((round, SqlDialect.Standard), (await database.ValueAsync(), LockTable.Of(connection).Dialect));
+        }
+
+        async Task CommitAsync(Holding held)
+        {
+            await using var transaction = await connection.BeginTransactionAsync();
+            await connection.ExecuteAsync(Increment, transaction: transaction);
+            await held.CommitAsync(transaction);
+        }
     }
 
     [Fact]
@@ -304,20 +453,20 @@ public sealed class DatabaseGuardTests(GuardDatabases databases) : RecipeTest
     }
 
     [Fact]
-    public void Statements_for_SQL_Server_are_valid_and_do_not_depend_on_NOCOUNT()
+    public void Statements_for_SQL_Server_are_valid_and_lock_no_range()
     {
-        var table = LockTable.Of("Microsoft.Data.SqlClient.SqlConnection");
-        var (check, isQuery) = table.Check("a1", "b2", 5, mustRenew: false);
+        var table = LockTable.Of("Microsoft.Data.SqlClient.SqlConnection", "app");
+        var row = new LockRow("a1", "b2", 3, 5);
         string[] all =
         [
-            table.Create, check, table.FindUnused(5), .. table.Claim("a1", "b2", 5, default), table.Exists,
-            LockTable.Count("a1", "b2"), LockTable.Delete("a1", "b2"), LockTable.DeleteUnused(["a1", "c3"], 5),
+            table.Create, table.Check("a1").Text, table.Upsert(row, default)!, table.Exists, table.Identify!,
+            table.Page("0", 5), table.Find([row, row]), table.Delete([row, row]),
         ];
 
         Assert.All(all, text => Assert.Empty(ErrorsOf(text)));
         Assert.NotEmpty(ErrorsOf(LockTable.Of("Npgsql").Create));
-        Assert.True(isQuery && check.EndsWith("SELECT @@ROWCOUNT", StringComparison.Ordinal));
-        Assert.Equal(table.Create, LockTable.Of("Microsoft.EntityFrameworkCore.SqlServer").Create);
+        Assert.All(all, text => Assert.DoesNotMatch("HOLDLOCK|SERIALIZABLE", text));
+        Assert.Equal(table.Create, LockTable.Of("Microsoft.EntityFrameworkCore.SqlServer", "app").Create);
 
         static IEnumerable<string> ErrorsOf(string text)
         {
@@ -329,7 +478,13 @@ public sealed class DatabaseGuardTests(GuardDatabases databases) : RecipeTest
     internal static async Task RefusedAsync(string remedy, Func<Task> call) => Assert.Contains(
         remedy, (await Assert.ThrowsAsync<InvalidOperationException>(call)).Message, StringComparison.Ordinal);
 
-    private static async Task IncrementAsync(TestDatabase database, Holding held)
+    internal static async Task ClaimAsync(TestDatabase database, Holding held)
+    {
+        await using var connection = database.Connect();
+        await held.ClaimAsync(connection);
+    }
+
+    internal static async Task IncrementAsync(TestDatabase database, Holding held)
     {
         await using var connection = await database.OpenAsync();
         await using var transaction = await connection.BeginTransactionAsync();
@@ -337,12 +492,7 @@ public sealed class DatabaseGuardTests(GuardDatabases databases) : RecipeTest
         await held.CommitAsync(transaction);
     }
 
-    private sealed class Calendar : TimeProvider
-    {
-        public int Days { get; set; }
-
-        public override DateTimeOffset GetUtcNow() => base.GetUtcNow().AddDays(Days);
-    }
+    private sealed class NumberedException : DbException;
 
     /// <summary>Can commit only once in each leadership, and ignores that its second commit fails.</summary>
     private sealed class DisplacedLeader(ServiceLeadership leadership, TestDatabase database) : BackgroundService

@@ -1,5 +1,7 @@
 using System.ComponentModel.DataAnnotations.Schema;
 using System.Data.Common;
+using System.Security.Cryptography;
+using System.Text;
 using Dapper;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Tests.Transactions;
@@ -11,16 +13,21 @@ using Npgsql;
 namespace GrainKeeper.Client.Tests.Guard;
 
 /// <summary>PostgreSQL without prepared transactions, PgBouncer, MariaDB and SQLite.</summary>
+/// <remarks>The kind "snapshots" is MariaDB with <c>innodb_snapshot_isolation</c>.</remarks>
 [CollectionDefinition(nameof(GuardDatabases))]
 public sealed class GuardDatabases : IAsyncLifetime, IDisposable, ICollectionFixture<GuardDatabases>
 {
-    internal static readonly string[] Kinds = ["postgres", "pgbouncer", "mariadb", "sqlite"];
+    internal static readonly string[] Kinds = ["postgres", "pgbouncer", "mariadb", "snapshots", "sqlite"];
 
     private readonly TemporaryDirectory _directory = new();
     private ExternalStoreProcess _postgres = null!;
     private ExternalStoreProcess _pooler = null!;
     private MySqlServer _mysql = null!;
     private int _count;
+
+    internal ExternalStoreProcess PostgresProcess => _postgres;
+
+    internal MySqlServer MySql => _mysql;
 
     public async Task InitializeAsync()
     {
@@ -48,23 +55,37 @@ public sealed class GuardDatabases : IAsyncLifetime, IDisposable, ICollectionFix
             "postgres" => $"{Postgres}Port={_postgres.Port};Database=postgres;Username=gk",
             "pgbouncer" =>
                 $"{Postgres}Port={_pooler.Port};Database=template1;Username=pooled;Password=secret;NoResetOnClose=true",
-            "mariadb" => _mysql.TextOf("stock"),
+            "mariadb" or "snapshots" => _mysql.TextOf("stock"),
             _ => $"Data Source={_directory.Below($"{++_count}.db")}",
         });
-        await using var connection = database.Connect();
-        await connection.ExecuteAsync("DROP TABLE IF EXISTS counters; DROP TABLE IF EXISTS grainkeeper_locks; "
-            + "CREATE TABLE counters (id int PRIMARY KEY, n int); INSERT INTO counters VALUES "
-            + string.Join(", ", Enumerable.Range(1, counters).Select(id => $"({id}, 0)")));
-        await connection.CreateLockTableAsync();
-        return database;
+        if (database.IsMySql && await _mysql.IsMariaDbAsync())
+        {
+            await _mysql.RunAsync($"SET GLOBAL innodb_snapshot_isolation = {kind == "snapshots"}");
+        }
+
+        return await database.ResetAsync(counters);
     }
 }
 
 internal sealed record TestDatabase(string Kind, string Text)
 {
+    public bool IsMySql => Kind is "mariadb" or "snapshots";
+
+    public TestDatabase With(string settings) => this with { Text = $"{Text};{settings}" };
+
+    public async Task<TestDatabase> ResetAsync(int counters = 1)
+    {
+        await using var connection = Connect();
+        await connection.ExecuteAsync("DROP TABLE IF EXISTS counters; DROP TABLE IF EXISTS grainkeeper_locks; "
+            + "CREATE TABLE counters (id int PRIMARY KEY, n int); INSERT INTO counters VALUES "
+            + string.Join(", ", Enumerable.Range(1, counters).Select(id => $"({id}, 0)")));
+        await connection.CreateLockTableAsync();
+        return this;
+    }
+
     public DbConnection Connect() => Kind switch
     {
-        "mariadb" => new MySqlConnection(Text),
+        "mariadb" or "snapshots" => new MySqlConnection(Text),
         "sqlite" => new SqliteConnection(Text),
         _ => new NpgsqlConnection(Text),
     };
@@ -76,12 +97,12 @@ internal sealed record TestDatabase(string Kind, string Text)
         return connection;
     }
 
-    public DbContextOptions<CounterContext> Options()
+    public DbContextOptions<CounterContext> Options(string? schema = null)
     {
-        var options = new DbContextOptionsBuilder<CounterContext>().UseLockGuard();
+        var options = new DbContextOptionsBuilder<CounterContext>().UseLockGuard(schema);
         return (Kind switch
         {
-            "mariadb" => options.UseMySql(Text, new MariaDbServerVersion("10.11.0")),
+            "mariadb" or "snapshots" => options.UseMySql(Text, new MariaDbServerVersion("10.11.0")),
             "sqlite" => options.UseSqlite(Text),
             _ => options.UseNpgsql(Text),
         }).Options;
@@ -99,6 +120,12 @@ internal sealed record TestDatabase(string Kind, string Text)
 
     /// <summary>Acts as a claim of which the holder's client knows nothing.</summary>
     public Task DisplaceAsync() => RunAsync("UPDATE grainkeeper_locks SET holder = 'other'");
+
+    public Task DisplaceAsync(string path) =>
+        RunAsync($"UPDATE grainkeeper_locks SET holder = 'other' WHERE lock_id = '{IdOf(path)}'");
+
+    public static string IdOf(string path) =>
+        Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes($"root:{path}")));
 }
 
 internal sealed class CounterContext(DbContextOptions<CounterContext> options) : DbContext(options)

@@ -1,6 +1,9 @@
+using System.Data.Common;
 using System.Text.Json;
 using Dapper;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
+using GrainKeeper.Client.Tests.Transactions;
 using GrainKeeper.Testing;
 using Microsoft.EntityFrameworkCore;
 using Xunit.Abstractions;
@@ -8,21 +11,25 @@ using Xunit.Abstractions;
 namespace GrainKeeper.Client.Tests.Guard;
 
 /// <summary>
-/// Three processes increment rows by a plain read and write, and never look at <see cref="Holding.Lost"/>. Each
-/// combination of database and library has one row with the guard, and one with only a lock. All meet the same faults.
+/// Three processes transfer between eight accounts under two locks, by plain reads and writes, and never look at
+/// <see cref="Holding.Lost"/>. Each combination of database and library has one such bank with the guard, and one with
+/// only the locks. All meet the same faults.
 /// </summary>
 [Collection(nameof(GuardDatabases))]
 [Trait("Depth", "Long")]
 [Trait("Part", "guard")]
 public sealed class GuardFaultTests(GuardDatabases databases, ITestOutputHelper output)
 {
-    private const int Faults = 100;
+    private const int Faults = 70;
+    private const int Accounts = 8;
     private static readonly TimeSpan Limit = TimeSpan.FromMinutes(2);
 
     [Fact]
-    public async Task Suspensions_kills_and_leader_changes_lose_updates_only_without_the_guard()
+    public async Task Suspensions_kills_restarts_and_leader_changes_change_the_total_only_without_the_guard()
     {
-        var lanes = await CreateLanesAsync();
+        await using var snapshots = await MySqlServer.StartAsync("--loose-innodb-snapshot-isolation=ON");
+        ExternalStoreProcess[] stores = [databases.PostgresProcess, databases.MySql.Process, snapshots.Process];
+        var lanes = await CreateLanesAsync(snapshots);
         await using var ensemble = await GrainKeeperTestEnsemble.StartAsync();
         var observer = await ensemble.ConnectAsync(options => options with { RenewSession = true });
         List<ChildProcess> all = [];
@@ -33,12 +40,17 @@ public sealed class GuardFaultTests(GuardDatabases databases, ITestOutputHelper 
             {
                 var victim = running[fault % 3];
                 await victim.WaitForLineAsync(IsCommit, Limit, victim.Lines.Count);
-                if (fault % 8 == 3)
+                if (fault % 7 == 2)
                 {
                     await victim.KillAsync();
                     running[fault % 3] = Start();
                 }
-                else if (fault % 8 == 7)
+                else if (fault % 7 == 4)
+                {
+                    stores[fault % 3].Kill();
+                    await stores[fault % 3].StartAgainAsync();
+                }
+                else if (fault % 7 == 6)
                 {
                     var leader = await ensemble.WaitForLeaderAsync();
                     await ensemble.KillAsync(leader);
@@ -58,7 +70,7 @@ public sealed class GuardFaultTests(GuardDatabases databases, ITestOutputHelper 
             var during = Commits().ToHashSet();
             await Eventually.Is(
                 () => Commits().Except(during).DistinctBy(line => line.Split(' ')[1]).Count() == lanes.Count,
-                "progress of every row");
+                "progress of every bank");
         }
         finally
         {
@@ -68,20 +80,24 @@ public sealed class GuardFaultTests(GuardDatabases databases, ITestOutputHelper 
         var wrong = new List<string>();
         foreach (var lane in lanes)
         {
-            var row = $"FROM counters WHERE id = {lane.Id}";
-            var value = await lane.Database.RunAsync($"SELECT n {row}");
-            var lost = await lane.Database.RunAsync(
-                $"SELECT (SELECT COUNT(*) FROM log WHERE id = {lane.Id}) - n {row}");
-            var reported = Commits().FindAll(line => line.Split(' ')[1] == lane.Name);
-            var refused = all.Sum(p => p.Lines.Count(line => line == $"{nameof(LockLostException)} {lane.Name}"));
-            output.WriteLine($"{lane.Name}: {value + lost} commits, {lost} lost, {refused} refused");
-            var isExact = lost == 0 && reported.Distinct().Count() == reported.Count && reported.Count <= value;
-            if (lane.IsGuarded ? !isExact || refused == 0 : lost == 0)
+            await using var connection = lane.Database.With("Pooling=false").Connect();
+            var total = await connection.ExecuteScalarAsync<long>(
+                $"SELECT SUM(n) FROM counters WHERE id >= {lane.First} AND id < {lane.First + Accounts}");
+            var log = (await connection.QueryAsync<string>($"SELECT id FROM log WHERE bank = {lane.First}")).ToList();
+            var told = all.SelectMany(program => program.Lines).Select(line => line.Split(' '))
+                .Where(words => words is [_, var name, _, ..] && name == lane.Name).ToLookup(w => w[0], w => w[2]);
+            output.WriteLine($"{lane.Name}: total {total}; "
+                + string.Join(", ", told.Select(t => $"{t.Count()} {t.Key}")));
+            var isExact = total == 0 && log.Distinct().Count() == log.Count
+                && !told["committed"].Except(log).Any() && !told["refused"].Intersect(log).Any();
+            if (lane.IsGuarded ? !isExact || !told.Contains("refused") || told.Contains("unexpected") : total == 0)
             {
                 wrong.Add(lane.Name);
             }
         }
 
+        all.SelectMany(program => program.Lines).Where(line => line.StartsWith("unexpected", StringComparison.Ordinal))
+            .ToList().ForEach(output.WriteLine);
         Assert.Empty(wrong);
 
         static bool IsCommit(string line) => line.StartsWith("committed ", StringComparison.Ordinal);
@@ -109,72 +125,140 @@ public sealed class GuardFaultTests(GuardDatabases databases, ITestOutputHelper 
         await System.Console.In.ReadToEndAsync();
     }
 
-    private async Task<List<Lane>> CreateLanesAsync()
+    private async Task<List<Lane>> CreateLanesAsync(MySqlServer snapshots)
     {
         var lanes = new List<Lane>();
-        foreach (var kind in GuardDatabases.Kinds)
+        foreach (var (kind, index) in GuardDatabases.Kinds.SelectMany(_ => Enumerable.Range(0, 4), (k, i) => (k, i)))
         {
-            var database = await databases.ResetAsync(kind, counters: 4);
-            const string Trigger = "CREATE TRIGGER t AFTER UPDATE ON counters FOR EACH ROW";
-            const string Log = "INSERT INTO log VALUES (NEW.id)";
-            await database.RunAsync("CREATE TABLE log (id int); " + kind switch
-            {
-                "sqlite" => $"{Trigger} BEGIN {Log}; END",
-                "mariadb" => $"{Trigger} {Log}",
-                _ => $"CREATE FUNCTION note() RETURNS trigger AS $$ BEGIN {Log}; RETURN NEW; END $$ LANGUAGE plpgsql; "
-                    + $"{Trigger} EXECUTE FUNCTION note()",
-            });
-            lanes.AddRange(Enumerable.Range(1, 4).Select(id => new Lane(database, id, id > 2, id % 2 == 1)));
+            // A suspended transaction blocks a whole file of SQLite.
+            var database = index > 0 && kind != "sqlite" ? lanes[^1].Database
+                : kind == "snapshots" ? await new TestDatabase(kind, snapshots.TextOf("stock")).ResetAsync(4 * Accounts)
+                : await databases.ResetAsync(kind, 4 * Accounts);
+            await database.RunAsync("CREATE TABLE IF NOT EXISTS log (bank int, id varchar(32))");
+            lanes.Add(new(database, (index * Accounts) + 1, index >= 2, index % 2 == 0));
         }
 
         return lanes;
     }
 
-    private sealed record Lane(TestDatabase Database, int Id, bool UsesEf, bool IsGuarded)
+    private sealed record Lane(TestDatabase Database, int First, bool UsesEf, bool IsGuarded)
     {
         public string Name => $"{Database.Kind}-{(UsesEf ? "ef" : "dapper")}-{(IsGuarded ? "guarded" : "unguarded")}";
 
         public async Task RepeatAsync(GrainKeeperClient client)
         {
-            for (var mutex = client.GetLock($"/locks/{Name}"); ;)
+            while (true)
             {
+                var transfer = new Transfer(this, client);
                 try
                 {
-                    await client.CreateIfMissingAsync($"/{Environment.ProcessId}", mode: CreateModes.Ephemeral);
-                    var value = await (UsesEf ? WithEfAsync(mutex) : WithDapperAsync(mutex));
-                    System.Console.WriteLine($"committed {Name} {value}");
+                    await transfer.RunAsync();
+                    System.Console.WriteLine($"committed {Name} {transfer.Id}");
                 }
                 catch (Exception e) when (e is not OutOfMemoryException)
                 {
-                    System.Console.WriteLine($"{e.GetType().Name} {Name}");
-                    await WorkAsync();
+                    var outcome = e.IsNotApplied ? "refused" : e is CommitUnknownException && e.IsTransient ? "unknown"
+                        : transfer.IsOneCall ? "unexpected" : "failed";
+                    var details = outcome == "unexpected" ? $"{e}".ReplaceLineEndings(" ") : null;
+                    System.Console.WriteLine($"{outcome} {Name} {transfer.Id} {details}");
+                    await Transfer.ThinkAsync();
                 }
             }
         }
+    }
 
-        private static Task WorkAsync() => Task.Delay(Random.Shared.Next(600));
+    private sealed class Transfer(Lane lane, GrainKeeperClient client)
+    {
+        private readonly int[] _accounts = [.. Enumerable.Range(lane.First, Accounts).Shuffle().Take(2)];
+        private readonly int _amount = Random.Shared.Next(1, 100_000);
 
-        private async Task<int> WithDapperAsync(DistributedLock mutex)
+        public string Id { get; } = Guid.NewGuid().ToString("N");
+
+        /// <summary>Half of the guarded transfers use RunAsync. The others read before their transaction.</summary>
+        public bool IsOneCall { get; private set; }
+
+        private string[] Locks => [.. _accounts.Select(id => $"/locks/{lane.Name}/{id}")];
+
+        private string Log => $"INSERT INTO log VALUES ({lane.First}, '{Id}')";
+
+        public static Task ThinkAsync() => Task.Delay(Random.Shared.Next(900));
+
+        public async Task RunAsync()
         {
-            await using var connection = await Database.OpenAsync();
-            await using var held = await (IsGuarded ? mutex.AcquireAsync(connection) : mutex.AcquireAsync());
-            var n = await connection.QuerySingleAsync<int>("SELECT n FROM counters WHERE id = @Id", new { Id }) + 1;
-            await WorkAsync();
+            await client.CreateIfMissingAsync($"/{Environment.ProcessId}", mode: CreateModes.Ephemeral);
+            IsOneCall = lane.IsGuarded && Random.Shared.Next(2) == 0;
+            await (lane.UsesEf ? WithEfAsync() : WithDapperAsync());
+        }
+
+        private async Task WithDapperAsync()
+        {
+            await using var connection = lane.Database.Connect();
+            if (IsOneCall)
+            {
+                await client.RunAsync(
+                    Locks, connection, async (t, _) => await connection.ExecuteAsync(await PlanAsync(t), null, t));
+                return;
+            }
+
+            await connection.OpenAsync();
+            await using Holding first = await AcquireAsync(0), second = await AcquireAsync(1);
+            var statements = await PlanAsync(null);
             await using var transaction = await connection.BeginTransactionAsync();
-            await connection.ExecuteAsync("UPDATE counters SET n = @n WHERE id = @Id", new { n, Id }, transaction);
-            await (IsGuarded ? held.CommitAsync(transaction) : transaction.CommitAsync());
-            return n;
+            await connection.ExecuteAsync(statements, null, transaction);
+            await (lane.IsGuarded ? first.CommitAsync(transaction) : transaction.CommitAsync());
+
+            Task<Holding> AcquireAsync(int i) =>
+                lane.IsGuarded ? LockAt(i).AcquireAsync(connection) : LockAt(i).AcquireAsync();
+
+            async Task<string> PlanAsync(DbTransaction? tx)
+            {
+                var text = Log;
+                foreach (var id in _accounts)
+                {
+                    var n = await connection.QuerySingleAsync<int>($"SELECT n FROM counters WHERE id = {id}", null, tx);
+                    text += $"; UPDATE counters SET n = {n + ChangeOf(id)} WHERE id = {id}";
+                }
+
+                await ThinkAsync();
+                return text;
+            }
         }
 
-        private async Task<int> WithEfAsync(DistributedLock mutex)
+        private async Task WithEfAsync()
         {
-            await using var db = new CounterContext(Database.Options());
-            await using var held = await (IsGuarded ? mutex.AcquireAsync(db) : mutex.AcquireAsync());
-            var counter = await db.Counters.SingleAsync(c => c.Id == Id);
-            await WorkAsync();
-            counter.N++;
+            await using var db = new CounterContext(lane.Database.Options());
+            if (IsOneCall)
+            {
+                await client.RunAsync(Locks, db, async _ =>
+                {
+                    await ChangeAsync();
+                    await db.Database.ExecuteSqlRawAsync(Log, CancellationToken.None);
+                });
+                return;
+            }
+
+            await using Holding first = await AcquireAsync(0), second = await AcquireAsync(1);
+            await ChangeAsync();
+            await using var transaction = await db.Database.BeginTransactionAsync();
+            await db.Database.ExecuteSqlRawAsync(Log);
             await db.SaveChangesAsync();
-            return counter.N;
+            await transaction.CommitAsync();
+
+            Task<Holding> AcquireAsync(int i) => lane.IsGuarded ? LockAt(i).AcquireAsync(db) : LockAt(i).AcquireAsync();
+
+            async Task ChangeAsync()
+            {
+                foreach (var id in _accounts)
+                {
+                    (await db.Counters.SingleAsync(c => c.Id == id)).N += ChangeOf(id);
+                }
+
+                await ThinkAsync();
+            }
         }
+
+        private DistributedLock LockAt(int i) => client.GetLock(Locks.Order(StringComparer.Ordinal).ElementAt(i));
+
+        private int ChangeOf(int id) => id == _accounts[0] ? -_amount : _amount;
     }
 }

@@ -53,9 +53,9 @@ public sealed class ApplicationSimulation
         }
 
         Guarded = new GuardedDatabase(_loop, new SimRandom(~(ulong)seed), Cluster);
-        if (seed % 2 == 0)
+        foreach (var name in seed % 2 == 0 ? [Applications.Guard, Applications.TwoGuards] : Array.Empty<string>())
         {
-            (Places[Applications.Guard], _commits[Applications.Guard]) = ([Cluster.Ledger.Name], 0);
+            (Places[name], _commits[name]) = ([Cluster.Ledger.Name], 0);
         }
     }
 

@@ -18,6 +18,7 @@ internal sealed class Applications
     public const string Guard = "guard";
     public const string Invoices = "invoices";
     public const string Leader = "leader";
+    public const string TwoGuards = "two-guards";
     public const string WithoutLock = "notes";
 
     private const long Millisecond = EventLoop.Millisecond;
@@ -58,7 +59,9 @@ internal sealed class Applications
                 await TryAsync(() => name switch
                 {
                     Counter => CountAsync(stop),
-                    Guard => CountWithGuardAsync(stop),
+                    Guard => CountWithGuardAsync([_random.Pick([Guard, Guard, TwoGuards])], stop),
+                    TwoGuards when _random.Chance(0.5) => CountWithGuardAsync([Guard, TwoGuards], stop),
+                    TwoGuards => CountInOneCallAsync(stop),
                     Invoices => IssueInvoiceAsync(stop),
                     Leader => new LeaderElection(Client, $"/locks/{Leader}").RunAsync(default, LeadAsync, stop),
                     _ => ReadOwnChangeAsync(stop),
@@ -104,27 +107,68 @@ internal sealed class Applications
     }
 
     /// <summary>Like <see cref="CountAsync"/>, with local transactions. It continues after failed commits.</summary>
-    private async Task CountWithGuardAsync(CancellationToken stop)
+    private async Task CountWithGuardAsync(string[] keys, CancellationToken stop)
     {
-        var (connection, rows) = (_world.Guarded.Connect(Program), _world.Cluster.Ledger);
-        var acquisition = _locks.GetLock($"/locks/{Guard}").AcquireAsync(connection, stop);
-        await using var held = await FailureOfAsync(acquisition) is null ? await acquisition : null;
-        for (var left = _random.Between(1, 6); held is not null && left > 0; left--)
+        var connection = _world.Guarded.Connect(Program);
+        await using var first = await TryAcquireAsync(keys[0]);
+        await using var last = first is null || keys.Length == 1 ? first : await TryAcquireAsync(keys[1]);
+        for (var left = _random.Between(1, 6); first is not null && last is not null && left > 0; left--)
         {
-            var value = rows.Read(Guard).Value + 1;
-            await Program.SleepAsync(_random.Pick([1, 50, 400]) * Millisecond, stop);
             await using var transaction = await connection.BeginTransactionAsync(stop);
-            GuardedDatabase.Write(transaction, () => rows.Store(Guard, value));
-            var failure = await FailureOfAsync(held.CommitAsync(transaction, stop));
+            var report = await IncrementAsync(keys, transaction, stop);
+            var failure = await FailureOfAsync(_random.Pick([first, last]).CommitAsync(transaction, stop));
             _world.Checker.Require(
-                failure is not LockLostException || held.Lost.IsCancellationRequested,
+                failure is not LockLostException || first.HasEnded || last.HasEnded,
                 "a displaced holder loses its lock",
                 Program.Name);
             if (failure is null)
             {
-                _world.Issued(Guard, value);
+                report();
             }
         }
+
+        async Task<Holding?> TryAcquireAsync(string key)
+        {
+            var acquisition = _locks.GetLock($"/locks/{key}").AcquireAsync(connection, stop);
+            return await FailureOfAsync(acquisition) is null ? await acquisition : null;
+        }
+    }
+
+    /// <summary>Names both locks in any order, and ignores the work's token.</summary>
+    private async Task CountInOneCallAsync(CancellationToken stop)
+    {
+        string[] keys = _random.Chance(0.5) ? [Guard, TwoGuards] : [TwoGuards, Guard];
+        var (commits, permitted) = (0, 1);
+        var run = _locks.RunAsync(keys.Select(k => $"/locks/{k}"), _world.Guarded.Connect(Program), WorkAsync, stop);
+        try
+        {
+            (await run)();
+        }
+        catch (Exception e) when (e.IsTransient || e is OperationCanceledException)
+        {
+            _world.Trace.Write(Program.Name, $"fails: {e.Message}");
+            permitted = e.IsNotApplied || e is OperationCanceledException ? 0 : 1;
+            Check(commits);
+        }
+
+        Task<Action> WorkAsync(DbTransaction transaction, CancellationToken end)
+        {
+            GuardedDatabase.Write(transaction, () => Check(++commits));
+            return IncrementAsync(keys, transaction, stop);
+        }
+
+        void Check(int count) =>
+            _world.Checker.Require(count <= permitted, "a call commits at most as often as it reports", Program.Name);
+    }
+
+    /// <returns>The action that reports the new numbers after the commit.</returns>
+    private async Task<Action> IncrementAsync(string[] keys, DbTransaction transaction, CancellationToken stop)
+    {
+        var rows = _world.Cluster.Ledger;
+        var values = keys.Select(key => (Key: key, Value: rows.Read(key).Value + 1)).ToList();
+        await Program.SleepAsync(_random.Pick([1, 50, 400]) * Millisecond, stop);
+        GuardedDatabase.Write(transaction, () => values.ForEach(each => rows.Store(each.Key, each.Value)));
+        return () => values.ForEach(each => _world.Issued(each.Key, each.Value));
     }
 
     private async Task<Exception?> FailureOfAsync(Task call)

@@ -5,24 +5,24 @@ using System.Diagnostics.CodeAnalysis;
 namespace GrainKeeper.Simulation.Library;
 
 /// <summary>
-/// A database with the row of one lock, behind ADO.NET. During faults, a command can arrive seconds late, even after
+/// A model of PostgreSQL's lock table, behind ADO.NET. During faults, a command can arrive seconds late, even after
 /// its connection has reported a failure.
 /// </summary>
 internal sealed class GuardedDatabase(EventLoop loop, SimRandom random, TransactionCluster cluster)
 {
     private const long Millisecond = EventLoop.Millisecond;
-    private string? _holder;
-    private Transaction? _lockedBy;
+    private readonly Dictionary<string, string> _holders = [];
+    private readonly List<(string Row, Transaction Owner, bool IsShared)> _rowLocks = [];
 
-    public DbConnection Connect(LibraryProgram program) => new Connection(this, program);
+    public DbConnection Connect(LibraryProgram program) => new NpgsqlModel(this, program);
 
     /// <summary>Adds a change that takes effect with the commit.</summary>
     public static void Write(DbTransaction transaction, Action change) => ((Transaction)transaction).Changes += change;
 
     /// <summary>Delivers a command, which returns null while it waits for the row.</summary>
-    private async Task<int> SendAsync(Func<int?> command)
+    private async Task<string[]> SendAsync(Func<string[]?> command)
     {
-        var answer = new TaskCompletionSource<int>(TaskCreationOptions.RunContinuationsAsynchronously);
+        var answer = new TaskCompletionSource<string[]>(TaskCreationOptions.RunContinuationsAsynchronously);
         var isLate = cluster.IsFaulty && random.Chance(0.12);
         loop.After((isLate ? random.Pick([100, 500, 2_000, 7_000]) : random.Between(1, 5)) * Millisecond, Deliver);
         if (isLate && random.Chance(0.4))
@@ -50,35 +50,33 @@ internal sealed class GuardedDatabase(EventLoop loop, SimRandom random, Transact
         }
     }
 
-    private int? Execute(string sql, Transaction? transaction)
+    private string[]? Execute(string sql, Transaction? transaction)
     {
-        // The quoted values are the lock and, except in a claim's deletion, the holder.
-        var (verb, holder) = (sql.Split(' ')[0], sql.Split('\'').ElementAtOrDefault(3));
-        var matches = holder is null || holder == _holder;
-        if (verb == "SELECT" || transaction is { IsOpen: false })
+        // The quoted values are the lock and, in a claim, the holder.
+        var (values, isClaim) = (sql.Split('\''), sql.Contains("INSERT", StringComparison.Ordinal));
+        var row = values[1];
+        if (transaction is { IsOpen: true } && (isClaim || sql.EndsWith("FOR SHARE", StringComparison.Ordinal)))
         {
-            return matches ? 1 : 0;
+            _rowLocks.RemoveAll(each => !each.Owner.IsOpen);
+            if (_rowLocks.Exists(each => each.Row == row && each.Owner != transaction && (isClaim || !each.IsShared)))
+            {
+                return null;
+            }
+
+            _rowLocks.Add((row, transaction, !isClaim));
+            transaction.Changes += isClaim ? () => _holders[row] = values[3] : null;
         }
 
-        if (_lockedBy is { IsOpen: true } && _lockedBy != transaction)
-        {
-            return null;
-        }
-
-        if (verb != "INSERT" && !matches)
-        {
-            return 0;
-        }
-
-        var next = verb == "DELETE" ? null : holder;
-        (_lockedBy, _holder) = (transaction, transaction is null ? next : _holder);
-        transaction?.Changes += () => _holder = next;
-        return 1;
+        return _holders.TryGetValue(row, out var holder) ? [holder] : [];
     }
 
-    private sealed class BrokenConnectionException() : DbException("the connection broke");
+    private sealed class BrokenConnectionException() : DbException("the connection broke")
+    {
+        public override bool IsTransient => true;
+    }
 
-    private sealed class Connection(GuardedDatabase database, LibraryProgram program) : DbConnection, ICloneable
+    // Its name selects the dialect.
+    private sealed class NpgsqlModel(GuardedDatabase database, LibraryProgram program) : DbConnection
     {
         [AllowNull]
         public override string ConnectionString { get; set; } = string.Empty;
@@ -90,8 +88,6 @@ internal sealed class GuardedDatabase(EventLoop loop, SimRandom random, Transact
         public override string ServerVersion => "1";
 
         public override ConnectionState State => ConnectionState.Open;
-
-        public object Clone() => new Connection(database, program);
 
         public override void ChangeDatabase(string databaseName) => throw new NotSupportedException();
 
@@ -105,7 +101,7 @@ internal sealed class GuardedDatabase(EventLoop loop, SimRandom random, Transact
         protected override DbCommand CreateDbCommand() => new Command(database, program);
     }
 
-    private sealed class Transaction(GuardedDatabase database, Connection connection, LibraryProgram program)
+    private sealed class Transaction(GuardedDatabase database, NpgsqlModel connection, LibraryProgram program)
         : DbTransaction
     {
         private bool _isCommitting;
@@ -127,7 +123,7 @@ internal sealed class GuardedDatabase(EventLoop loop, SimRandom random, Transact
             {
                 Changes?.Invoke();
                 _isCommitting = false;
-                return 0;
+                return [];
             });
         }
 
@@ -163,17 +159,10 @@ internal sealed class GuardedDatabase(EventLoop loop, SimRandom random, Transact
 
         public override async Task<int> ExecuteNonQueryAsync(CancellationToken cancellationToken)
         {
-            var transaction = (GuardedDatabase.Transaction?)DbTransaction;
-            if (transaction is not null && CommandText.StartsWith("DELETE", StringComparison.Ordinal))
-            {
-                await database.DelayClaimAsync(program);
-            }
-
-            return await database.SendAsync(() => database.Execute(CommandText, transaction));
+            await database.DelayClaimAsync(program);
+            await SendAsync();
+            return 1;
         }
-
-        public override async Task<object?> ExecuteScalarAsync(CancellationToken cancellationToken) =>
-            await ExecuteNonQueryAsync(cancellationToken);
 
         public override int ExecuteNonQuery() => throw new NotSupportedException();
 
@@ -185,8 +174,20 @@ internal sealed class GuardedDatabase(EventLoop loop, SimRandom random, Transact
 
         protected override DbParameter CreateDbParameter() => throw new NotSupportedException();
 
-        // No row is old enough for a sweep.
         protected override DbDataReader ExecuteDbDataReader(CommandBehavior behavior) =>
-            new DataTable().CreateDataReader();
+            throw new NotSupportedException();
+
+        protected override async Task<DbDataReader> ExecuteDbDataReaderAsync(
+            CommandBehavior behavior, CancellationToken cancellationToken)
+        {
+            // There is only one table, and no row is due for the cleanup.
+            var table = new DataTable { Columns = { "holder" } };
+            var holders = CommandText.StartsWith("SELECT holder", StringComparison.Ordinal) ? await SendAsync() : [];
+            Array.ForEach(holders, holder => table.Rows.Add(holder));
+            return table.CreateDataReader();
+        }
+
+        private Task<string[]> SendAsync() =>
+            database.SendAsync(() => database.Execute(CommandText, (GuardedDatabase.Transaction?)DbTransaction));
     }
 }

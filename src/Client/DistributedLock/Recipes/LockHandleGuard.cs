@@ -8,7 +8,7 @@ namespace GrainKeeper.Client.Recipes;
 public static class LockHandleGuard
 {
     /// <summary>Waits for the lock, and claims a database. If the claim fails, the lock is released.</summary>
-    /// <inheritdoc cref="DatabaseGuard.ClaimAsync" path="/exception"/>
+    /// <inheritdoc cref="DatabaseGuard.ClaimAsync(Holding, DbConnection, CancellationToken)" path="/exception"/>
     public static Task<Handle> AcquireAsync(
         this IDistributedLock mutex, DbConnection connection, CancellationToken cancellationToken = default) =>
         mutex.AcquireAsync(timeout: null, cancellationToken).AsTask()

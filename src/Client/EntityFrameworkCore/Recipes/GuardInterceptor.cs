@@ -69,7 +69,7 @@ internal sealed class GuardInterceptor : IDbCommandInterceptor, IDbTransactionIn
 
     public InterceptionResult<int> SavingChanges(DbContextEventData eventData, InterceptionResult<int> result)
     {
-        Of(eventData)?.Saving();
+        GuardedContext.Of(eventData.Context)?.Saving();
         return result;
     }
 
@@ -122,7 +122,41 @@ internal sealed class GuardInterceptor : IDbCommandInterceptor, IDbTransactionIn
         CancellationToken cancellationToken = default) =>
         new(TransactionRollingBack(transaction, eventData, result));
 
-    private static GuardedContext? Of(DbContextEventData data) => GuardedContext.Of(data.Context);
+    public InterceptionResult CreatingSavepoint(
+        DbTransaction transaction, TransactionEventData eventData, InterceptionResult result) =>
+        TransactionRollingBack(transaction, eventData, result);
+
+    public ValueTask<InterceptionResult> CreatingSavepointAsync(
+        DbTransaction transaction,
+        TransactionEventData eventData,
+        InterceptionResult result,
+        CancellationToken cancellationToken = default) =>
+        new(TransactionRollingBack(transaction, eventData, result));
+
+    public InterceptionResult RollingBackToSavepoint(
+        DbTransaction transaction, TransactionEventData eventData, InterceptionResult result) =>
+        TransactionRollingBack(transaction, eventData, result);
+
+    public ValueTask<InterceptionResult> RollingBackToSavepointAsync(
+        DbTransaction transaction,
+        TransactionEventData eventData,
+        InterceptionResult result,
+        CancellationToken cancellationToken = default) =>
+        new(TransactionRollingBack(transaction, eventData, result));
+
+    public InterceptionResult ReleasingSavepoint(
+        DbTransaction transaction, TransactionEventData eventData, InterceptionResult result) =>
+        TransactionRollingBack(transaction, eventData, result);
+
+    public ValueTask<InterceptionResult> ReleasingSavepointAsync(
+        DbTransaction transaction,
+        TransactionEventData eventData,
+        InterceptionResult result,
+        CancellationToken cancellationToken = default) =>
+        new(TransactionRollingBack(transaction, eventData, result));
+
+    private static GuardedContext? Of(DbContextEventData data) =>
+        GuardedContext.Of(data.Context) is { Holdings.Count: > 0 } guard ? guard : null;
 
     private static async Task FailAsync(DbContextEventData data, Exception? error, DatabaseCalls calls)
     {
@@ -132,7 +166,7 @@ internal sealed class GuardInterceptor : IDbCommandInterceptor, IDbTransactionIn
         }
 
         await guard.AfterAsync(data as CommandEventData, commits: false, calls).ConfigureAwait(false);
-        if (((error as DbUpdateException)?.InnerException ?? error) is DbException { SqlState: "40001" })
+        if (DatabaseErrors.CauseOf(error)?.IsConflict() == true)
         {
             await guard.AfterConflictAsync(calls).ConfigureAwait(false);
         }
@@ -143,9 +177,9 @@ internal sealed class GuardInterceptor : IDbCommandInterceptor, IDbTransactionIn
             ExceptionDispatchInfo.Throw(lost);
         }
 
-        if (error is DbException && guard.Holding.Lost.IsCancellationRequested)
+        if (error is DbException)
         {
-            guard.Claim.ThrowIfLost(error);
+            guard.Holdings.Find(held => held.Lost.IsCancellationRequested)?.Guard.ThrowIfLost(error);
         }
     }
 

@@ -7,7 +7,7 @@ using Microsoft.EntityFrameworkCore.Storage;
 namespace GrainKeeper.Client.Recipes;
 
 /// <summary>Decides how each command of one context is guarded. Like the context, it is not thread-safe.</summary>
-internal sealed class GuardedContext(DbContext context, Holding held)
+internal sealed class GuardedContext(DbContext context)
 {
     private static readonly ConditionalWeakTable<DbContext, GuardedContext> _all = [];
 
@@ -18,35 +18,58 @@ internal sealed class GuardedContext(DbContext context, Holding held)
     private Guid _commandId;
     private DbTransaction? _ofCommand;
 
-    internal Holding Holding => held;
+    /// <summary>The holdings that each commit checks. Without any, the context writes normally.</summary>
+    internal List<Holding> Holdings { get; } = [];
 
-    internal DatabaseClaim Claim => DatabaseClaim.Of(held);
+    /// <summary>The call that owns the present transaction, or null.</summary>
+    internal ContextRun? Run { get; set; }
+
+    internal DetachedEntities? Detached { get; set; }
 
     /// <summary>The last transaction that the guard has ended without a commit.</summary>
     internal Guid? Failed { get; private set; }
+
+    private SqlDialect Dialect => LockTable.Of(context.Database.GetDbConnection()).Dialect;
 
     internal static GuardedContext? Of(DbContext? context) =>
         context is not null && _all.TryGetValue(context, out var guard) && guard._lease == context.ContextId
             ? guard
             : null;
 
-    internal static void Attach(DbContext context, Holding held)
+    internal static GuardedContext For(DbContext context)
+    {
+        var guard = Of(context) ?? new GuardedContext(context);
+        _all.AddOrUpdate(context, guard);
+        return guard;
+    }
+
+    /// <summary>Adds a holding. A lost one stays until its release, because the program still relies on it.</summary>
+    internal void Add(Holding held)
     {
         // A pool restores this setting for the next user.
         context.Database.AutoTransactionBehavior = AutoTransactionBehavior.Always;
-        _all.AddOrUpdate(context, new GuardedContext(context, held));
+        Holdings.RemoveAll(other => other == held || other.IsReleased || held.Succeeds(other));
+        Holdings.Add(held);
     }
 
-    internal void Saving() => _savesAlone = context.Database.CurrentTransaction is null;
+    internal void Saving()
+    {
+        _savesAlone = context.Database.CurrentTransaction is null;
+        if (Run is null)
+        {
+            Detached?.RequireUnchanged(context);
+        }
+    }
 
     internal Task BegunAsync(DbTransaction transaction, Guid id, DatabaseCalls calls)
     {
         _begun = id;
-        return Task.FromResult(transaction).ThenAsync(begun => Claim.ConfigureAsync(begun, calls));
+        return Task.FromResult(transaction).ThenAsync(begun => Guard(begun, calls).ConfigureAsync());
     }
 
-    internal Task CommitAsync(DbTransaction transaction, DatabaseCalls calls) =>
-        NoteFailureAsync(Claim.CommitAsync(transaction, calls));
+    internal Task CommitAsync(DbTransaction transaction, DatabaseCalls calls) => Run is { IsCommitting: false }
+        ? throw Refusal("a commit in the work of RunAsync: return from the work instead")
+        : NoteFailureAsync(Run?.CommitAsync(Guard(transaction, calls)) ?? Guard(transaction, calls).CommitAsync());
 
     internal async Task BeforeAsync(DbCommand command, CommandEventData data, DatabaseCalls calls)
     {
@@ -64,7 +87,13 @@ internal sealed class GuardedContext(DbContext context, Holding held)
             return;
         }
 
-        Claim.ThrowIfLost();
+        Holdings.ForEach(held => held.Guard.ThrowIfLost());
+        if (source == CommandSource.SaveChanges && Dialect == SqlDialect.MySql)
+        {
+            // The provider puts this before a single change. With autocommit=0 it would end the transaction.
+            command.CommandText = text.Replace("SET AUTOCOMMIT = 1;", string.Empty, StringComparison.Ordinal);
+        }
+
         var isRaw = source is not (CommandSource.SaveChanges or CommandSource.ExecuteUpdate
             or CommandSource.ExecuteDelete);
         if (source == CommandSource.Migrations)
@@ -72,7 +101,7 @@ internal sealed class GuardedContext(DbContext context, Holding held)
             throw Refusal("migrations: run them through another context");
         }
 
-        if (isRaw && RawSql.EndsTransaction(text, Claim.Table.Dialect))
+        if (isRaw && RawSql.EndsTransaction(text, Dialect))
         {
             throw Refusal("SQL that could begin or end a transaction: call Database.BeginTransaction. "
                 + "In MySQL, procedures and changes of the schema need an unguarded context");
@@ -81,10 +110,10 @@ internal sealed class GuardedContext(DbContext context, Holding held)
         var checksFirst = isRaw && RawSql.CallsProcedure(text);
         if (command.Transaction is { } transaction)
         {
-            _ = DatabaseClaim.ConnectionOf(transaction);
+            _ = GuardedTransaction.ConnectionOf(transaction);
 
             // The program can commit its own transaction through ADO.NET, or through another context.
-            checksFirst = !(source == CommandSource.SaveChanges && _savesAlone
+            checksFirst = !(source == CommandSource.SaveChanges && (_savesAlone || Run is { IsSaving: true })
                 && context.Database.CurrentTransaction?.TransactionId == _begun);
         }
         else
@@ -93,12 +122,12 @@ internal sealed class GuardedContext(DbContext context, Holding held)
             command.Transaction = _ofCommand = transaction =
                 await calls.BeginAsync(command.Connection!).ConfigureAwait(false);
             _commandId = data.CommandId;
-            await Claim.ConfigureAsync(transaction, calls).ConfigureAwait(false);
+            await Guard(transaction, calls).ConfigureAsync().ConfigureAwait(false);
         }
 
         if (checksFirst)
         {
-            await NoteFailureAsync(Claim.CheckAsync(transaction, calls)).ConfigureAwait(false);
+            await NoteFailureAsync(Guard(transaction, calls).CheckAsync()).ConfigureAwait(false);
         }
     }
 
@@ -110,20 +139,23 @@ internal sealed class GuardedContext(DbContext context, Holding held)
         if (transaction is not null)
         {
             _ofCommand = null;
-            await (commits ? Claim.CommitAsync(transaction, calls) : calls.TryRollbackAsync(transaction))
+            await (commits ? CommitAsync(transaction, calls) : calls.TryRollbackAsync(transaction))
                 .ConfigureAwait(false);
         }
     }
 
-    /// <summary>A deadlock ends MySQL's transaction. Its driver would let further writes commit unchecked.</summary>
+    /// <summary>A conflict ends MySQL's transaction. Its driver would let further writes commit unchecked.</summary>
     internal async Task AfterConflictAsync(DatabaseCalls calls)
     {
-        if (Claim.Table.Dialect == SqlDialect.MySql && context.Database.CurrentTransaction is { } current)
+        if (Dialect == SqlDialect.MySql && context.Database.CurrentTransaction is { } current)
         {
             Failed = current.TransactionId;
             await calls.TryRollbackAsync(current.GetDbTransaction()).ConfigureAwait(false);
         }
     }
+
+    private GuardedTransaction Guard(DbTransaction transaction, DatabaseCalls calls) =>
+        new(transaction, Holdings, calls);
 
     private void RequireOwnTransactionPossible(CommandEventData data)
     {

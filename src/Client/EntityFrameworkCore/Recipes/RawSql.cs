@@ -13,19 +13,24 @@ internal static class RawSql
     private const string Gap = @"(\s|--[^\n]*\n|/\*.*?\*/)*";
     private const string Start = "(^|;)" + Gap;
 
-    private static readonly Regex _select = Pattern(@"^\s*(SELECT|WITH)\b");
-    private static readonly Regex _harmlessParentheses = Pattern(
-        @"([,=<>+*]|[\s,](SELECT|FROM|JOIN|ON|WHERE|AND|OR|NOT|IN|ANY|EXISTS|AS|OVER|TOP|COUNT|SUM|MIN|MAX|AVG"
-        + @"|COALESCE|CAST|LOWER|UPPER))(\s*\()+");
+    private static readonly Regex _select = Pattern(@"^(\s|\(|--[^\n]*\n|/\*.*?\*/)*(SELECT|WITH|VALUES|TABLE)\b");
+
+    // Literals, quoted names, comments and row locks.
+    private static readonly Regex _inert = Pattern(
+        """'[^']*'|"[^"]*"|`[^`]*`|--[^\r\n]*|/\*.*?\*/|\bFOR\s+(NO\s+KEY\s+)?UPDATE\b""");
+
+    // With these, the end of a literal or comment depends on the database.
+    private static readonly Regex _ambiguous = Pattern("""\\['"]|\$\w*\$|#[^\n]*['"`]|/\*M?!""");
 
     private static readonly Regex _write = Pattern(
-        @"\(|--|#|;\s*\S|\b(INSERT|UPDATE|DELETE|MERGE|INTO|EXEC|EXECUTE|CREATE|ALTER|DROP|TRUNCATE|COMMIT)\b");
+        @";\s*\S|\b(INSERT|UPDATE|DELETE|MERGE|INTO|EXEC|EXECUTE|CREATE|ALTER|DROP|TRUNCATE\s+TABLE|COMMIT)\b");
 
     private static readonly Regex _control = Pattern(
         Start + @"((COMMIT|ROLLBACK|ABORT|XA|(START|PREPARE)\s+TRANSACTION)\b|BEGIN\s*(;|$|TRAN|WORK))");
 
     private static readonly Regex _implicitCommit = Pattern(
-        Start + @"(CALL|EXECUTE|CREATE|ALTER|DROP|TRUNCATE|RENAME|LOCK|GRANT|REVOKE|ANALYZE|OPTIMIZE|REPAIR|FLUSH)\b");
+        Start + @"(CALL|EXECUTE|CREATE|ALTER|DROP|TRUNCATE|RENAME|LOCK|GRANT|REVOKE|ANALYZE|OPTIMIZE|REPAIR|FLUSH"
+            + @"|SET\b[^;]*\bAUTOCOMMIT\s*=\s*(1|ON|TRUE))\b");
 
     private static readonly Regex _procedure = Pattern(@"\b(CALL|EXEC|EXECUTE|COMMIT)\b|" + Start + @"END\b");
 
@@ -40,8 +45,9 @@ internal static class RawSql
     /// <summary>Whether it runs a procedure or block, which could commit before the last check.</summary>
     internal static bool CallsProcedure(string sql) => _procedure.IsMatch(sql);
 
-    internal static bool OnlyReads(string sql) => _select.IsMatch(sql)
-        && !_write.IsMatch(_harmlessParentheses.Replace(" " + sql.Replace("(", "( ", StringComparison.Ordinal), ","));
+    /// <summary>Whether it is a single query. As in LINQ, its functions count as reads.</summary>
+    internal static bool OnlyReads(string sql) =>
+        _select.IsMatch(sql) && !_write.IsMatch(_ambiguous.IsMatch(sql) ? sql : _inert.Replace(sql, " "));
 
     private static Regex Pattern(string text) => new(
         text,

@@ -12,6 +12,22 @@ internal readonly struct DatabaseCalls(CancellationToken token)
 
     internal CancellationToken Token => token;
 
+    /// <summary>Replaces the connection's command timeout.</summary>
+    internal int? TimeoutSeconds { get; init; }
+
+    /// <summary>Ends a transaction. A failure would hide its outcome, or the reason for its rollback.</summary>
+    internal static async Task TryDisposeAsync(IAsyncDisposable transaction)
+    {
+        try
+        {
+            await transaction.DisposeAsync().OnPool();
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            // It ends with its broken connection.
+        }
+    }
+
     /// <summary>Opens a closed connection for the duration of some work.</summary>
     internal async Task WhileOpenAsync(DbConnection connection, Func<Task> work)
     {
@@ -34,9 +50,7 @@ internal readonly struct DatabaseCalls(CancellationToken token)
     internal async Task<int> RunAsync(
         DbConnection connection, DbTransaction? transaction, string text, bool isQuery = false)
     {
-        using var command = connection.CreateCommand();
-        command.CommandText = text;
-        command.Transaction = transaction;
+        using var command = CreateCommand(connection, transaction, text);
         if (!isQuery)
         {
             return _isAsync ? await command.ExecuteNonQueryAsync(token).OnPool() : command.ExecuteNonQuery();
@@ -44,6 +58,26 @@ internal readonly struct DatabaseCalls(CancellationToken token)
 
         var value = _isAsync ? await command.ExecuteScalarAsync(token).OnPool() : command.ExecuteScalar();
         return Convert.ToInt32(value, CultureInfo.InvariantCulture);
+    }
+
+    /// <summary>Returns the rows of all results as text, up to the size of a batch of the cleanup.</summary>
+    internal async Task<List<string[]>> QueryAsync(DbConnection connection, DbTransaction? transaction, string text)
+    {
+        using var command = CreateCommand(connection, transaction, text);
+        using var reader = _isAsync ? await command.ExecuteReaderAsync(token).OnPool() : command.ExecuteReader();
+        var rows = new List<string[]>();
+        do
+        {
+            while (rows.Count < LockTableCleaner.MaxBatch
+                && (_isAsync ? await reader.ReadAsync(token).OnPool() : reader.Read()))
+            {
+                var values = new object[reader.FieldCount];
+                reader.GetValues(values);
+                rows.Add(Array.ConvertAll(values, value => Convert.ToString(value, CultureInfo.InvariantCulture)!));
+            }
+        }
+        while (_isAsync ? await reader.NextResultAsync(token).OnPool() : reader.NextResult());
+        return rows;
     }
 
     /// <summary>Ignores the token, because a cancellation would leave the outcome unknown.</summary>
@@ -60,6 +94,18 @@ internal readonly struct DatabaseCalls(CancellationToken token)
         {
             // The transaction has ended already, or ends with its broken connection.
         }
+    }
+
+    private DbCommand CreateCommand(DbConnection connection, DbTransaction? transaction, string text)
+    {
+        var command = connection.CreateCommand();
+        (command.CommandText, command.Transaction) = (text, transaction);
+        if (TimeoutSeconds is { } seconds)
+        {
+            command.CommandTimeout = seconds;
+        }
+
+        return command;
     }
 
     private static Task Run(Action call)

@@ -1,14 +1,15 @@
 using System.Data;
 using System.Data.Common;
+using System.Runtime.CompilerServices;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Client.Sessions;
 
 namespace GrainKeeper.Client.Recipes;
 
 /// <summary>
-/// Lets a lock or leadership guard one SQL database: a holder's transaction commits before the next holder reads, or
-/// not at all. The database needs one table, and no special settings. See docs/use/guard.md.
+/// Lets locks and leaderships guard SQL databases: a holder's transaction commits before the next holder reads, or
+/// not at all. The database needs one table, and no special settings. <see cref="GuardedWork"/> does all steps in one
+/// call. See docs/use/guard.md.
 /// </summary>
 /// <example>
 /// <code>
@@ -22,9 +23,16 @@ public static class DatabaseGuard
 {
     /// <summary>Creates the table <c>grainkeeper_locks</c> unless it exists. Call it outside of transactions.</summary>
     /// <exception cref="InvalidOperationException">The database refuses; the message has the statement.</exception>
-    public static Task CreateLockTableAsync(this DbConnection connection, CancellationToken cancellationToken = default)
+    public static Task CreateLockTableAsync(
+        this DbConnection connection, CancellationToken cancellationToken = default) =>
+        connection.CreateLockTableAsync(schema: null, cancellationToken);
+
+    /// <summary>Creates the table in an existing schema, unless it is there. Null is the default schema.</summary>
+    [OverloadResolutionPriority(-1)]
+    public static Task CreateLockTableAsync(
+        this DbConnection connection, string? schema, CancellationToken cancellationToken = default)
     {
-        var (calls, create) = (new DatabaseCalls(cancellationToken), LockTable.Of(connection).Create);
+        var (calls, table) = (new DatabaseCalls(cancellationToken), LockTable.Of(connection, schema));
         return calls.WhileOpenAsync(connection, async () =>
         {
             try
@@ -32,17 +40,21 @@ public static class DatabaseGuard
                 // A second table in the user's own schema would hide the one that other programs use.
                 if (!await ExistsAsync().OnPool())
                 {
-                    await calls.RunAsync(connection, null, create).OnPool();
+                    await calls.RunAsync(connection, null, table.Create).OnPool();
                 }
             }
-            catch (DbException e) when (!e.IsTransient)
+            catch (DbException e) when (e.SqlState == LockTable.SecondTableState)
+            {
+                throw new InvalidOperationException(e.Message, e);
+            }
+            catch (DbException e) when (!e.IsTemporary())
             {
                 // A concurrent call may have created it.
                 if (!await ExistsAsync().OnPool())
                 {
                     throw new InvalidOperationException(
-                        $"the table {LockTable.Name} cannot be created ({e.Message}): let an administrator run "
-                            + $"\"{create}\", and GRANT SELECT, INSERT, UPDATE, DELETE on it",
+                        $"the table {table.FullName} cannot be created ({e.Message}): let an administrator run "
+                            + $"\"{table.CreateUnchecked}\", and GRANT SELECT, INSERT, UPDATE, DELETE on it",
                         e);
                 }
             }
@@ -52,9 +64,9 @@ public static class DatabaseGuard
         {
             try
             {
-                return await calls.RunAsync(connection, null, LockTable.Of(connection).Exists, true).OnPool() == 1;
+                return await calls.RunAsync(connection, null, table.Exists, true).OnPool() == 1;
             }
-            catch (DbException e) when (!e.IsTransient)
+            catch (DbException e) when (!e.IsTemporary())
             {
                 return false;
             }
@@ -62,13 +74,13 @@ public static class DatabaseGuard
     }
 
     /// <summary>Waits for the lock, and claims a database. If the claim fails, the lock is released.</summary>
-    /// <inheritdoc cref="ClaimAsync" path="/exception"/>
+    /// <inheritdoc cref="ClaimAsync(Holding, DbConnection, CancellationToken)" path="/exception"/>
     public static Task<Holding> AcquireAsync(
         this DistributedLock mutex, DbConnection connection, CancellationToken cancellationToken = default) =>
         mutex.AcquireAsync(cancellationToken).ThenAsync(held => held.ClaimAsync(connection, cancellationToken));
 
     /// <summary>Waits for the lock for a limited time, and claims a database. Returns null if it is busy.</summary>
-    /// <inheritdoc cref="ClaimAsync" path="/exception"/>
+    /// <inheritdoc cref="ClaimAsync(Holding, DbConnection, CancellationToken)" path="/exception"/>
     public static Task<Holding?> TryAcquireAsync(
         this DistributedLock mutex,
         DbConnection connection,
@@ -77,13 +89,13 @@ public static class DatabaseGuard
         .ThenAsync(held => held!.ClaimAsync(connection, cancellationToken));
 
     /// <summary>Waits for the write lock, and claims a database.</summary>
-    /// <inheritdoc cref="ClaimAsync" path="/exception"/>
+    /// <inheritdoc cref="ClaimAsync(Holding, DbConnection, CancellationToken)" path="/exception"/>
     public static Task<Holding> AcquireWriteAsync(
         this DistributedReadWriteLock mutex, DbConnection connection, CancellationToken cancellationToken = default) =>
         mutex.AcquireWriteAsync(cancellationToken).ThenAsync(held => held.ClaimAsync(connection, cancellationToken));
 
     /// <summary>Waits until the candidate is elected, and claims a database.</summary>
-    /// <inheritdoc cref="ClaimAsync" path="/exception"/>
+    /// <inheritdoc cref="ClaimAsync(Holding, DbConnection, CancellationToken)" path="/exception"/>
     public static Task<Holding> CampaignAsync(
         this LeaderElection election,
         string name,
@@ -93,36 +105,28 @@ public static class DatabaseGuard
 
     /// <summary>
     /// Claims a database for a holding that you already have, such as that of a leader service. Call it before the
-    /// first read. It waits for a commit of an earlier holder, and prevents its further ones. A second call has no
-    /// effect. A closed connection is opened, and closed again.
+    /// first read. It waits for a commit of an earlier holder, and prevents its further ones. Call it for each database
+    /// and schema; only the first call for each one writes. A closed connection is opened, and closed again.
     /// </summary>
     /// <exception cref="LockLostException">The holding was lost, or ends because the claim has failed.</exception>
     /// <exception cref="InvalidOperationException">
     /// The table or a permission is missing, a transaction is open, or the holding is not exclusive.
     /// </exception>
+    public static Task ClaimAsync(
+        this Holding held, DbConnection connection, CancellationToken cancellationToken = default) =>
+        held.ClaimAsync(connection, schema: null, cancellationToken);
+
+    /// <summary>Claims a database through the lock table of a schema. Null is the default schema.</summary>
+    /// <inheritdoc cref="ClaimAsync(Holding, DbConnection, CancellationToken)" path="/exception"/>
+    [OverloadResolutionPriority(-1)]
     public static async Task ClaimAsync(
-        this Holding held, DbConnection connection, CancellationToken cancellationToken = default)
-    {
-        ArgumentNullException.ThrowIfNull(connection);
-        if (!held.IsExclusive)
-        {
-            throw new InvalidOperationException($"{Chroot.Parent(held.Path)} can have several holders, so it cannot "
-                + "guard a database: use an exclusive lock, or a transaction with Require");
-        }
-
-        if (System.Transactions.Transaction.Current is not null)
-        {
-            throw new InvalidOperationException(
-                "a claim must commit by itself: acquire the lock before you create the TransactionScope");
-        }
-
-        await held.LoseInOutageAsync(new DatabaseCalls(cancellationToken)
-            .WhileOpenAsync(connection, () => DatabaseClaim.TakeAsync(held, connection, cancellationToken))).OnPool();
-    }
+        this Holding held, DbConnection connection, string? schema, CancellationToken cancellationToken = default) =>
+        await new ClaimWriter([held], new(connection, schema), cancellationToken).RunAsync().OnPool();
 
     /// <summary>
-    /// Commits a transaction of the claimed database, on any connection, if the lock is still held. Otherwise it rolls
-    /// the transaction back, so only dispose of it. A cancellation takes effect only before the commit is sent.
+    /// Commits a transaction of a claimed database, on any connection, if the lock is still held, and so is every
+    /// unreleased lock that was claimed through that connection. Otherwise it rolls the transaction back, so only
+    /// dispose of it. A cancellation takes effect only before the commit is sent.
     /// </summary>
     /// <exception cref="LockLostException">The lock was lost or released. Nothing has changed.</exception>
     /// <exception cref="CommitUnknownException">The transaction may have committed. The holding is lost.</exception>
@@ -130,24 +134,33 @@ public static class DatabaseGuard
     /// <exception cref="InvalidOperationException">The holding has not claimed a database.</exception>
     public static Task CommitAsync(
         this Holding held, DbTransaction transaction, CancellationToken cancellationToken = default) =>
-        DatabaseClaim.Of(held).CommitAsync(transaction, new DatabaseCalls(cancellationToken));
+        new GuardedTransaction(transaction, [held], new(cancellationToken)).CommitAsync();
+
+    /// <summary>Commits under several holdings, which may have claimed through other connections.</summary>
+    /// <inheritdoc cref="CommitAsync" path="/exception"/>
+    public static Task CommitUnderAsync(
+        this DbTransaction transaction, IEnumerable<Holding> holdings, CancellationToken cancellationToken = default) =>
+        holdings.ToArray() is [_, ..] all
+            ? new GuardedTransaction(transaction, all, new(cancellationToken)).CommitAsync()
+            : throw new ArgumentException("a guarded commit needs at least one holding", nameof(holdings));
 
     /// <inheritdoc cref="CommitAsync"/>
     public static void Commit(this Holding held, DbTransaction transaction) =>
-        DatabaseClaim.Of(held).CommitAsync(transaction, default).GetAwaiter().GetResult();
+        new GuardedTransaction(transaction, [held], default).CommitAsync().GetAwaiter().GetResult();
 
     /// <summary>
     /// Makes PostgreSQL close the connection of a transaction that is idle for 1 ms to 1 day, so that a suspended
     /// holder does not block the next one. It applies to <c>held.BeginTransactionAsync</c> and to guarded contexts.
     /// </summary>
-    /// <exception cref="NotSupportedException">The claimed database is not PostgreSQL.</exception>
+    /// <exception cref="NotSupportedException">No claimed database is PostgreSQL.</exception>
     public static void SetIdleTransactionTimeout(this Holding held, TimeSpan timeout)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(timeout, TimeSpan.FromMilliseconds(1));
         ArgumentOutOfRangeException.ThrowIfGreaterThan(timeout, TimeSpan.FromDays(1));
-        var claim = DatabaseClaim.Of(held);
-        claim.IdleTimeout = claim.Table.Dialect == SqlDialect.Postgres ? timeout : throw new NotSupportedException(
-            "only PostgreSQL has an idle timeout for a single transaction: configure one on the database server");
+        var claim = held.Claim ?? throw held.Guard.Unclaimed();
+        claim.IdleTimeout = claim.TablesAt(null, SqlDialect.Postgres) is [_, ..] ? timeout
+            : throw new NotSupportedException(
+                "only PostgreSQL has an idle timeout for a single transaction: configure one on the database server");
     }
 
     /// <summary>
@@ -166,28 +179,10 @@ public static class DatabaseGuard
         IsolationLevel isolationLevel,
         CancellationToken cancellationToken = default)
     {
-        var claim = DatabaseClaim.Of(held);
-        claim.ThrowIfLost();
+        held.Guard.ThrowIfLost();
         return await connection.BeginTransactionAsync(isolationLevel, cancellationToken).AsTask()
-            .ThenAsync(transaction => claim.ConfigureAsync(transaction, new(cancellationToken)))
-            .ThenAsync(transaction => claim.CheckAsync(transaction, new(cancellationToken))).OnPool();
-    }
-
-    /// <summary>Ends a holding whose database is unreachable, so that a leader service campaigns again.</summary>
-    internal static async Task LoseInOutageAsync(this Holding held, Task claim)
-    {
-        try
-        {
-            await claim.OnPool();
-        }
-        catch (DbException e) when (e.IsTransient)
-        {
-            held.Revoke();
-            throw new LockLostException(
-                $"the holder of {Chroot.Parent(held.Path)} cannot reach the database ({e.Message}): "
-                    + "acquire the lock again",
-                e);
-        }
+            .ThenAsync(begun => new GuardedTransaction(begun, [held], new(cancellationToken)).ConfigureAsync())
+            .ThenAsync(begun => new GuardedTransaction(begun, [held], new(cancellationToken)).CheckAsync()).OnPool();
     }
 
     /// <summary>Runs a step on a new resource unless it is null, and disposes of it if the step fails.</summary>

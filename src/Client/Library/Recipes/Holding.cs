@@ -18,6 +18,7 @@ public sealed class Holding : IAsyncDisposable
     private readonly List<CancellationTokenSource> _sources = [new()];
     private readonly CancellationToken _lost;
     private RecipeCall? _monitor;
+    private DatabaseClaim? _guard;
     private bool _isReleased;
 
     /// <summary>Takes over an entry that no other entry blocks. Runs on the session's scheduler.</summary>
@@ -59,7 +60,12 @@ public sealed class Holding : IAsyncDisposable
     }
 
     /// <summary>Whether it was released or lost.</summary>
-    internal bool HasEnded => Volatile.Read(ref _isReleased) || Lost.IsCancellationRequested;
+    internal bool HasEnded => IsReleased || Lost.IsCancellationRequested;
+
+    internal bool IsReleased => Volatile.Read(ref _isReleased);
+
+    /// <summary>The session that owns the node. The client may have a newer one.</summary>
+    internal long SessionId => _entry.Created!.Stat.EphemeralOwner;
 
     internal ClientSession Session => _client.Session;
 
@@ -68,8 +74,11 @@ public sealed class Holding : IAsyncDisposable
     /// <summary>Whether it excludes all other holders.</summary>
     internal bool IsExclusive { get; init; }
 
-    /// <summary>Its row in the database that it guards, or null. Set on the session's scheduler.</summary>
-    internal DatabaseClaim? Claim { get; set; }
+    /// <summary>Its rows in the databases that it guards.</summary>
+    internal DatabaseClaim Guard => _guard ?? LazyInitializer.EnsureInitialized(ref _guard, () => new(this));
+
+    /// <summary><see cref="Guard"/>, or null if it has claimed no database.</summary>
+    internal DatabaseClaim? Claim => _guard is { IsStored: true } ? _guard : null;
 
     /// <summary>The ids of databases that had no claim for this lock. A lost update only repeats a query.</summary>
     internal string[] UnclaimedDatabases { get; set; } = [];
@@ -80,14 +89,23 @@ public sealed class Holding : IAsyncDisposable
     /// </summary>
     public ValueTask DisposeAsync() => new(Session.RunAsync(async () =>
     {
-        await (Claim?.ReleaseAsync() ?? Task.CompletedTask);
         Session.Lease.Check();
+
+        // A lost holder's row must stay: it warns holders that use Require without a claim.
+        if (_guard is not null && !HasEnded)
+        {
+            _guard.Release();
+        }
+
         _sources.ForEach(Session.Lease.Remove);
         _isReleased = true;
         Session.DeferredWatches.Remove(_watch);
         _monitor?.Signal();
         await Session.WaitWhileAnsweredAsync(_entry.RemoveAsync());
     }));
+
+    /// <summary>Whether it replaces an ended holding of the same lock.</summary>
+    internal bool Succeeds(Holding other) => other != this && other.Guard.Id == Guard.Id && other.HasEnded;
 
     /// <summary>Cancels <see cref="Lost"/>. The node remains until the release. Thread-safe.</summary>
     internal void Revoke() => Session.Scheduler.Run(Lose);

@@ -7,45 +7,118 @@ using GrainKeeper.Client.Sessions;
 namespace GrainKeeper.Client.Recipes;
 
 /// <summary>
-/// The statements for the table in which a database stores the holder of each lock. They contain only numbers and
-/// hexadecimal text, never text of the user.
+/// The statements for the table in which a database stores the holder of each lock. Apart from the checked name of the
+/// schema, they contain only numbers and hexadecimal text.
 /// </summary>
-internal sealed class LockTable(SqlDialect dialect)
+internal sealed record LockTable(SqlDialect Dialect, string? Schema)
 {
     internal const string Name = "grainkeeper_locks";
-    internal const int MaxSweptRows = 500;
 
-    private const string Definition = $"{Name} (lock_id VARCHAR(64) NOT NULL PRIMARY KEY, "
+    /// <summary>The SQLSTATE with which <see cref="Create"/> refuses a second table.</summary>
+    internal const string SecondTableState = "GK001";
+
+    /// <summary>For PostgreSQL: finds another lock table if the connection sees several schemas.</summary>
+    internal const string FindSecondTable = "SELECT relnamespace::regnamespace::text FROM pg_class "
+        + $"WHERE relname = '{Name}' AND oid <> to_regclass('{Name}') "
+        + "AND cardinality(current_schemas(false)) > 1 LIMIT 1";
+
+    private const int MaxSchemaLength = 63;
+    private const string Columns = "lock_id, holder, checks, used_at";
+    private const string Definition = "(lock_id VARCHAR(64) NOT NULL PRIMARY KEY, "
         + "holder VARCHAR(32) NOT NULL, checks BIGINT NOT NULL, used_at BIGINT NOT NULL)";
 
-    internal SqlDialect Dialect => dialect;
+    // Roles that write the same data must not get a table each. The advisory lock orders concurrent creations.
+    private const string RefuseSecondTable = $"""
+        DO $guard$ DECLARE other text; BEGIN
+        PERFORM pg_advisory_xact_lock(hashtext('{Name}'));
+        SELECT l.relnamespace::regnamespace::text INTO other FROM pg_class l, pg_class t
+        WHERE to_regclass(quote_ident(current_schema()) || '.{Name}') IS NULL
+          AND l.relname = '{Name}' AND pg_get_userbyid(l.relowner) <> current_user
+          AND t.relkind IN ('r', 'p') AND t.relname <> l.relname
+          AND t.relnamespace::regnamespace::text !~ '^(pg_|information_schema$)'
+          AND has_table_privilege(t.oid, 'INSERT, UPDATE, DELETE')
+          AND has_table_privilege(l.relowner, t.oid, 'INSERT, UPDATE, DELETE') LIMIT 1;
+        IF FOUND THEN RAISE 'another role that writes the same data has its {Name} in the schema %: '
+          'name the schema of the table, and use the same one for the same data', other
+          USING ERRCODE = '{SecondTableState}'; END IF;
+        END $guard$;
+        """;
 
-    internal string Create => dialect switch
+    /// <summary>The name in statements.</summary>
+    internal string FullName { get; } = CheckSchema(Schema) is null ? Name : Dialect switch
     {
-        SqlDialect.Standard => $"CREATE TABLE {Definition}",
-        SqlDialect.SqlServer => $"IF OBJECT_ID('{Name}', 'U') IS NULL CREATE TABLE {Definition}",
-        SqlDialect.MySql => $"CREATE TABLE IF NOT EXISTS {Definition} ENGINE = InnoDB",
-        _ => $"CREATE TABLE IF NOT EXISTS {Definition}",
+        SqlDialect.MySql => $"`{Schema}`.{Name}",
+        SqlDialect.SqlServer => $"[{Schema}].{Name}",
+        _ => $"\"{Schema}\".{Name}",
+    };
+
+    internal string Create => this is { Dialect: SqlDialect.Postgres, Schema: null }
+        ? $"{RefuseSecondTable}\n{CreateUnchecked}"
+        : CreateUnchecked;
+
+    internal string CreateUnchecked => Dialect switch
+    {
+        SqlDialect.Standard => $"CREATE TABLE {FullName} {Definition}",
+        SqlDialect.SqlServer => $"IF OBJECT_ID(N'{FullName}', 'U') IS NULL CREATE TABLE {FullName} {Definition}",
+        SqlDialect.MySql => $"CREATE TABLE IF NOT EXISTS {FullName} {Definition} ENGINE = InnoDB",
+        _ => $"CREATE TABLE IF NOT EXISTS {FullName} {Definition}",
     };
 
     /// <summary>A query that returns 1 if the table is visible. Otherwise it returns 0, or fails.</summary>
-    internal string Exists => dialect == SqlDialect.Postgres
-        ? $"SELECT COUNT(to_regclass('{Name}'))"
-        : $"SELECT COUNT(*) + 1 FROM {Name} WHERE 1 = 0";
+    internal string Exists => Dialect == SqlDialect.Postgres
+        ? $"SELECT COUNT(to_regclass('{FullName}'))"
+        : $"SELECT COUNT(*) + 1 FROM {FullName} WHERE 1 = 0";
 
-    internal static LockTable Of(DbConnection connection) => Of(connection.GetType().FullName);
-
-    /// <summary>Chooses the dialect by the name of a connection's class, or of a provider of EF Core.</summary>
-    internal static LockTable Of(string? provider)
+    /// <summary>A query that distinguishes the tables of connections with one data source and database.</summary>
+    internal string? Identify => Dialect switch
     {
-        return new(Has("Npgsql") ? SqlDialect.Postgres
+        SqlDialect.Postgres => $"SELECT to_regclass('{FullName}')::oid::text",
+        SqlDialect.MySql => "SELECT @@hostname, @@port, DATABASE()",
+        SqlDialect.SqlServer => $"SELECT OBJECT_ID(N'{FullName}')",
+        _ => null,
+    };
+
+    // The cleanup takes no locks, so that a suspended holder of another row does not block it.
+    private string Unlocked => Dialect == SqlDialect.SqlServer ? $"{FullName} WITH (NOLOCK)" : FullName;
+
+    internal static LockTable Of(DbConnection connection, string? schema = null)
+    {
+        if (Of(connection.GetType().FullName, schema) is { Dialect: not SqlDialect.Standard } known)
+        {
+            return known;
+        }
+
+        try
+        {
+            // Profilers wrap connections and commands, but the provider needs its own parameters.
+            using var command = connection.CreateCommand();
+            return Of(command.CreateParameter().GetType().FullName, schema);
+        }
+        catch (NotSupportedException)
+        {
+            return new(SqlDialect.Standard, schema);
+        }
+    }
+
+    /// <summary>Chooses the dialect by the name of a provider's class, or of a provider of EF Core.</summary>
+    internal static LockTable Of(string? provider, string? schema = null)
+    {
+        var dialect = Has("Npgsql") ? SqlDialect.Postgres
             : Has("MySql") ? SqlDialect.MySql
             : Has("Sqlite") ? SqlDialect.Sqlite
             : Has(".SqlClient") || Has(".SqlServer") ? SqlDialect.SqlServer
-            : SqlDialect.Standard);
+            : SqlDialect.Standard;
+        return new(dialect, schema);
 
         bool Has(string part) => provider?.Contains(part, StringComparison.OrdinalIgnoreCase) == true;
     }
+
+    internal static string? CheckSchema(string? schema) => schema is null
+        || (schema.Length is > 0 and <= MaxSchemaLength && schema.All(c => char.IsLetterOrDigit(c) || c is '_' or '-'))
+            ? schema
+            : throw new ArgumentException(
+                $"the schema of {Name} needs 1 to {MaxSchemaLength} letters, digits, '_' or '-', without quotes",
+                nameof(schema));
 
     /// <summary>Returns the key of a lock's row. It is the same through every chroot, and must never change.</summary>
     internal static string IdOf(Holding held) => Convert.ToHexStringLower(SHA256.HashData(
@@ -54,65 +127,83 @@ internal sealed class LockTable(SqlDialect dialect)
         .. held.Session.Chroot.ToServer(Chroot.Parent(held.Path)),
     ]));
 
-    internal static string Count(string id) => $"SELECT COUNT(*) FROM {Name} WHERE lock_id = '{id}'";
-
-    internal static string Count(string id, string holder) => $"SELECT COUNT(*) FROM {Name} {Row(id, holder)}";
-
-    internal static string Delete(string id, string holder) => $"DELETE FROM {Name} {Row(id, holder)}";
-
-    internal static string DeleteUnused(IEnumerable<string> ids, long before) =>
-        $"DELETE FROM {Name} WHERE used_at < {Number(before)} "
-        + $"AND lock_id IN ('{string.Join("', '", ids.Where(id => id.All(char.IsAsciiHexDigit)))}')";
-
-    /// <summary>Takes no locks, so that a suspended holder of another row does not block it.</summary>
-    internal string FindUnused(long before) => dialect switch
-    {
-        SqlDialect.SqlServer =>
-            $"SELECT TOP ({MaxSweptRows}) lock_id FROM {Name} WITH (NOLOCK) WHERE used_at < {Number(before)}",
-        SqlDialect.Standard => $"SELECT lock_id FROM {Name} WHERE used_at < {Number(before)}",
-        _ => $"SELECT lock_id FROM {Name} WHERE used_at < {Number(before)} LIMIT {MaxSweptRows}",
-    };
-
-    /// <summary>Returns the commands of the transaction that stores a new holder.</summary>
-    internal string[] Claim(string id, string holder, long now, TimeSpan idleTimeout)
-    {
-        var insert =
-            $"INSERT INTO {Name} (lock_id, holder, checks, used_at) VALUES ('{id}', '{holder}', 0, {Number(now)})";
-        var values = $"holder = '{holder}', used_at = {Number(now)}";
-        var upsert = $"{insert} ON CONFLICT (lock_id) DO UPDATE SET {values}";
-        return dialect switch
-        {
-            SqlDialect.Postgres => [$"{LimitIdleTime(idleTimeout)}; {upsert}"],
-            SqlDialect.Sqlite => [upsert],
-            SqlDialect.MySql => [$"{insert} ON DUPLICATE KEY UPDATE {values}"],
-            SqlDialect.SqlServer =>
-                [$"UPDATE {Name} WITH (UPDLOCK, HOLDLOCK) SET {values} WHERE lock_id = '{id}'; "
-                    + $"IF @@ROWCOUNT = 0 {insert}"],
-            _ => [$"DELETE FROM {Name} WHERE lock_id = '{id}'", insert],
-        };
-    }
-
-    /// <summary>Returns the command that locks a holder's row. Its value, or else its row count, is then 1.</summary>
-    internal (string Text, bool IsQuery) Check(string id, string holder, long now, bool mustRenew)
-    {
-        // MySQL can be configured to count only rows that change.
-        var update = $"UPDATE {Name} SET checks = checks + 1, used_at = {Number(now)} {Row(id, holder)}";
-        return dialect switch
-        {
-            // A shared lock blocks claims, but not the other transactions of this holder.
-            SqlDialect.Postgres when !mustRenew => ($"SELECT 1 FROM {Name} {Row(id, holder)} FOR SHARE", true),
-
-            // With SET NOCOUNT ON, only this function reports the count.
-            SqlDialect.SqlServer => ($"{update}; SELECT @@ROWCOUNT", true),
-            _ => (update, false),
-        };
-    }
+    internal static string Count(string id) => $"SELECT COUNT(*) FROM {Name} {Key(id)}";
 
     /// <summary>For PostgreSQL. The setting ends with the transaction, so it is safe behind a pooler.</summary>
     internal static string LimitIdleTime(TimeSpan time) =>
         $"SET LOCAL idle_in_transaction_session_timeout = {Number((long)time.TotalMilliseconds)}";
 
-    private static string Row(string id, string holder) => $"WHERE lock_id = '{id}' AND holder = '{holder}'";
+    internal string Read(string id) => $"SELECT holder FROM {FullName} {Key(id)}";
+
+    /// <summary>
+    /// Returns the query that locks a row against claims, but not against other checks, and the number of times that
+    /// it must return the holder. Where a locking read ignores the transaction's snapshot, a plain one follows.
+    /// </summary>
+    internal (string Text, int Rows) Check(string id) => Dialect switch
+    {
+        SqlDialect.Postgres => ($"{Read(id)} FOR SHARE", 1),
+        SqlDialect.MySql => ($"{Read(id)} LOCK IN SHARE MODE; {Read(id)}", 2),
+        SqlDialect.SqlServer =>
+            ($"SELECT holder FROM {FullName} WITH (REPEATABLEREAD, ROWLOCK) {Key(id)}; {Read(id)}", 2),
+
+        // SQLite has one writer at a time, whose snapshot is the newest. Standard SQL also needs Touch.
+        _ => (Read(id), 1),
+    };
+
+    /// <summary>Locks a holder's row in standard SQL, which has no shared lock. It changes one row, or none.</summary>
+    internal string Touch(string id, string holder) =>
+        $"UPDATE {FullName} SET used_at = used_at + 1 {Key(id)} AND holder = '{holder}'";
+
+    internal string Insert(LockRow row) => $"INSERT INTO {FullName} ({Columns}) "
+        + $"VALUES ('{row.Id}', '{row.Holder}', {Number(row.Origin)}, {Number(row.Time)})";
+
+    internal string Update(LockRow row) => $"UPDATE {FullName} SET {Values(row)} {Key(row.Id)}";
+
+    /// <summary>Returns the command that stores a holder; null in standard SQL.</summary>
+    internal string? Upsert(LockRow row, TimeSpan idleTimeout)
+    {
+        var upsert = $"{Insert(row)} ON CONFLICT (lock_id) DO UPDATE SET {Values(row)}";
+        return Dialect switch
+        {
+            SqlDialect.Postgres => $"{LimitIdleTime(idleTimeout)}; {upsert}",
+            SqlDialect.Sqlite => upsert,
+            SqlDialect.MySql => $"{Insert(row)} ON DUPLICATE KEY UPDATE {Values(row)}",
+
+            // HOLDLOCK on a missing key would lock the next row too. After a duplicate key, the claim is repeated.
+            SqlDialect.SqlServer => $"{Update(row)}; IF @@ROWCOUNT = 0 {Insert(row)}",
+            _ => null,
+        };
+    }
+
+    internal string Find(IEnumerable<LockRow> rows) => $"SELECT {Columns} FROM {Unlocked} {Matching(rows)}";
+
+    /// <summary>Reads rows by the primary key, so its cost does not depend on the table's size.</summary>
+    internal string Page(string from, int count)
+    {
+        var rest = $"{Columns} FROM {Unlocked} WHERE lock_id >= '{from}' ORDER BY lock_id";
+        return Dialect switch
+        {
+            SqlDialect.SqlServer => $"SELECT TOP ({Number(count)}) {rest}",
+            SqlDialect.Standard => $"SELECT {rest}",
+            _ => $"SELECT {rest} LIMIT {Number(count)}",
+        };
+    }
+
+    internal string Delete(IEnumerable<LockRow> rows) => Dialect switch
+    {
+        // A scan would lock the rows of living holders. The session may have autocommit=0.
+        SqlDialect.MySql => $"DELETE {FullName} FROM {FullName} FORCE INDEX (PRIMARY) {Matching(rows)}; COMMIT",
+        _ => $"DELETE FROM {FullName} {Matching(rows)}",
+    };
+
+    private static string Matching(IEnumerable<LockRow> rows) =>
+        $"WHERE lock_id IN ('{string.Join("', '", rows.Select(row => row.Id))}') "
+        + $"AND holder IN ('{string.Join("', '", rows.Select(row => row.Holder))}')";
+
+    private static string Key(string id) => $"WHERE lock_id = '{id}'";
+
+    private static string Values(LockRow row) =>
+        $"holder = '{row.Holder}', checks = {Number(row.Origin)}, used_at = {Number(row.Time)}";
 
     private static string Number(long value) => value.ToString(CultureInfo.InvariantCulture);
 }

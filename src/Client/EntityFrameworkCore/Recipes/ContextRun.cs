@@ -1,0 +1,120 @@
+using System.Data.Common;
+using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.ChangeTracking;
+using Microsoft.EntityFrameworkCore.Storage;
+
+namespace GrainKeeper.Client.Recipes;
+
+/// <summary>Guards a context during each attempt, and commits only entities that this one has read or added.</summary>
+internal sealed class ContextRun(DbContext context, GuardOptions options)
+    : GuardedRun(new ContextTarget(context, options.Schema), options)
+{
+    private readonly GuardedContext _guard = GuardedContext.For(context);
+    private Guid _transaction;
+    private string? _unreadType;
+
+    /// <summary>Whether the program's work has returned, so that the check at the commit suffices.</summary>
+    internal bool IsSaving { get; private set; }
+
+    internal bool IsCommitting { get; private set; }
+
+    protected override bool IsRolledBack => _guard.Failed == _transaction;
+
+    private DetachedEntities Detached => _guard.Detached ??= new();
+
+    internal async Task RunAsync(
+        IGrainKeeperClient client,
+        IEnumerable<string> locks,
+        Func<CancellationToken, Task> work,
+        CancellationToken token)
+    {
+        RequireIdle();
+        await RunAsync(client, locks, WorkAndSaveAsync, token).ConfigureAwait(false);
+
+        // An override of SaveChanges is the program's code too, so it runs in the caller's context.
+        async Task WorkAndSaveAsync(DbTransaction transaction, CancellationToken end)
+        {
+            await work(end).ConfigureAwait(true);
+            IsSaving = true;
+            if (HasChanges() && _unreadType is null)
+            {
+                await context.SaveChangesAsync(end).ConfigureAwait(false);
+            }
+
+            Detached.RequireUnchanged(context);
+            if (_unreadType is not null)
+            {
+                throw new InvalidOperationException($"an entity of type {_unreadType} may be older than the lock, so "
+                    + "nothing was written: read it in the work with tracking, instead of attaching it");
+            }
+        }
+    }
+
+    protected override bool IsExhausted(Exception error) => error.InnerException is RetryLimitExceededException;
+
+    protected override async Task TransactAsync(Func<DbTransaction, Task> work, CancellationToken token)
+    {
+        // The program may have changed an entity while the call waited for its locks.
+        RequireIdle();
+        Detached.Take(context);
+        var behavior = context.Database.AutoTransactionBehavior;
+        Holdings.ForEach(_guard.Add);
+        (_guard.Run, IsSaving, IsCommitting, _unreadType) = (this, false, false, null);
+        context.ChangeTracker.Tracked += NoteTracked;
+        IDbContextTransaction? transaction = null;
+        try
+        {
+            transaction = await context.Database.BeginTransactionAsync(Options.IsolationLevel, token)
+                .ConfigureAwait(false);
+            _transaction = transaction.TransactionId;
+            await work(transaction.GetDbTransaction()).ConfigureAwait(false);
+            IsCommitting = true;
+            await transaction.CommitAsync(token).ConfigureAwait(false);
+        }
+        finally
+        {
+            await (transaction is null ? Task.CompletedTask : EndAsync(transaction)).ConfigureAwait(false);
+            context.ChangeTracker.Tracked -= NoteTracked;
+            _guard.Holdings.RemoveAll(Holdings.Contains);
+            (_guard.Run, context.Database.AutoTransactionBehavior) = (null, behavior);
+            if (!HasCommitted)
+            {
+                context.ChangeTracker.Clear();
+            }
+        }
+    }
+
+    // EF Core keeps a transaction whose disposal has failed, and its use of the connection.
+    private async Task EndAsync(IDbContextTransaction transaction)
+    {
+        await DatabaseCalls.TryDisposeAsync(transaction).ConfigureAwait(false);
+        if (context.Database.CurrentTransaction == transaction)
+        {
+            await context.Database.UseTransactionAsync(null).ConfigureAwait(false);
+            await context.Database.CloseConnectionAsync().ConfigureAwait(false);
+        }
+    }
+
+    private void RequireIdle() => new ContextTarget(context).RequireIdle(HasChanges()
+        ? "its unsaved changes are older than the lock. Make them in the work, or save them first"
+        : null);
+
+    private bool HasChanges()
+    {
+        if (!context.ChangeTracker.AutoDetectChangesEnabled)
+        {
+            context.ChangeTracker.DetectChanges();
+        }
+
+        return context.ChangeTracker.HasChanges();
+    }
+
+    private void NoteTracked(object? sender, EntityTrackedEventArgs e)
+    {
+        if (!e.FromQuery && !e.Entry.Metadata.IsOwned()
+            && (e.Entry.State != EntityState.Added || Detached.Contains(e.Entry.Entity)))
+        {
+            _unreadType = e.Entry.Metadata.DisplayName();
+        }
+    }
+}

@@ -1,0 +1,73 @@
+using System.Collections;
+using System.Runtime.CompilerServices;
+using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.Metadata;
+
+namespace GrainKeeper.Client.Recipes;
+
+/// <summary>
+/// The entities that a <see cref="ContextRun"/> has detached, for as long as the program keeps them. The program may
+/// expect that their changes are saved, so such a change is an error.
+/// </summary>
+internal sealed class DetachedEntities
+{
+    private readonly ConditionalWeakTable<object, Snapshot> _entities = [];
+
+    internal bool Contains(object entity) => _entities.TryGetValue(entity, out _);
+
+    /// <summary>Detaches all entities, because queries would return them with their old values.</summary>
+    internal void Take(DbContext context)
+    {
+        var entries = context.ChangeTracker.Entries().Select(entry => (entry.Entity, entry.Metadata)).ToList();
+        context.ChangeTracker.Clear();
+        entries.ForEach(entry => _entities.AddOrUpdate(entry.Entity, new(entry.Metadata, entry.Entity)));
+    }
+
+    /// <summary>Reports each change once, unless the program has attached the entity again.</summary>
+    internal void RequireUnchanged(DbContext context)
+    {
+        if (_entities.Where(each => !each.Value.Matches(each.Key)).ToList() is not [_, ..] changed)
+        {
+            return;
+        }
+
+        changed.ForEach(each => _entities.Remove(each.Key));
+        var tracked = context.ChangeTracker.Entries().Select(e => e.Entity)
+            .ToHashSet(ReferenceEqualityComparer.Instance);
+        if (changed.Find(each => !tracked.Contains(each.Key)).Value is { } stale)
+        {
+            throw new InvalidOperationException($"a changed entity of type {stale.Type.DisplayName()} is older than "
+                + "the lock of RunAsync, so nothing was written: read it again before you change it");
+        }
+    }
+
+    private sealed class Snapshot(IEntityType type, object entity)
+    {
+        private readonly (IProperty Property, object? Value)[] _values =
+            [.. Values(type, entity).Select(v => (v.Property, v.Property.GetValueComparer().Snapshot(v.Value)))];
+
+        private readonly object[] _related = [.. Related(type, entity)];
+
+        public IEntityType Type => type;
+
+        public bool Matches(object current) =>
+            Values(type, current).ToList() is var values && values.Count == _values.Length
+            && values.Zip(_values).All(pair => pair.First.Property == pair.Second.Property
+                && pair.First.Property.GetValueComparer().Equals(pair.First.Value, pair.Second.Value))
+            && Related(type, current).SequenceEqual(_related, ReferenceEqualityComparer.Instance);
+
+        private static IEnumerable<(IProperty Property, object? Value)> Values(ITypeBase type, object owner) =>
+            type.GetProperties().Where(property => !property.IsShadowProperty())
+                .Select(property => (property, property.GetGetter().GetClrValue(owner)))
+                .Concat(type.GetComplexProperties().SelectMany(
+                    complex => Items(complex, owner).SelectMany(item => Values(complex.ComplexType, item))));
+
+        private static IEnumerable<object> Related(IEntityType type, object owner) => type.GetNavigations()
+            .Concat<INavigationBase>(type.GetSkipNavigations()).SelectMany(navigation => Items(navigation, owner));
+
+        private static IEnumerable<object> Items(IPropertyBase member, object owner) =>
+            member.IsShadowProperty() || member.GetGetter().GetClrValue(owner) is not { } value ? []
+            : member.IsCollection ? ((IEnumerable)value).OfType<object>()
+            : [value];
+    }
+}

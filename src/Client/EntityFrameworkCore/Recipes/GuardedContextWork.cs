@@ -1,0 +1,69 @@
+using System.Runtime.CompilerServices;
+using GrainKeeper.Client.Scheduling;
+using Microsoft.EntityFrameworkCore;
+
+namespace GrainKeeper.Client.Recipes;
+
+/// <summary><see cref="GuardedWork"/> for EF Core.</summary>
+public static class GuardedContextWork
+{
+    /// <summary>
+    /// Acquires locks in a fixed order, claims the database, runs work in a transaction, saves the context's changes,
+    /// commits, and releases the locks. It repeats work that has certainly not committed. The context's earlier
+    /// entities are detached, so that the work reads them again.
+    /// </summary>
+    /// <exception cref="CommitUnknownException">The work may have committed. Other exceptions roll back.</exception>
+    /// <exception cref="LockLostException">The last attempt has lost a lock, or has met an outage.</exception>
+    /// <exception cref="Errors.GrainKeeperException">A lock stays busy, or a temporary failure persists.</exception>
+    /// <exception cref="InvalidOperationException">
+    /// The context has unsaved changes or a transaction, or the work changes an entity that it has not read.
+    /// </exception>
+    public static Task RunAsync(
+        this IGrainKeeperClient client,
+        IEnumerable<string> locks,
+        DbContext context,
+        Func<CancellationToken, Task> work,
+        CancellationToken cancellationToken = default) =>
+        client.RunAsync(locks, context, work, new GuardOptions(), cancellationToken);
+
+    /// <summary>Runs work in a transaction under locks, and returns the result of the committed attempt.</summary>
+    public static Task<T> RunAsync<T>(
+        this IGrainKeeperClient client,
+        IEnumerable<string> locks,
+        DbContext context,
+        Func<CancellationToken, Task<T>> work,
+        CancellationToken cancellationToken = default) =>
+        client.RunAsync(locks, context, work, new GuardOptions(), cancellationToken);
+
+    /// <summary>Runs work in a transaction under locks, with options.</summary>
+    [OverloadResolutionPriority(-1)]
+    public static Task RunAsync(
+        this IGrainKeeperClient client,
+        IEnumerable<string> locks,
+        DbContext context,
+        Func<CancellationToken, Task> work,
+        GuardOptions options,
+        CancellationToken cancellationToken = default)
+    {
+        ArgumentNullException.ThrowIfNull(work);
+        ArgumentNullException.ThrowIfNull(options);
+        return new ContextRun(context, options).RunAsync(client, locks, work, cancellationToken);
+    }
+
+    /// <summary>Runs work in a transaction under locks, with options, and returns its result.</summary>
+    [OverloadResolutionPriority(-1)]
+    public static async Task<T> RunAsync<T>(
+        this IGrainKeeperClient client,
+        IEnumerable<string> locks,
+        DbContext context,
+        Func<CancellationToken, Task<T>> work,
+        GuardOptions options,
+        CancellationToken cancellationToken = default)
+    {
+        ArgumentNullException.ThrowIfNull(work);
+        Task<T> last = null!;
+        await client.RunAsync(locks, context, Task (end) => last = work(end), options, cancellationToken)
+            .OnPool();
+        return await last.OnPool();
+    }
+}

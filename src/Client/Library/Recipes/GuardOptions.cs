@@ -1,0 +1,25 @@
+using System.Data;
+
+namespace GrainKeeper.Client.Recipes;
+
+/// <summary>The settings of a <see cref="GuardedWork"/> call.</summary>
+public sealed record GuardOptions
+{
+    /// <summary>
+    /// The schema of the lock table; in MySQL its database. Null for that of <c>UseLockGuard</c>, or else the
+    /// connection's default.
+    /// </summary>
+    public string? Schema { get; init; }
+
+    /// <summary>The isolation level of the work's transaction. The default is that of the provider.</summary>
+    public IsolationLevel IsolationLevel { get; init; } = IsolationLevel.Unspecified;
+
+    /// <summary>How often the work may run, 1 to 100. The pauses double from about 0.1 s to 3 s.</summary>
+    public int MaxAttempts { get; init; } = 6;
+
+    /// <summary>How long an attempt waits for all its locks; may be zero or infinite. Default 1 minute.</summary>
+    public TimeSpan LockTimeout { get; init; } = TimeSpan.FromMinutes(1);
+
+    /// <summary>For PostgreSQL: see <see cref="DatabaseGuard.SetIdleTransactionTimeout"/>.</summary>
+    public TimeSpan? IdleTransactionTimeout { get; init; }
+}

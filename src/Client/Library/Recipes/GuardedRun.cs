@@ -1,0 +1,266 @@
+using System.Data;
+using System.Data.Common;
+using System.Runtime.CompilerServices;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Client.Sessions;
+
+namespace GrainKeeper.Client.Recipes;
+
+/// <summary>One call of <see cref="GuardedWork"/>, with all its attempts. A subclass runs it in a context.</summary>
+internal class GuardedRun(GuardTarget target, GuardOptions options)
+{
+    private const int MaxLocks = 64;
+    private const int MostAttempts = 100;
+    private const string Savepoint = "SAVEPOINT grainkeeper_work";
+    private static readonly ConditionalWeakTable<DbConnection, GuardedRun> _running = [];
+    private readonly CallerScheduler _caller = CallerScheduler.Capture();
+    private bool _mayRepeat;
+
+    /// <summary>Those of the present attempt.</summary>
+    protected List<Holding> Holdings { get; } = [];
+
+    protected GuardOptions Options => options;
+
+    protected bool HasCommitted { get; private set; }
+
+    /// <summary>Whether the guard itself has rolled the transaction back during the work.</summary>
+    protected virtual bool IsRolledBack => false;
+
+    private bool IsOpen => target.Connection.State.HasFlag(ConnectionState.Open);
+
+    // These drivers do not notice that a statement has ended the transaction.
+    private bool NeedsSavepoint => target.Table.Dialect is SqlDialect.MySql or SqlDialect.Sqlite;
+
+    internal async Task RunAsync(
+        IGrainKeeperClient client,
+        IEnumerable<string> locks,
+        Func<DbTransaction, CancellationToken, Task> work,
+        CancellationToken token)
+    {
+        var paths = Validate(locks);
+        if (!_running.TryAdd(target.Connection, this))
+        {
+            throw new InvalidOperationException(
+                "another RunAsync uses this connection: pass all locks to one call, or use another connection");
+        }
+
+        try
+        {
+            await RepeatAsync(GrainKeeperClient.Of(client), paths, work, token).OnPool();
+        }
+        finally
+        {
+            _running.Remove(target.Connection);
+        }
+    }
+
+    internal async Task CommitAsync(GuardedTransaction transaction)
+    {
+        await transaction.CommitAsync().OnPool();
+        HasCommitted = true;
+    }
+
+    /// <summary>Begins a transaction, runs the work, and calls <see cref="CommitAsync"/>.</summary>
+    protected virtual async Task TransactAsync(Func<DbTransaction, Task> work, CancellationToken token)
+    {
+        var transaction = await target.Connection.BeginTransactionAsync(options.IsolationLevel, token).OnPool();
+        try
+        {
+            var guarded = new GuardedTransaction(transaction, Holdings, new(token));
+            await guarded.ConfigureAsync().OnPool();
+            await work(transaction).OnPool();
+            await CommitAsync(guarded).OnPool();
+        }
+        finally
+        {
+            await DatabaseCalls.TryDisposeAsync(transaction).OnPool();
+        }
+    }
+
+    /// <summary>Whether another mechanism has used up its own attempts for this failure.</summary>
+    protected virtual bool IsExhausted(Exception error) => false;
+
+    private string[] Validate(IEnumerable<string> locks)
+    {
+        ArgumentOutOfRangeException.ThrowIfLessThan(options.MaxAttempts, 1);
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(options.MaxAttempts, MostAttempts);
+        ArgumentOutOfRangeException.ThrowIfLessThan(options.LockTimeout, Timeout.InfiniteTimeSpan);
+        ClaimWriter.RefuseScope();
+
+        // All versions must use this order, so that calls cannot deadlock.
+        string[] paths = [.. locks.Select(path => Chroot.Node(path ?? throw new ArgumentNullException(nameof(locks))))
+            .Distinct().Take(MaxLocks + 1).Order(StringComparer.Ordinal)];
+        return paths.Length is > 0 and <= MaxLocks ? paths : throw new ArgumentException(
+            $"RunAsync takes 1 to {MaxLocks} locks: for more, split the work or use a coarser lock", nameof(locks));
+    }
+
+    private async Task RepeatAsync(
+        GrainKeeperClient client,
+        string[] paths,
+        Func<DbTransaction, CancellationToken, Task> work,
+        CancellationToken token)
+    {
+        // A new connection would lack the settings that the program has made in its own, such as a tenant's schema.
+        var mayOpen = !IsOpen;
+        for (var attempt = 1; ; attempt++)
+        {
+            try
+            {
+                _mayRepeat = false;
+                await AcquireAsync(client, paths, token).OnPool();
+                await AttemptAsync(work, token).OnPool();
+                return;
+            }
+            catch (Exception e) when (HasCommitted)
+            {
+                // The caller would take an exception for a rollback.
+                client.ReportCallbackFailure(e);
+                return;
+            }
+            catch (Exception e) when ((_mayRepeat || IsLoss(e)) && attempt < options.MaxAttempts
+                && (mayOpen || IsOpen) && !client.IsSessionEnded && !IsExhausted(e))
+            {
+                // Nothing has committed.
+            }
+            catch (Exception e) when (_mayRepeat && e is not LockLostException)
+            {
+                var message = $"the work under {paths[0]} was rolled back in attempt {attempt} of "
+                    + $"{options.MaxAttempts} ({(DatabaseErrors.CauseOf(e) ?? e).Message}): try again later"
+                    + (mayOpen || IsOpen ? string.Empty : ", or pass a closed connection");
+                throw new GrainKeeperException(ErrorCode.OperationTimeout, message, paths[0], e)
+                {
+                    IsNotApplied = true,
+                };
+            }
+            finally
+            {
+                foreach (var release in Holdings.ConvertAll(held => held.DisposeAsync().AsTask()))
+                {
+                    await release.OnPool();
+                }
+
+                Holdings.Clear();
+            }
+
+            await ProgramContext.DelayAsync(ProgramContext.Random.Next(50, 150) << Math.Min(attempt - 1, 5), token)
+                .OnPool();
+        }
+    }
+
+    private async Task AcquireAsync(GrainKeeperClient client, string[] paths, CancellationToken token)
+    {
+        var (begun, limit) = (client.Session.Time.GetTimestamp(), options.LockTimeout);
+        foreach (var path in paths)
+        {
+            var waited = client.Session.Time.GetElapsedTime(begun);
+            var left = limit == Timeout.InfiniteTimeSpan ? limit : limit > waited ? limit - waited : TimeSpan.Zero;
+            try
+            {
+                Holdings.Add(await new DistributedLock(client, path).TryAcquireAsync(left, token).OnPool()
+                    ?? throw new OperationTimeoutException(
+                        $"the lock {path} is still busy after {limit.TotalSeconds:0.###} s, and nothing was written: "
+                            + "find its holder with 'gk locks', or increase LockTimeout",
+                        path) { IsNotApplied = true });
+            }
+            catch (LockLostException)
+            {
+                _mayRepeat = true;
+                throw;
+            }
+            catch (GrainKeeperException e) when (!e.IsNotApplied)
+            {
+                // The acquisition has made its own attempts. Only its outcome is unknown, not that of the work.
+                throw new LockLostException(
+                    $"no server has granted the lock {path}, and nothing was written: check the servers, and try again",
+                    e);
+            }
+        }
+    }
+
+    private async Task AttemptAsync(Func<DbTransaction, CancellationToken, Task> work, CancellationToken token)
+    {
+        using var end = CancellationTokenSource.CreateLinkedTokenSource([token, .. Holdings.Select(held => held.Lost)]);
+        try
+        {
+            await new ClaimWriter(Holdings, target, end.Token).RunAsync(ClaimedAsync).OnPool();
+        }
+        catch (OperationCanceledException e) when (!HasCommitted)
+        {
+            token.ThrowIfCancellationRequested();
+            Holdings.ForEach(held => held.Guard.ThrowIfLost(e));
+            throw;
+        }
+
+        async Task ClaimedAsync()
+        {
+            if (options.IdleTransactionTimeout is { } idle)
+            {
+                Holdings[0].SetIdleTransactionTimeout(idle);
+            }
+
+            try
+            {
+                await TransactAsync(t => WorkAsync(t, () => work(t, end.Token)), end.Token).OnPool();
+            }
+            catch (Exception e)
+            {
+                _mayRepeat = IsTemporary(e);
+                throw;
+            }
+        }
+    }
+
+    private async Task WorkAsync(DbTransaction transaction, Func<Task> work)
+    {
+        await (NeedsSavepoint ? ExecuteAsync(transaction, Savepoint) : Task.CompletedTask).OnPool();
+        try
+        {
+            await _caller.RunAsync(work).OnPool();
+        }
+        catch (Exception e) when (IsLoss(e) || IsTemporary(e))
+        {
+            await RequireUnendedAsync(transaction, e).OnPool();
+            throw;
+        }
+
+        await RequireUnendedAsync(transaction, null).OnPool();
+    }
+
+    /// <summary>Detects that the work may have committed by itself, after which it must not run again.</summary>
+    private async Task RequireUnendedAsync(DbTransaction transaction, Exception? failure)
+    {
+        // A database may have rolled back because of its own error. Some drivers then end the transaction too.
+        var mayBeAborted = DatabaseErrors.CauseOf(failure) is not null;
+        if (!IsOpen || IsRolledBack
+            || (mayBeAborted && target.Table.Dialect is SqlDialect.SqlServer or SqlDialect.Standard))
+        {
+            return;
+        }
+
+        try
+        {
+            _ = GuardedTransaction.ConnectionOf(transaction);
+            await (NeedsSavepoint && !mayBeAborted ? ExecuteAsync(transaction, $"RELEASE {Savepoint}")
+                : Task.CompletedTask).OnPool();
+        }
+        catch (Exception e)
+            when (IsOpen && (e is InvalidOperationException || (e is DbException d && !d.IsTemporary())))
+        {
+            throw new CommitUnknownException(Holdings[0].Guard.LockPath, new InvalidOperationException(
+                "the transaction has ended or is still busy after the work, which must not commit, roll back, ignore "
+                    + "a deadlock or leave a reader open",
+                failure ?? e)) { IsTransient = false };
+        }
+    }
+
+    private Task<int> ExecuteAsync(DbTransaction transaction, string text) =>
+        new DatabaseCalls(CancellationToken.None).RunAsync(target.Connection, transaction, text);
+
+    private bool IsLoss(Exception error) =>
+        error is LockLostException or OperationCanceledException && Holdings.Exists(held => held.HasEnded);
+
+    private bool IsTemporary(Exception error) => DatabaseErrors.CauseOf(error) is { } cause
+        ? cause.IsTemporary() || !IsOpen
+        : DatabaseErrors.IsNetworkFailure(error) && !IsOpen;
+}
