@@ -39,7 +39,13 @@ internal static class TerminalText
         Escape(text.Replace("\r\n", "\n", StringComparison.Ordinal), static rune => rune.Value is '\n' or '\t');
 
     /// <summary>Returns a text as one line of markup, such as the cell of a table.</summary>
-    internal static string Cell(string text) => Spectre.Console.Markup.Escape(Escape(text));
+    internal static string Cell(string text)
+    {
+        // Markup would show ":bank:" as an emoji, unless its parts differ in style.
+        var parts = Spectre.Console.Markup.Escape(Escape(text)).Split(':');
+        var hasEmoji = parts.Skip(1).SkipLast(1).Any(name => Spectre.Console.Emoji.Replace($":{name}:")[0] != ':');
+        return string.Join(hasEmoji ? "[italic]:[/]" : ":", parts);
+    }
 
     /// <summary>Filters the text of a table or other drawing, and keeps its colours.</summary>
     internal static IRenderable Filter(IRenderable drawing) => new FilteredDrawing(drawing);
