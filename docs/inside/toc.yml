@@ -39,6 +39,7 @@
   - { name: Atomic commit, href: atomic-commit.md }
   - { name: Transaction hosting, href: transaction-hosting.md }
   - { name: Transaction participants, href: transaction-participants.md }
+  - { name: Enlisted grains, href: enlisted-grains.md }
 - name: Tests
   expanded: true
   items:

@@ -17,6 +17,7 @@
   - { name: Consistency, href: consistency.md }
   - { name: Transactions, href: transactions.md }
   - { name: Grains, href: transactions-grains.md }
+  - { name: Grains of your own cluster, href: transactions-cluster.md }
   - { name: PostgreSQL, href: transactions-postgres.md }
   - { name: Your own connections, href: transactions-programs.md }
   - { name: MySQL and MariaDB, href: transactions-mysql.md }

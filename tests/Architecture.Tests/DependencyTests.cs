@@ -37,6 +37,7 @@ public sealed partial class DependencyTests
         ["Client.Npgsql"] = ["Client.Library"],
         ["Client"] = ["Client.Library", "Contracts", "Core", "Messages"],
         ["Orleans"] = ["Client.Library"],
+        ["Orleans.Transactions"] = ["Client.Library"],
         ["Console"] = ["Client", "Client.Library", "Core", "KeyStores", "Lab", "Messages", "Storage"],
         ["Console.Native"] = ["Client.Library", "Core", "KeyStores", "Lab", "Messages", "Storage"],
     };

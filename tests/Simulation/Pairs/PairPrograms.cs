@@ -15,6 +15,7 @@ namespace GrainKeeper.Simulation.Pairs;
 public sealed class PairPrograms : IDisposable
 {
     private const int Programs = 2;
+    private const int Grains = 1;
     private const long Millisecond = EventLoop.Millisecond;
 
     private readonly PairSimulation _world;
@@ -24,15 +25,20 @@ public sealed class PairPrograms : IDisposable
     private readonly EnlistedTransactionRecovery _worker;
     private readonly Dictionary<string, CheckedTransaction> _transactions = new(StringComparer.Ordinal);
     private readonly ProgramProcess _operator;
+    private readonly Dictionary<string, ModelGrain>? _grains;
     private EnlistedTransactionIds? _ids;
 
     /// <summary>Creates programs that do not run yet.</summary>
-    public PairPrograms(PairSimulation world, SimRandom random)
+    /// <param name="world">The simulation.</param>
+    /// <param name="random">Random numbers.</param>
+    /// <param name="withGrains">Whether the grains of a user's cluster replace the second database.</param>
+    public PairPrograms(PairSimulation world, SimRandom random, bool withGrains)
     {
         (_world, _random, _tree) = (world, random, random.Below(world.Trees.Count));
         _sessions = [.. Enumerable.Range(0, Programs + 1).Select(_ => new LibrarySession(_tree, world, random.Fork()))];
         _operator = new ProgramProcess(world.Loop, random, _sessions[0], null);
         _worker = new EnlistedTransactionRecovery(_sessions[0].Client, _operator.Time, NullLogger.Instance);
+        _grains = withGrains ? [] : null;
     }
 
     /// <summary>The sessions of the worker and the programs.</summary>
@@ -51,7 +57,8 @@ public sealed class PairPrograms : IDisposable
         _ = RepeatAsync(DecideByHandAsync);
         for (var i = 0; i < CheckedTransaction.Databases; i++)
         {
-            var (database, known) = (new Database(i, this), new HashSet<string>());
+            IRecoverableDatabase database = i == Grains && _grains is not null ? StartGrains() : new Database(i, this);
+            var known = new HashSet<string>();
             _ = RepeatAsync(() => _worker.RecoverAsync(database, known, CancellationToken.None));
         }
     }
@@ -64,6 +71,22 @@ public sealed class PairPrograms : IDisposable
 
     /// <summary>Removes the worker from the library's static metrics, which would keep the run in memory.</summary>
     public void Dispose() => ClientTelemetry.RecordUnfinished(_worker, null);
+
+    /// <summary>Lets prepared grains ask for their outcomes. They run beyond the line between the ensembles.</summary>
+    private InquiringDatabase StartGrains()
+    {
+        var inquiry = new OutcomeInquiry(_sessions[0].Client, $"{Grains}");
+        _ = RepeatAsync(async () =>
+        {
+            foreach (var grain in _grains!.Values.Where(g => g.IsPrepared && !_world.Line.IsPartitioned).ToList())
+            {
+                await grain.AskAsync(inquiry, _world.Loop.Now / Millisecond);
+            }
+        });
+        return new InquiringDatabase($"{Grains}", (xid, _) => _world.Line.IsPartitioned
+            ? throw new IOException("the grain is unreachable")
+            : Task.FromResult(_grains![xid].Commit()));
+    }
 
     /// <summary>Starts a process, and the next one after its death.</summary>
     private void Start(LibrarySession session)
@@ -89,7 +112,7 @@ public sealed class PairPrograms : IDisposable
             {
                 await work();
             }
-            catch (GrainKeeperException e)
+            catch (Exception e) when (e is GrainKeeperException or IOException)
             {
                 _world.Trace.Write("tx", $"{e.Message}");
             }
@@ -119,6 +142,11 @@ public sealed class PairPrograms : IDisposable
         var id = await coordinator.GetIdAsync();
         var transaction = _transactions[id] = new CheckedTransaction(id, _world);
         coordinator.Enlist(new Connection(1, process, this));
+        _grains?.Add(id, new ModelGrain(await coordinator.GetReferenceAsync(default), _random, commit =>
+        {
+            CheckSplit(transaction);
+            transaction.Finish(Grains, commit, "the grain");
+        }));
 
         // The program's statements.
         await process.DelayAsync(TimeSpan.FromMilliseconds(_random.Chance(0.5) ? _random.Between(0, 2_000) : 0));
@@ -160,6 +188,14 @@ public sealed class PairPrograms : IDisposable
                 _world.Used |= Features.LostDecision;
                 var commit = transaction.Outcome == Decision.Commit;
                 transaction.CheckedUntil = commit ? transaction.CheckedUntil : 0;
+                if (_grains is not null)
+                {
+                    var decision = commit ? EnlistedTransactionRecord.Commit : EnlistedTransactionRecord.Abort;
+                    await _operator.EnlistedTransactions
+                        .WriteAsync(listed.Id, listed.Record with { Decision = decision }, listed.Version);
+                    continue;
+                }
+
                 foreach (var database in listed.Unfinished)
                 {
                     transaction.Finish(int.Parse(database.Id, CultureInfo.InvariantCulture), commit, "the operator");
@@ -186,19 +222,37 @@ public sealed class PairPrograms : IDisposable
 
         public string DatabaseId => Name;
 
-        public async Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken) =>
-            (await ReachAsync(branch, 0.04, cancellationToken)).Prepare(index)
-                ? null
-                : throw new IOException("the transaction was rolled back");
-
-        public async Task CommitAsync(string branch, CancellationToken cancellationToken) =>
-            (await ReachAsync(branch, 0.25, cancellationToken)).Finish(index, commit: true, "the program");
-
-        public async Task RollbackAsync(string? branch, CancellationToken cancellationToken)
+        public async Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken)
         {
-            if (branch is not null)
+            var transaction = await ReachAsync(branch, 0.04, cancellationToken);
+            return transaction.Prepare(index) && GrainOf(transaction)?.Prepare() != false
+                ? GrainOf(transaction) is null ? null : transaction.Name
+                : throw new IOException("the transaction was rolled back");
+        }
+
+        public Task CommitAsync(string branch, CancellationToken cancellationToken) =>
+            FinishAsync(branch, commit: true, cancellationToken);
+
+        public Task RollbackAsync(string? branch, CancellationToken cancellationToken) =>
+            branch is null ? Task.CompletedTask : FinishAsync(branch, commit: false, cancellationToken);
+
+        private ModelGrain? GrainOf(CheckedTransaction transaction) =>
+            index == Grains ? programs._grains?[transaction.Name] : null;
+
+        private async Task FinishAsync(string branch, bool commit, CancellationToken token)
+        {
+            var transaction = await ReachAsync(branch, 0.25, token);
+            if (GrainOf(transaction) is not { } grain)
             {
-                (await ReachAsync(branch, 0.25, cancellationToken)).Finish(index, commit: false, "the program");
+                transaction.Finish(index, commit, "the program");
+            }
+            else if (!commit)
+            {
+                grain.Abort();
+            }
+            else if (grain.Commit() is { } contradiction)
+            {
+                throw new IOException(contradiction);
             }
         }
 

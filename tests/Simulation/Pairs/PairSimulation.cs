@@ -432,7 +432,7 @@ public sealed class PairSimulation
             _lockers.Add(new PairLocker((2 * tree) + 1, tree, this, Random.Fork()));
         }
 
-        _programs = Has(Features.Programs) ? new PairPrograms(this, Random.Fork()) : null;
+        _programs = Has(Features.Programs) ? new PairPrograms(this, Random.Fork(), _seed % 4 == 3) : null;
         _sessions.AddRange([.. _clients, .. _watchers, .. _lockers, .. _programs?.Sessions ?? []]);
         _sessions.AddRange(Has(Features.Reconfiguration) ? [_reconfigurer] : []);
         _sessions.AddRange(Has(Features.Reconfiguration | Features.Pair) ? [] : [TreeAdministrator]);

@@ -38,6 +38,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     private readonly RecordWriteGroups? _groups = transaction is null ? null : client.WriteGroups;
     private Task<string>? _creating;
     private volatile string? _sentId;
+    private Zxid _created;
     private Task<TransactionNo?>? _storing;
     private Task _creationGroup = Task.CompletedTask;
     private int _storedDatabases;
@@ -58,6 +59,9 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
 
     /// <summary>The number of enlisted connections.</summary>
     public int Count => _resources.Count;
+
+    /// <summary>The enlisted resources.</summary>
+    public IReadOnlyList<ITransactionResource> Resources => _resources;
 
     /// <summary>The client's logger.</summary>
     public ILogger? Logger => client.Logger;
@@ -150,6 +154,14 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         }
 
         return BranchOf(await GetIdAsync().WaitSharedAsync(cancellationToken).OnPool(), index);
+    }
+
+    /// <summary>Waits for the creation of the record.</summary>
+    public async Task<RecordReference> GetReferenceAsync(CancellationToken cancellationToken)
+    {
+        _ = _groups?.Block(_creationGroup);
+        var id = await GetIdAsync().WaitSharedAsync(cancellationToken).OnPool();
+        return new RecordReference(id, _created);
     }
 
     /// <summary>Commits, or continues a commit whose outcome is in doubt.</summary>
@@ -263,7 +275,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         await _creationGroup.OnPool();
         var record = _record;
         _storedDatabases = record.Databases.Count;
-        return await _store.CreateAsync(record, id => _sentId = id, DetectsRollbacks).OnPool();
+        return await _store.CreateAsync(record, id => _sentId = id, DetectsRollbacks, at => _created = at).OnPool();
     }
 
     /// <summary>Adds the databases that the stored record lacks.</summary>

@@ -42,6 +42,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     private static readonly TimeSpan ForgottenAge = TimeSpan.FromMinutes(5);
     private const int MaxNames = 5;
     private const int DeleteBatchSize = 100;
+    private const int DeliveryBatchSize = 100;
 
     private readonly EnlistedTransactionStore _store = new(client);
 
@@ -165,7 +166,9 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         known.UnionWith(ended.Keys);
         try
         {
-            await UpdateAsync(database, prepared.DatabaseId, changed, cancellationToken).OnPool();
+            await (database is InquiringDatabase
+                ? DeliverAsync(database, changed, cancellationToken)
+                : UpdateAsync(database, prepared.DatabaseId, changed, cancellationToken)).OnPool();
         }
         finally
         {
@@ -355,6 +358,23 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         }
     }
 
+    /// <summary>
+    /// Finishes transactions in an <see cref="InquiringDatabase"/>. Its branches fail independently, so one transaction
+    /// does not stop the others. Its empty list proves nothing, so transactions in doubt stay unfinished.
+    /// </summary>
+    private async Task DeliverAsync(
+        IRecoverableDatabase database, List<EnlistedTransaction> all, CancellationToken token)
+    {
+        List<Task> batches = [];
+        foreach (var some in all.Where(t => t.State != EnlistedTransactionState.InDoubt).Chunk(DeliveryBatchSize))
+        {
+            batches.Add(Task.WhenAll(some.Select(t => UpdateAsync(database, database.Name, t, token))));
+            await batches[^1].EndedOnPool();
+        }
+
+        await Task.WhenAll(batches).OnPool();
+    }
+
     /// <summary>Updates the records of transactions that are no longer prepared in the database.</summary>
     private async Task UpdateAsync(IRecoverableDatabase database, string databaseId, IEnumerable<EnlistedTransaction> transactions, CancellationToken cancellationToken)
     {
@@ -406,7 +426,13 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         }
 
         var record = transaction.Record with { Databases = [.. transaction.Record.Databases.Select(d => d.Id == databaseId ? d with { IsFinished = true } : d)] };
-        if (!isCommitted && record.Databases.All(d => d.IsFinished))
+        if (database is InquiringDatabase && record.Decision is not null && own.Xids.Count == 0)
+        {
+            // An operator's decision names no branches. Inactive grains need it when they are next used.
+            record = record with { HasUnlistedDatabases = true };
+        }
+
+        if (!isCommitted && !record.HasUnlistedDatabases && record.Databases.All(d => d.IsFinished))
         {
             await _store.DeleteAsync(transaction.Id, transaction.Version, cancellationToken).OnPool();
             await TryClearBarriersAsync(transaction, cancellationToken).OnPool();

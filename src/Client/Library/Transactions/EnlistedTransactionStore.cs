@@ -50,11 +50,15 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     /// <param name="record">The content.</param>
     /// <param name="sent">Receives the id of each attempt when its request is queued.</param>
     /// <param name="withZxid">See <see cref="GrainKeeperClientOptions.DetectRollbacks"/>.</param>
+    /// <param name="stored">Receives the zxid of the creation.</param>
     /// <returns>The transaction's id.</returns>
     /// <exception cref="GrainKeeperException">The record cannot be created.</exception>
     /// <remarks>It cannot be cancelled, because the caller has to remove the record.</remarks>
     public async Task<string> CreateAsync(
-        EnlistedTransactionRecord record, Action<string>? sent = null, bool withZxid = false)
+        EnlistedTransactionRecord record,
+        Action<string>? sent = null,
+        bool withZxid = false,
+        Action<Zxid>? stored = null)
     {
         if (cleaner?.IsFull == true)
         {
@@ -83,6 +87,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
                 if (created.Succeeded && root.IsOf(stat)
                     && (!withZxid || new Zxid(client.LastZxid).Epoch == earliest.Epoch))
                 {
+                    stored?.Invoke(created.Results[0].Stat is { } node ? new Zxid(node.Czxid) : earliest);
                     return id;
                 }
 

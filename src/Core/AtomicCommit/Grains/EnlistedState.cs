@@ -1,0 +1,248 @@
+namespace GrainKeeper.Core.AtomicCommit.Grains;
+
+/// <summary>
+/// The rules by which one activation of an Orleans transactional state takes part in programs' transactions. Orleans
+/// locks and stores the state. This class follows its reads and writes, and decides votes, commits and cancellations.
+/// Several activations of one state may exist, of which only one can write. Not thread-safe.
+/// </summary>
+internal sealed class EnlistedState
+{
+    /// <summary>The milliseconds after which an unfinished transaction reads its record, and reads it again.</summary>
+    public const long InquiryInterval = 1_000;
+
+    private readonly Dictionary<Guid, GrainBranch> _branches = [];
+    private readonly List<PendingVersion> _pending = [];
+
+    /// <summary>Whether no transaction of a program holds the lock or is prepared.</summary>
+    public bool IsIdle => _branches.Count == 0;
+
+    /// <summary>Returns what a missing record proves. It proves an abort only if it cannot have been lost.</summary>
+    /// <param name="isOwnOrigin">Whether the transaction began in this ensemble, tree and chroot.</param>
+    /// <param name="isBeforeLoss">Whether a promotion or restore has followed the creation of the record.</param>
+    /// <param name="isRolledBack">Whether the tree's history lacks the creation of the record.</param>
+    public static RecordedOutcome JudgeMissingRecord(bool isOwnOrigin, bool isBeforeLoss, bool isRolledBack) =>
+        isOwnOrigin && !isBeforeLoss && !isRolledBack ? RecordedOutcome.Abort : RecordedOutcome.InDoubt;
+
+    /// <summary>Notes that a transaction holds the lock.</summary>
+    /// <param name="id">Orleans' id of the transaction.</param>
+    /// <param name="record">Names its record.</param>
+    /// <param name="since">When it began to wait for the lock, in milliseconds.</param>
+    public GrainBranch Lock(Guid id, string record, long since) => _branches.TryGetValue(id, out var known)
+        ? known
+        : _branches[id] = new GrainBranch(id, record) { AskAt = since + InquiryInterval };
+
+    /// <summary>Begins to prepare a write. Returns null for a repeated request, which must change nothing.</summary>
+    public GrainBranch? Prepare(Guid id, string record, DateTime time, long now)
+    {
+        var branch = Lock(id, record, now);
+        if (branch.Stage != GrainBranchStage.Locked)
+        {
+            return null;
+        }
+
+        (branch.Stage, branch.Time) = (GrainBranchStage.Preparing, time);
+        return branch;
+    }
+
+    /// <summary>
+    /// Votes after Orleans has voted Yes. Orleans can leave an aborted version in the storage. The next activation
+    /// would cancel that version together with all later ones, so the version must be the first stored one.
+    /// </summary>
+    /// <returns>The sequence number of the version, or null for No.</returns>
+    public long? Vote(GrainBranch branch)
+    {
+        if (branch.Stage != GrainBranchStage.Preparing || _pending.Find(p => p.Id == branch.Id) is not { } own
+            || _pending.Exists(p => p.Sequence < own.Sequence))
+        {
+            return null;
+        }
+
+        branch.Stage = GrainBranchStage.Prepared;
+        return own.Sequence;
+    }
+
+    /// <summary>Notes a commit. Returns the branch to confirm; null if this activation has not prepared it.</summary>
+    public GrainBranch? Commit(Guid id)
+    {
+        if (_branches.GetValueOrDefault(id) is not { IsPrepared: true } branch)
+        {
+            return null;
+        }
+
+        branch.Stage = GrainBranchStage.Committing;
+        return branch;
+    }
+
+    /// <summary>
+    /// Ends a transaction without a commit. Returns the branch to cancel, or null. A reader has no version of its own,
+    /// so its cancellation would remove that of the preceding writer.
+    /// </summary>
+    public GrainBranch? Release(Guid id)
+    {
+        if (_branches.GetValueOrDefault(id) is not { Stage: not GrainBranchStage.Committing } branch)
+        {
+            return null;
+        }
+
+        var hasVersion = branch.Stage != GrainBranchStage.Locked;
+        End(branch, GrainBranchStage.Ended);
+        return hasVersion ? branch : null;
+    }
+
+    /// <summary>Returns the branches that must read their records. Call <c>Wait</c> of each afterwards.</summary>
+    public List<GrainBranch> TakeDue(long now)
+    {
+        List<GrainBranch> due = [.. _branches.Values.Where(b => b.AskAt <= now)];
+        due.ForEach(b => b.AskAt = long.MaxValue);
+        return due;
+    }
+
+    /// <summary>Notes that Orleans has read the storage, and has dropped all that it knew before.</summary>
+    public void Loaded(IEnumerable<PendingVersion> pending, long now)
+    {
+        _branches.Values.ToList().ForEach(b => End(b, GrainBranchStage.Ended));
+        _pending.Clear();
+        Add(pending, now);
+    }
+
+    /// <summary>Notes a successful write. The storage first aborts, then prepares, and then commits.</summary>
+    public void Stored(IEnumerable<PendingVersion> prepared, long? commitUpTo, long? abortAfter, long now)
+    {
+        // The branch of a removed version stays, because Orleans may still wait for its cancellation.
+        _pending.RemoveAll(p => p.Sequence > abortAfter);
+        Add(prepared, now);
+        foreach (var version in _pending)
+        {
+            if (version.Sequence <= commitUpTo && _branches.TryGetValue(version.Id, out var branch))
+            {
+                End(branch, GrainBranchStage.Committed);
+            }
+        }
+
+        _pending.RemoveAll(p => p.Sequence <= commitUpTo);
+    }
+
+    private void Add(IEnumerable<PendingVersion> versions, long now)
+    {
+        foreach (var version in versions)
+        {
+            _pending.RemoveAll(p => p.Sequence == version.Sequence);
+            _pending.Add(version);
+            if (version.Record is { } record && !_branches.ContainsKey(version.Id))
+            {
+                // An earlier activation may have voted Yes.
+                _branches[version.Id] =
+                    new(version.Id, record) { Stage = GrainBranchStage.Prepared, Time = version.Time, AskAt = now };
+            }
+        }
+    }
+
+    private void End(GrainBranch branch, GrainBranchStage stage)
+    {
+        branch.Stage = stage;
+        _branches.Remove(branch.Id);
+    }
+}
+
+/// <summary>A program's transaction in one activation of a state.</summary>
+/// <param name="id">Orleans' id of the transaction.</param>
+/// <param name="record">Names its record.</param>
+internal sealed class GrainBranch(Guid id, string record)
+{
+    public Guid Id => id;
+
+    public string Record => record;
+
+    /// <summary>Orleans' timestamp of the transaction, once it prepares.</summary>
+    public DateTime Time { get; set; }
+
+    public GrainBranchStage Stage { get; set; }
+
+    /// <summary>When it reads its record next, in milliseconds.</summary>
+    public long AskAt { get; set; }
+
+    /// <summary>Whether it may have voted Yes, and has not finished.</summary>
+    public bool IsPrepared => Stage is GrainBranchStage.Prepared or GrainBranchStage.Committing;
+
+    /// <summary>Returns what to do after a read of the record; null for nothing.</summary>
+    public Decision? Follow(RecordedOutcome outcome) => (Stage, outcome) switch
+    {
+        // The record of a commit can disappear before this activation learns that its write has succeeded.
+        (GrainBranchStage.Committing, _) or (GrainBranchStage.Prepared, RecordedOutcome.Commit) => Decision.Commit,
+        (GrainBranchStage.Prepared, RecordedOutcome.Abort) => Decision.Abort,
+        (GrainBranchStage.Locked or GrainBranchStage.Preparing, not RecordedOutcome.Open) => Decision.Abort,
+        _ => null,
+    };
+
+    /// <summary>Schedules the next read of the record.</summary>
+    public void Wait(long now) => AskAt = now + EnlistedState.InquiryInterval;
+}
+
+/// <summary>A stored version of a state that is not committed.</summary>
+/// <param name="Sequence">Its sequence number.</param>
+/// <param name="Time">The timestamp of its transaction.</param>
+/// <param name="Id">Orleans' id of that transaction; may be empty without a record.</param>
+/// <param name="Record">Names the record that decides it; null if Orleans decides it.</param>
+internal sealed record PendingVersion(long Sequence, DateTime Time, Guid Id, string? Record);
+
+/// <summary>The result of a read of a state's storage.</summary>
+/// <param name="Committed">The sequence number of the committed version.</param>
+/// <param name="Time">The highest timestamp of all transactions that have used the state.</param>
+/// <param name="Pending">The later versions.</param>
+internal sealed record StoredVersions(long Committed, DateTime Time, IReadOnlyList<PendingVersion> Pending)
+{
+    /// <summary>
+    /// Returns the sequence numbers of versions that are older than a predecessor, and so were built on an aborted one.
+    /// Orleans must not load them: it would cancel them together with that predecessor, which may have committed.
+    /// </summary>
+    public HashSet<long> FindOrphans()
+    {
+        var (orphans, latest) = (new HashSet<long>(), DateTime.MinValue);
+        foreach (var version in Pending.OrderBy(p => p.Sequence))
+        {
+            if (version.Time < latest)
+            {
+                orphans.Add(version.Sequence);
+            }
+            else
+            {
+                latest = version.Time;
+            }
+        }
+
+        return orphans;
+    }
+
+    /// <summary>Whether a transaction is still prepared.</summary>
+    public bool IsPending(Guid id) => Pending.Any(p => p.Id == id);
+
+    /// <summary>False if this storage cannot have committed a version: it is older, or another service's.</summary>
+    public bool HasReached(long sequence, DateTime time) => Committed >= sequence && Time >= time;
+}
+
+/// <summary>The progress of a <see cref="GrainBranch"/>.</summary>
+internal enum GrainBranchStage
+{
+    Locked,
+    Preparing,
+    Prepared,
+    Committing,
+
+    /// <summary>A write of this activation has committed it. Any other commit needs a read as its proof.</summary>
+    Committed,
+
+    /// <summary>This activation has cancelled or forgotten it.</summary>
+    Ended,
+}
+
+/// <summary>What the record of a program's transaction proves.</summary>
+internal enum RecordedOutcome
+{
+    /// <summary>The program may still commit, or the record cannot be read.</summary>
+    Open,
+    Commit,
+    Abort,
+
+    /// <summary>The decision may be lost, or may be in another tree.</summary>
+    InDoubt,
+}

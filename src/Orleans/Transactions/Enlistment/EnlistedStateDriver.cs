@@ -1,0 +1,281 @@
+using System.Collections.Concurrent;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Transactions;
+using GrainKeeper.Core.AtomicCommit.Grains;
+using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Options;
+using Orleans.Configuration;
+using Orleans.Transactions;
+using Orleans.Transactions.Abstractions;
+using Decision = GrainKeeper.Core.AtomicCommit.Decision;
+
+namespace GrainKeeper.Orleans.Enlistment;
+
+/// <summary>Does the I/O for an <see cref="EnlistedState"/>. It runs on the scheduler of its activation.</summary>
+/// <param name="grain">The activation.</param>
+/// <param name="name">The name of the state.</param>
+/// <param name="silo">The shared services.</param>
+/// <param name="read">Reads the storage, without an effect on the activation.</param>
+internal sealed class EnlistedStateDriver(
+    IGrainContext grain, string name, SiloEnlistment silo, Func<Task<StoredVersions>> read)
+{
+    // Prepared states store it, so it must never change.
+    private const string ManagerPrefix = "grainkeeper-record:";
+    private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(250);
+
+    private readonly EnlistedState _core = new();
+    private readonly ConcurrentDictionary<Guid, TaskCompletionSource<TransactionalStatus>> _votes = new(1, 1);
+    private HashSet<(Guid Id, LogLevel Level)>? _logged;
+    private bool _isWatching;
+
+    private static long Now => Environment.TickCount64;
+
+    private ITransactionalResourceExtension Resource => grain.GetGrainExtension<ITransactionalResourceExtension>();
+
+    private TimeSpan Timeout => silo.Options.Value.PrepareTimeout;
+
+    /// <summary>Returns the record in the name of a transaction's manager; null if Orleans decides it.</summary>
+    public static string? FindRecord(string? manager) =>
+        manager?.StartsWith(ManagerPrefix, StringComparison.Ordinal) == true ? manager[ManagerPrefix.Length..] : null;
+
+    /// <inheritdoc cref="IEnlistedGrain.PrepareAsync"/>
+    public async Task<long> PrepareAsync(Guid id, DateTime time, AccessCounter access, string record, string service)
+    {
+        await RequireSameRecordsAsync(id, record, service);
+        if (access.Writes == 0)
+        {
+            _core.Release(id);
+            RequireYes(id, await Resource.CommitReadOnly(name, id, access, time).WaitAsync(Timeout));
+            return 0;
+        }
+
+        var branch = _core.Prepare(id, record, time, Now) ?? throw No(id, "was already asked to prepare");
+        var vote = _votes[id] = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        Watch();
+        try
+        {
+            ParticipantId manager = new(ManagerPrefix + record, grain.GrainReference, ParticipantId.Role.Manager);
+            await Resource.Prepare(name, id, access, time, manager);
+            await ((Task)vote.Task).WaitAsync(Timeout).ConfigureAwait(
+                ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
+            vote.TrySetResult(TransactionalStatus.PrepareTimeout);
+            RequireYes(id, await vote.Task);
+            if (_core.Vote(branch) is { } sequence)
+            {
+                return sequence;
+            }
+
+            Deactivate();
+            throw No(id, "must first remove an aborted transaction from its storage: try again");
+        }
+        finally
+        {
+            _votes.TryRemove(id, out _);
+        }
+    }
+
+    /// <inheritdoc cref="IEnlistedGrain.CommitAsync"/>
+    public async Task<string?> CommitAsync(Guid id, DateTime time, long sequence)
+    {
+        if (await ConfirmAsync(id))
+        {
+            return null;
+        }
+
+        var stored = await read();
+        if (stored.IsPending(id))
+        {
+            Deactivate();
+            throw new InvalidOperationException($"{grain.GrainId} had an outdated activation");
+        }
+
+        return stored.HasReached(sequence, time) ? null
+            : $"the storage of {grain.GrainId} lacks it, or another service has the same ServiceId";
+    }
+
+    /// <inheritdoc cref="IEnlistedGrain.AbortAsync"/>
+    public Task AbortAsync(Guid id)
+    {
+        OnVote(id, TransactionalStatus.CommitFailure);
+        return _core.Release(id) is { } branch
+            ? Resource.Cancel(name, id, branch.Time, TransactionalStatus.CommitFailure)
+            : Resource.Abort(name, id);
+    }
+
+    /// <summary>Receives Orleans' vote. Thread-safe, because other call filters may leave the scheduler.</summary>
+    public void OnVote(Guid id, TransactionalStatus vote) => _votes.GetValueOrDefault(id)?.TrySetResult(vote);
+
+    /// <inheritdoc cref="EnlistedState.Lock"/>
+    public void OnLocked(Guid id, string record, long since)
+    {
+        // Many transactions of a dead caller may wait for one lock, so each must pass it on without a delay.
+        _core.Lock(id, record, since);
+        AskDue();
+        Watch();
+    }
+
+    /// <summary>Orleans sends no votes for the transactions that it drops after a failed write.</summary>
+    public void OnLoading()
+    {
+        foreach (var (_, vote) in _votes)
+        {
+            vote.TrySetResult(TransactionalStatus.StorageConflict);
+        }
+    }
+
+    /// <inheritdoc cref="EnlistedState.Loaded"/>
+    public void OnLoaded(StoredVersions stored)
+    {
+        _core.Loaded(stored.Pending, Now);
+        Watch();
+    }
+
+    /// <inheritdoc cref="EnlistedState.Stored"/>
+    public void OnStored(List<PendingVersion> prepared, long? commitUpTo, long? abortAfter)
+    {
+        _core.Stored(prepared, commitUpTo, abortAfter, Now);
+        Watch();
+    }
+
+    private async Task RequireSameRecordsAsync(Guid id, string record, string service)
+    {
+        if (service != silo.Grains.Name)
+        {
+            throw new NotSupportedException(
+                $"{grain.GrainId} belongs to {silo.Grains.Name}, so no worker would finish it for {service}: give the "
+                + "caller the ServiceId of the silos");
+        }
+
+        try
+        {
+            if (!await silo.Inquiry.CanFindAsync(RecordReference.Parse(record), CancellationToken.None))
+            {
+                throw new NotSupportedException(
+                    $"the silo of {grain.GrainId} could not find the decision: give the GrainKeeper clients of silos "
+                    + "and callers the same ensemble, tree and chroot");
+            }
+        }
+        catch (GrainKeeperException e)
+        {
+            // Orleans cannot send this exception.
+            throw No(id, $"cannot read the records of transactions: {e.Message}");
+        }
+    }
+
+    private void RequireYes(Guid id, TransactionalStatus vote)
+    {
+        if (vote != TransactionalStatus.Ok)
+        {
+            throw vote.DefinitelyAborted()
+                ? vote.ConvertToUserException(id.ToString(), null)
+                : No(id, "could not write its storage: see the log of its silo");
+        }
+    }
+
+    private OrleansTransactionTransientFailureException No(Guid id, string reason) =>
+        new(id.ToString(), $"{grain.GrainId} {reason}");
+
+    /// <summary>Returns whether a write of this activation proves the commit. Orleans' answer does not.</summary>
+    private async Task<bool> ConfirmAsync(Guid id)
+    {
+        // A prepared transaction holds no lock. This only waits for a running load, which replaces the branch.
+        await Resource.Abort(name, id).WaitAsync(Timeout);
+        if (_core.Commit(id) is not { } branch)
+        {
+            return false;
+        }
+
+        await Resource.Confirm(name, id, branch.Time).WaitAsync(Timeout);
+        if (branch.Stage == GrainBranchStage.Committing)
+        {
+            Deactivate();
+        }
+
+        return branch.Stage == GrainBranchStage.Committed;
+    }
+
+    private void Deactivate() => grain.Deactivate(
+        new(DeactivationReasonCode.ApplicationRequested, "Its transactional state differs from its storage."));
+
+    private void Watch()
+    {
+        if (!_isWatching && !_core.IsIdle)
+        {
+            _isWatching = true;
+            _ = WatchAsync();
+        }
+    }
+
+    // A grain's timer would stop when the deactivation begins, although a vote may still wait for this outcome.
+    private async Task WatchAsync()
+    {
+        await Task.Yield();
+        while (!_core.IsIdle && !grain.Deactivated.IsCompleted && !silo.Host.ApplicationStopped.IsCancellationRequested)
+        {
+            AskDue();
+            await Task.Delay(Tick);
+        }
+
+        (_isWatching, _logged) = (false, null);
+    }
+
+    private void AskDue() => _core.TakeDue(Now).ForEach(branch => _ = AskAsync(branch));
+
+    private async Task AskAsync(GrainBranch branch)
+    {
+        try
+        {
+            var activation = new TaskFactory(TaskScheduler.Current);
+            var outcome = await silo.Inquiry.AskAsync(
+                RecordReference.Parse(branch.Record),
+                () => activation.StartNew(() => IsPreparedAsync(branch)).Unwrap(),
+                CancellationToken.None);
+            if (branch.Follow(outcome) is { } decision && !grain.Deactivated.IsCompleted)
+            {
+                await (decision == Decision.Commit ? ConfirmAsync(branch.Id) : AbortAsync(branch.Id));
+            }
+            else if (outcome == RecordedOutcome.InDoubt && branch.IsPrepared)
+            {
+                Log(branch, LogLevel.Error, "Its decision is missing. If this silo has the wrong ensemble, tree or "
+                    + "chroot, correct that. After a promotion or restore, decide it with 'gk tx resolve'");
+            }
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            Log(branch, LogLevel.Warning, "Retrying: " + e.Message);
+        }
+        finally
+        {
+            branch.Wait(Now);
+        }
+    }
+
+    private async Task<bool> IsPreparedAsync(GrainBranch branch)
+    {
+        var isStored = branch.Stage == GrainBranchStage.Prepared && (await read()).IsPending(branch.Id);
+        if (!isStored && branch.Stage == GrainBranchStage.Prepared)
+        {
+            Deactivate();
+        }
+
+        return isStored;
+    }
+
+    private void Log(GrainBranch branch, LogLevel level, string advice)
+    {
+        if ((_logged ??= []).Add((branch.Id, level)))
+        {
+            var (id, target) = (branch.Record.Split('@')[0], grain.GrainId.ToString().ReplaceLineEndings(" "));
+            silo.Logger.Log(level, "Transaction {Id} blocks the grain {Grain}. {Advice}", id, target, advice);
+        }
+    }
+}
+
+/// <summary>The services that the states of a silo share.</summary>
+internal sealed record SiloEnlistment(
+    GrainTransactions Grains,
+    OutcomeInquiry Inquiry,
+    IOptions<TransactionalStateOptions> Options,
+    IHostApplicationLifetime Host,
+    ILogger<GrainTransactions> Logger);

@@ -1,0 +1,63 @@
+using System.Reflection;
+using System.Runtime.ExceptionServices;
+using Orleans.Serialization.Invocation;
+using Orleans.Transactions;
+
+namespace GrainKeeper.Orleans.Enlistment;
+
+/// <summary>
+/// Runs a delegate like a grain's method that joins a transaction. It is never sent. Orleans has no other public way to
+/// continue a transaction that it does not commit itself.
+/// </summary>
+internal sealed class JoinedCalls(GrainTransactions grains, Func<Task> calls)
+    : TransactionTaskRequest(grains.Exceptions, grains.Services)
+{
+    private Exception? _thrown;
+
+    /// <summary>Runs the calls, and adds their participants to the transaction. Throws if it must abort.</summary>
+    public async Task RunAsync(TransactionInfo transaction)
+    {
+        (TransactionOption, TransactionInfo) = (TransactionOption.Join, transaction.Fork());
+        await Invoke();
+        transaction.Join(TransactionInfo);
+        transaction.ReconcilePending();
+        if ((_thrown ?? TransactionInfo.MustAbort(grains.Exceptions)) is { } failure)
+        {
+            // Orleans wraps the exceptions of grains in exactly this type.
+            var isWrapper = failure.GetType() == typeof(OrleansTransactionAbortedException);
+            ExceptionDispatchInfo.Throw(isWrapper ? failure.InnerException ?? failure : failure);
+        }
+
+        if (!transaction.TryToCommit)
+        {
+            throw new OrleansTransactionAbortedException(transaction.Id, "a nested RunTransaction has returned false");
+        }
+    }
+
+    public override object GetTarget() => calls;
+
+    public override void SetTarget(ITargetHolder holder) => throw new NotSupportedException("the target is fixed");
+
+    public override string GetMethodName() => calls.Method.Name;
+
+    public override string GetInterfaceName() => nameof(JoinedCalls);
+
+    public override string GetActivityName() => nameof(JoinedCalls);
+
+    public override Type GetInterfaceType() => typeof(JoinedCalls);
+
+    public override MethodInfo GetMethod() => calls.Method;
+
+    protected override async Task InvokeInner()
+    {
+        try
+        {
+            await calls();
+        }
+        catch (Exception e)
+        {
+            // Orleans would serialize it, which not every exception permits.
+            _thrown = e;
+        }
+    }
+}

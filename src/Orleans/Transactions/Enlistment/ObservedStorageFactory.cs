@@ -1,0 +1,92 @@
+using GrainKeeper.Core.AtomicCommit.Grains;
+using Microsoft.Extensions.DependencyInjection;
+using Orleans.Transactions.Abstractions;
+
+namespace GrainKeeper.Orleans.Enlistment;
+
+/// <summary>Reports the reads and writes of each transactional state to its driver.</summary>
+internal sealed class ObservedStorageFactory(
+    INamedTransactionalStateStorageFactory inner, IGrainContextAccessor accessor, SiloEnlistment silo)
+    : INamedTransactionalStateStorageFactory
+{
+    /// <summary>Wraps the factory that was registered last.</summary>
+    public static void Decorate(IServiceCollection services)
+    {
+        var type = typeof(INamedTransactionalStateStorageFactory);
+        var last = services.Last(s => s.ServiceType == type && !s.IsKeyedService);
+        services.Add(new ServiceDescriptor(type, Wrap, last.Lifetime));
+
+        object Wrap(IServiceProvider provider) => new ObservedStorageFactory(
+            (INamedTransactionalStateStorageFactory)(last.ImplementationInstance
+                ?? last.ImplementationFactory?.Invoke(provider)
+                ?? ActivatorUtilities.CreateInstance(provider, last.ImplementationType!)),
+            provider.GetRequiredService<IGrainContextAccessor>(),
+            provider.GetRequiredService<SiloEnlistment>());
+    }
+
+    public ITransactionalStateStorage<TState> Create<TState>(string? storageName, string stateName)
+        where TState : class, new()
+    {
+        var context = accessor.GrainContext;
+        if (context.GetComponent<StateDrivers>() is not { } states)
+        {
+            context.SetComponent(states = []);
+            context.SetComponent<IEnlistedGrain>(new EnlistedGrain(context.GrainId, states));
+        }
+
+        // A read through Orleans' own instance would give an outdated activation the current ETag.
+        var driver = new EnlistedStateDriver(context, stateName, silo, async () => Describe(await Open().Load()));
+        return states.TryAdd(stateName, driver) ? new Observed<TState>(Open(), driver) : Open();
+
+        ITransactionalStateStorage<TState> Open() => inner.Create<TState>(storageName, stateName);
+    }
+
+    // Orleans ignores the same versions.
+    private static StoredVersions Describe<TState>(TransactionalStorageLoadResponse<TState> stored)
+        where TState : class, new() => new(
+        stored.CommittedSequenceId,
+        stored.Metadata.TimeStamp,
+        [.. stored.PendingStates
+            .Where(p => p.SequenceId > stored.CommittedSequenceId && p.TransactionManager.Reference is not null)
+            .Select(Describe)]);
+
+    private static PendingVersion Describe<TState>(PendingTransactionState<TState> version)
+        where TState : class, new()
+    {
+        var record = EnlistedStateDriver.FindRecord(version.TransactionManager.Name);
+        var id = record is null ? Guid.Empty : Guid.Parse(version.TransactionId);
+        return new PendingVersion(version.SequenceId, version.TimeStamp, id, record);
+    }
+
+    private sealed class Observed<TState>(ITransactionalStateStorage<TState> storage, EnlistedStateDriver driver)
+        : ITransactionalStateStorage<TState>
+        where TState : class, new()
+    {
+        public async Task<TransactionalStorageLoadResponse<TState>> Load()
+        {
+            driver.OnLoading();
+            var stored = await storage.Load();
+            if (Describe(stored).FindOrphans() is { Count: > 0 } orphans)
+            {
+                var others = stored.PendingStates.Where(p => !orphans.Contains(p.SequenceId)).ToList();
+                stored = new(stored.ETag, stored.CommittedState, stored.CommittedSequenceId, stored.Metadata, others);
+            }
+
+            driver.OnLoaded(Describe(stored));
+            return stored;
+        }
+
+        public async Task<string> Store(
+            string? expectedETag,
+            TransactionalStateMetaData metadata,
+            List<PendingTransactionState<TState>>? statesToPrepare,
+            long? commitUpTo,
+            long? abortAfter)
+        {
+            var prepared = statesToPrepare?.ConvertAll(Describe) ?? [];
+            var tag = await storage.Store(expectedETag, metadata, statesToPrepare, commitUpTo, abortAfter);
+            driver.OnStored(prepared, commitUpTo, abortAfter);
+            return tag;
+        }
+    }
+}

@@ -1,0 +1,84 @@
+using GrainKeeper.Client;
+using GrainKeeper.Client.Hosting;
+using GrainKeeper.Client.Transactions;
+using GrainKeeper.Orleans.Enlistment;
+using Microsoft.Extensions.DependencyInjection;
+
+namespace GrainKeeper.Orleans;
+
+/// <summary>Lets the transactional grains of an Orleans cluster take part in GrainKeeper's transactions.</summary>
+public static class GrainTransactionHosting
+{
+    // The worker tries again in its next round, so a hung silo delays other transactions only this long.
+    private static readonly TimeSpan DeliveryTimeout = TimeSpan.FromSeconds(5);
+
+    /// <summary>
+    /// Enables Orleans' transactions, lets the silo's grains take part in GrainKeeper's transactions, and runs a
+    /// recovery worker. Call it in every silo. It uses the client of <c>AddGrainKeeperClient</c>, which needs the same
+    /// tree and chroot as the callers, and sets its <see cref="GrainKeeperClientSettings.DetectRollbacks"/>.
+    /// </summary>
+    /// <param name="silo">The silo.</param>
+    /// <param name="recover">Names the databases that the worker finishes besides the grains.</param>
+    public static ISiloBuilder UseGrainKeeperTransactions(
+        this ISiloBuilder silo, Action<TransactionRecoveryOptions>? recover = null)
+    {
+        ArgumentNullException.ThrowIfNull(silo);
+        if (recover is not null)
+        {
+            silo.Services.AddSingleton(recover);
+        }
+
+        if (TryAddCaller(silo.Services))
+        {
+            silo.UseTransactions().AddIncomingGrainCallFilter<EnlistmentFilter>();
+            ObservedStorageFactory.Decorate(silo.Services);
+            silo.Services.AddSingleton(CreateInquiry).AddSingleton<SiloEnlistment>();
+            silo.Services.AddGrainKeeperTransactions(Recover);
+        }
+
+        return silo;
+    }
+
+    /// <summary>
+    /// Enables Orleans' transactions, and lets an Orleans client enlist grains. The client needs the ServiceId of the
+    /// silos. It also sets <see cref="GrainKeeperClientSettings.DetectRollbacks"/> of the host's client.
+    /// </summary>
+    /// <param name="client">The Orleans client.</param>
+    public static IClientBuilder UseGrainKeeperTransactions(this IClientBuilder client)
+    {
+        ArgumentNullException.ThrowIfNull(client);
+        return TryAddCaller(client.Services) ? client.UseTransactions() : client;
+    }
+
+    private static bool TryAddCaller(IServiceCollection services)
+    {
+        if (services.Any(s => s.ServiceType == typeof(GrainTransactions)))
+        {
+            return false;
+        }
+
+        services.AddSingleton(provider => new GrainTransactions(provider));
+        services.AddSingleton<IOutgoingGrainCallFilter, EnlistmentFilter>();
+
+        // Grains always detect a rollback. The databases of the same transaction must not abort while they wait.
+        services.PostConfigure<GrainKeeperClientSettings>(settings => settings.DetectRollbacks = true);
+        return true;
+    }
+
+    private static OutcomeInquiry CreateInquiry(IServiceProvider services) => new(
+        services.GetService<IGrainKeeperClient>() ?? throw new OrleansConfigurationException(
+            "UseGrainKeeperTransactions needs a client: call AddGrainKeeperClient too"),
+        services.GetRequiredService<GrainTransactions>().Name);
+
+    private static void Recover(IServiceProvider services, TransactionRecoveryOptions options)
+    {
+        var grains = services.GetRequiredService<SiloEnlistment>().Grains;
+        options.Recover(new InquiringDatabase(
+            grains.Name,
+            (xid, token) => WrittenStates.Parse(xid).CommitAsync(grains.Factory).WaitAsync(DeliveryTimeout, token)));
+        foreach (var recover in services.GetServices<Action<TransactionRecoveryOptions>>())
+        {
+            recover(options);
+        }
+    }
+}

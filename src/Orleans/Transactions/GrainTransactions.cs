@@ -1,0 +1,37 @@
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Options;
+using Orleans.Configuration;
+using Orleans.Serialization;
+using Orleans.Transactions;
+
+namespace GrainKeeper.Orleans;
+
+/// <summary>
+/// The transactional grains of an Orleans service. <c>UseGrainKeeperTransactions</c> registers it: inject it, and pass
+/// it to <c>EnlistAsync</c> of a transaction. Thread-safe.
+/// </summary>
+public sealed class GrainTransactions
+{
+    private const int MaxServiceId = 200;
+
+    internal GrainTransactions(IServiceProvider services)
+    {
+        var id = services.GetRequiredService<IOptions<ClusterOptions>>().Value.ServiceId;
+        Name = id.Length <= MaxServiceId ? "orleans:" + id : throw new OrleansConfigurationException(
+            $"UseGrainKeeperTransactions needs a ServiceId of at most {MaxServiceId} characters: shorten it");
+        Services = services;
+        Agent = services.GetRequiredService<ITransactionAgent>();
+        Exceptions = services.GetRequiredService<Serializer<OrleansTransactionAbortedException>>();
+    }
+
+    /// <summary>The name of these grains in outcomes and <c>gk tx</c>: <c>orleans:</c> and the ServiceId.</summary>
+    public string Name { get; }
+
+    internal IServiceProvider Services { get; }
+
+    internal ITransactionAgent Agent { get; }
+
+    internal Serializer<OrleansTransactionAbortedException> Exceptions { get; }
+
+    internal IGrainFactory Factory => field ??= Services.GetRequiredService<IGrainFactory>();
+}

@@ -1,0 +1,100 @@
+using GrainKeeper.Client;
+using Microsoft.Extensions.DependencyInjection;
+using Orleans.Concurrency;
+using Orleans.Transactions.Abstractions;
+
+namespace GrainKeeper.Orleans.Tests.Enlistment;
+
+/// <summary>An ordinary transactional grain. It starts with 0, and may be overdrawn by 1,000.</summary>
+public interface IPurse : IGrainWithStringKey
+{
+    [Transaction(TransactionOption.CreateOrJoin)]
+    Task<int> Add(int amount);
+
+    [Transaction(TransactionOption.CreateOrJoin)]
+    Task<int> Read();
+
+    [Transaction(TransactionOption.Create)]
+    Task AddSeparately(int amount);
+
+    [Transaction(TransactionOption.Join)]
+    Task AskToAddSeparately(IPurse other);
+
+    /// <summary>Begins and commits a transaction in the grain.</summary>
+    Task Pay(IPurse payee, int amount);
+
+    /// <summary>Returns the id of the activation.</summary>
+    Task<string> Activate();
+
+    Task Leave();
+}
+
+public interface INotary : IGrainWithGuidKey
+{
+    [Transaction(TransactionOption.Join)]
+    Task Sign();
+
+    /// <summary>Adds 1 and 2 to its two states, and returns their sum.</summary>
+    [Transaction(TransactionOption.CreateOrJoin)]
+    Task<int> Count();
+}
+
+[GenerateSerializer]
+public sealed class Coins
+{
+    [Id(0)]
+    public int Value { get; set; }
+}
+
+[Reentrant]
+public sealed class PurseGrain([TransactionalState(PurseGrain.State)] ITransactionalState<Coins> coins) : Grain, IPurse
+{
+    public const string State = "coins, ü";
+
+    public Task<int> Add(int amount) => coins.PerformUpdate(
+        c => (c.Value += amount) >= -1_000 ? c.Value : throw new OverflowException("the credit is used up"));
+
+    public Task<int> Read() => coins.PerformRead(c => c.Value);
+
+    public Task AddSeparately(int amount) => Add(amount);
+
+    public Task AskToAddSeparately(IPurse other) => other.AddSeparately(1);
+
+    public async Task Pay(IPurse payee, int amount)
+    {
+        var (keeper, scheduler) = (ServiceProvider.GetRequiredService<IGrainKeeperClient>(), TaskScheduler.Current);
+        await using var transaction = await keeper.Transactions.BeginAsync();
+        await transaction.EnlistAsync(ServiceProvider.GetRequiredService<GrainTransactions>(), async () =>
+        {
+            Assert.Same(scheduler, TaskScheduler.Current);
+            await Add(-amount);
+            await payee.Add(amount);
+        });
+        await transaction.CommitOrThrowAsync();
+    }
+
+    public Task<string> Activate() => Task.FromResult(GrainContext.ActivationId.ToString());
+
+    public Task Leave()
+    {
+        DeactivateOnIdle();
+        return Task.CompletedTask;
+    }
+}
+
+public sealed class NotaryGrain(
+    [TransactionCommitter(nameof(INotary))] ITransactionCommitter<Coins> committer,
+    [TransactionalState("first")] ITransactionalState<Coins> first,
+    [TransactionalState("second")] ITransactionalState<Coins> second) : Grain, INotary
+{
+    public Task Sign() => committer.OnCommit(new Signature());
+
+    public async Task<int> Count() =>
+        await first.PerformUpdate(c => c.Value += 1) + await second.PerformUpdate(c => c.Value += 2);
+}
+
+[GenerateSerializer]
+public sealed class Signature : ITransactionCommitOperation<Coins>
+{
+    public Task<bool> Commit(Guid transactionId, Coins service) => Task.FromResult(true);
+}

@@ -1,0 +1,63 @@
+using System.Collections.Concurrent;
+using Orleans.Storage;
+using Orleans.Transactions;
+
+namespace GrainKeeper.Orleans.Tests.Enlistment;
+
+/// <summary>Stores states in Orleans' JSON, with ETags. It outlives clusters, and can hold or fail writes.</summary>
+internal sealed class PurseStorage
+{
+    private readonly ConcurrentDictionary<(GrainId, string), Row> _rows = new();
+    private readonly ConcurrentDictionary<GrainId, Func<int, Task>> _hooks = new();
+    private readonly ConcurrentDictionary<GrainId, (int Reads, int Writes)> _accesses = new();
+
+    /// <summary>Returns the stored balance, and the number of prepared versions.</summary>
+    public (int Committed, int Pending) Of(IPurse purse) =>
+        _rows.GetValueOrDefault((purse.GetGrainId(), PurseGrain.State))?.Summary ?? default;
+
+    public (int Reads, int Writes) AccessesOf(IPurse purse) => _accesses.GetValueOrDefault(purse.GetGrainId());
+
+    /// <summary>Runs a hook before each write. It receives the number of prepared versions after that write.</summary>
+    public void BeforeWrite(IPurse purse, Func<int, Task> hook) => _hooks[purse.GetGrainId()] = hook;
+
+    /// <summary>Fails the writes that would finish a prepared transaction.</summary>
+    public void KeepPrepared(IPurse purse) =>
+        BeforeWrite(purse, pending => pending > 0 ? Task.CompletedTask : throw new IOException("the storage is down"));
+
+    public void Repair(IPurse purse) => _hooks.TryRemove(purse.GetGrainId(), out _);
+
+    public IGrainStorage Connect(IGrainStorageSerializer serializer) => new Provider(this, serializer);
+
+    private sealed record Row(string Tag, BinaryData Data, (int Committed, int Pending) Summary);
+
+    private sealed class Provider(PurseStorage storage, IGrainStorageSerializer serializer) : IGrainStorage
+    {
+        public async Task ReadStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState)
+        {
+            await Task.Yield();
+            storage._accesses.AddOrUpdate(grainId, (1, 0), (_, n) => (n.Reads + 1, n.Writes));
+            var row = storage._rows.GetValueOrDefault((grainId, stateName));
+            (grainState.ETag, grainState.RecordExists) = (row?.Tag, row is not null);
+            grainState.State = row is null ? Activator.CreateInstance<T>() : serializer.Deserialize<T>(row.Data);
+        }
+
+        public async Task WriteStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState)
+        {
+            var summary = grainState.State is TransactionalStateRecord<Coins> record
+                ? (record.CommittedState.Value, record.PendingStates.Count)
+                : default;
+            var row = new Row(Guid.NewGuid().ToString(), serializer.Serialize(grainState.State), summary);
+            await Task.Yield();
+            await (storage._hooks.GetValueOrDefault(grainId)?.Invoke(row.Summary.Pending) ?? Task.CompletedTask);
+            storage._accesses.AddOrUpdate(grainId, (0, 1), (_, n) => (n.Reads, n.Writes + 1));
+            storage._rows.AddOrUpdate(
+                (grainId, stateName),
+                row,
+                (_, old) => old.Tag == grainState.ETag ? row : throw new InconsistentStateException("another ETag"));
+            (grainState.ETag, grainState.RecordExists) = (row.Tag, true);
+        }
+
+        public Task ClearStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState) =>
+            throw new NotSupportedException("transactions clear no state");
+    }
+}
