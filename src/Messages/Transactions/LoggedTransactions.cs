@@ -22,6 +22,9 @@ internal sealed record MergedTransactionSummaries(IReadOnlyList<TransactionSumma
     /// <summary>Whether the ensemble is a standby.</summary>
     public bool IsStandby { get; init; }
 
+    /// <summary>Whether it has all unfinished parties, which servers list first.</summary>
+    public bool HasAllUnfinished { get; init; }
+
     internal static MergedTransactionSummaries Of(IEnumerable<(TransactionSummary[] Hosted, LoggedTransactions? Logged)> answers, int limit)
     {
         var all = answers.ToList();
@@ -44,6 +47,8 @@ internal sealed record MergedTransactionSummaries(IReadOnlyList<TransactionSumma
             logs.Exists(l => l.IsCut) || all.Exists(a => a.Hosted.Length > limit || a.Hosted.Length == MaxListed))
         {
             IsStandby = copied.Count > 0,
+            HasAllUnfinished = !logs.Exists(l => l.IsCut)
+                && all.TrueForAll(a => a.Hosted.Skip(Math.Min(limit, MaxListed - 1)).All(p => p.Finished)),
         };
     }
 

@@ -68,6 +68,16 @@ public sealed class TransactionListMergerTests
         Assert.Single(list.Transactions);
     }
 
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void List_of_unfinished_transactions_is_complete_if_only_finished_parties_are_omitted(bool isFinished)
+    {
+        var omitted = Hosted("root:7:2", "a.b", "root") with { Finished = isFinished };
+        var list = MergedTransactionSummaries.Of([([Hosted("root:7:1", "a.b", "root"), omitted], null)], 1);
+        Assert.Equal((true, isFinished), (list.IsCut, list.HasAllUnfinished));
+    }
+
     private static TransactionSummary Hosted(string id, string role, string host) => new(id, 2, role, 1, "Prepared", true, false, 1_000, ["tree.root"]) { Host = host };
 
     private static TransactionSummary Logged(string id, int server) =>

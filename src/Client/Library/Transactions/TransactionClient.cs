@@ -570,6 +570,7 @@ internal static class TransactionListMerger
         {
             Leaderless = merged.Leaderless,
             IsCut = merged.IsCut,
+            HasAllUnfinished = merged.HasAllUnfinished,
             IsStandby = merged.IsStandby,
         };
     }

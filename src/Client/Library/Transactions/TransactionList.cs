@@ -18,4 +18,7 @@ public sealed record TransactionList(IReadOnlyList<TransactionInfo> Transactions
 
     /// <summary>Whether a server has omitted parties because of the limit.</summary>
     public bool IsCut { get; init; }
+
+    /// <summary>Whether all omitted parties are finished.</summary>
+    internal bool HasAllUnfinished { get; init; }
 }

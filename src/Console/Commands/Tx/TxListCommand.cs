@@ -58,7 +58,7 @@ internal static class TxListCommand
                 await context.Terminal.Error.WriteLineAsync("gk: " + Describe(tree));
             }
 
-            if (list.IsCut || isEnlistedCut)
+            if ((list.IsCut && (parsed.GetValue(all) || !list.HasAllUnfinished)) || isEnlistedCut)
             {
                 await context.Terminal.Error.WriteLineAsync($"gk: there are more than {parsed.GetValue(limit)} parties, and the list is incomplete: raise --limit");
             }
