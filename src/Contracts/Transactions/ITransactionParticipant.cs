@@ -41,7 +41,12 @@ public sealed record ParticipantAnswer(
     [property: Id(1)] string Reason,
     [property: Id(2)] byte[] Redo,
     [property: Id(3)] byte[] Undo,
-    [property: Id(4)] Guid Activation);
+    [property: Id(4)] Guid Activation)
+{
+    /// <summary>With No: the number of its <see cref="NoVoteCause"/>.</summary>
+    [Id(5)]
+    public int Cause { get; init; }
+}
 
 /// <summary>The transaction of a call to or from a participant's grain, and the proof that a server of the ensemble makes the call.</summary>
 /// <param name="Participant">The participant.</param>
@@ -54,4 +59,11 @@ public sealed record ParticipantCall([property: Id(0)] string Participant, [prop
     /// <summary>The epoch of the calling leader. A call of an earlier leader releases no locks that a later leader has requested.</summary>
     [Id(4)]
     public long Life { get; init; }
+
+    /// <summary>
+    /// Whether an undo only withdraws the vote, so that the transaction may be prepared again. Only grains that derive
+    /// from GrainKeeper's classes receive this.
+    /// </summary>
+    [Id(5)]
+    public bool IsWithdrawal { get; init; }
 }

@@ -107,6 +107,7 @@ internal struct TransactionAnswerSurrogate
     [Id(13)] public bool IsFinished;
     [Id(14)] public bool IsFinishing;
     [Id(15)] public string[]? Unfinished;
+    [Id(16)] public int[]? CausesOfVotes;
 }
 
 [RegisterConverter]
@@ -124,6 +125,9 @@ internal sealed class TransactionAnswerConverter : IConverter<TransactionAnswer,
         IsFinished = surrogate.IsFinished,
         IsFinishing = surrogate.IsFinishing,
         Unfinished = surrogate.Unfinished ?? [],
+        Votes = surrogate is { Votes: { } votes, CausesOfVotes: [_, ..] causes }
+            ? [.. votes.Zip(causes, (vote, cause) => vote with { Cause = (NoVoteCause)cause })]
+            : surrogate.Votes ?? [],
     };
 
     public TransactionAnswerSurrogate ConvertToSurrogate(in TransactionAnswer value) => new()
@@ -144,6 +148,7 @@ internal sealed class TransactionAnswerConverter : IConverter<TransactionAnswer,
         IsFinished = value.IsFinished,
         IsFinishing = value.IsFinishing,
         Unfinished = value.Unfinished,
+        CausesOfVotes = value.Votes is [_, ..] ? Array.ConvertAll(value.Votes, vote => (int)vote.Cause) : null,
     };
 }
 

@@ -8,7 +8,10 @@ public sealed record CommitOptions
     /// <summary>The time for which a coordinator waits for all votes before it aborts. Default 10,000.</summary>
     public int VoteTimeout { get; init; } = 10_000;
 
-    /// <summary>The time for which a resource may wait for locks before it votes No. This resolves deadlocks. 1 to <see cref="VoteTimeout"/>; default 5,000.</summary>
+    /// <summary>
+    /// The time for which a resource may wait for locks before it votes No. 1 to <see cref="VoteTimeout"/>; default
+    /// 5,000.
+    /// </summary>
     public int LockWait { get; init; } = 5_000;
 
     /// <summary>The time after <see cref="LockWait"/> for which a participant waits for its resource's answer before it votes No. Default 5,000.</summary>

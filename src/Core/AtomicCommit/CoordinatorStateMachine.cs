@@ -11,6 +11,7 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
     private readonly List<AbortVote> _noVotes = [];
     private readonly bool _mayBegin;
     private TransactionRequest? _request;
+    private LockOrder? _order;
     private VoteKind[] _votes = [];
     private bool[] _acknowledged = [];
     private string _reason = string.Empty;
@@ -79,7 +80,7 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
         };
     }
 
-    private protected abstract TransactionMessage CreateVoteRequest(ReadOnlyMemory<byte> payload);
+    private protected abstract TransactionMessage CreateVoteRequest(ReadOnlyMemory<byte> payload, LockTurn turn);
 
     /// <summary>Called when all participants have voted Yes or ReadOnly.</summary>
     private protected abstract void OnAllYes();
@@ -138,6 +139,9 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
             case TransactionMessage.Voted voted:
                 OnVoted(from, voted.Vote);
                 break;
+            case TransactionMessage.LockReport report:
+                OnLockReport(from, report.Status);
+                break;
             case TransactionMessage.Ack when from.Kind == TransactionRoleKind.Participant:
                 OnAck(from);
                 break;
@@ -155,7 +159,7 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
         }
         else if (timer == TransactionTimer.Vote && State == CoordinatorState.Preparing)
         {
-            var missing = Descriptor!.Participants.Where((_, i) => _votes[i] == 0);
+            var missing = Descriptor!.Participants.Where((_, i) => _votes[i] == 0 && _order!.TurnOf(i) is not null);
             OnVoteTimeout($"no vote within {VoteTimeout} ms from {string.Join(", ", missing.Take(8))}");
         }
         else if (timer == TransactionTimer.Inquiry && Decision is null)
@@ -187,7 +191,7 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
             // The participant does not count as having acknowledged. A new tree with the same name may have received the request in the meantime, and
             // must then receive the decision.
             AddAbortVote(TransactionRole.Of(participant), reason);
-            OnVoteTimeout($"{participant} no longer exists: {reason}");
+            OnVoteTimeout($"{participant} does not exist: {reason}");
             return;
         }
 
@@ -197,7 +201,7 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
             return;
         }
 
-        Note($"{participant} no longer exists and is not contacted again: {reason}");
+        Note($"{participant} does not exist and is not contacted again: {reason}");
         _acknowledged[index] = _hasRemovedParticipants = true;
         EndIfAcknowledged();
     }
@@ -259,11 +263,11 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
     /// <summary>Treats all participants as having acknowledged.</summary>
     private protected void AssumeAcknowledged() => Array.Fill(_acknowledged, true);
 
-    private protected void AddAbortVote(TransactionRole from, string reason)
+    private protected void AddAbortVote(TransactionRole from, string reason, NoCause cause = NoCause.Other)
     {
         if (!_noVotes.Exists(v => v.Participant == from.Participant))
         {
-            _noVotes.Add(new AbortVote(from.Participant, reason));
+            _noVotes.Add(new AbortVote(from.Participant, reason) { Cause = cause });
         }
     }
 
@@ -306,7 +310,7 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
     private void Begin(TransactionRequest request)
     {
         Initialize(request.Descriptor);
-        _request = request;
+        (_request, _order) = (request, new LockOrder(request.Descriptor, Plan));
         State = CoordinatorState.Preparing;
         RequestVotes();
         Set(TransactionTimer.Vote, VoteTimeout);
@@ -323,8 +327,61 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
         {
             if (_votes[i] == 0)
             {
-                Send(TransactionRole.Of(Descriptor!.Participants[i]), CreateVoteRequest(_request!.Payloads[i]));
+                RequestVote(i);
             }
+        }
+    }
+
+    private void RequestVote(int index)
+    {
+        var participant = TransactionRole.Of(Descriptor!.Participants[index]);
+        if (_order!.TurnOf(index) is { } turn)
+        {
+            Send(participant, CreateVoteRequest(_request!.Payloads[index], turn));
+        }
+        else if (_order.MayWithdraw(index))
+        {
+            Send(participant, new TransactionMessage.Withdraw());
+        }
+    }
+
+    private void OnLockReport(TransactionRole from, LockStatus status)
+    {
+        if (State != CoordinatorState.Preparing || Descriptor!.IndexOf(from.Participant) is not (>= 0 and var index))
+        {
+            return;
+        }
+
+        if (status != LockStatus.Busy)
+        {
+            OnLocked(index, isFinal: status == LockStatus.Final);
+            if (status == LockStatus.Final && Protocol != CommitProtocol.PaxosCommit)
+            {
+                OnVoted(from, TransactionVote.Yes);
+            }
+        }
+        else if (_order!.OnBusy(index))
+        {
+            Note($"{from} is busy: asks one participant after another");
+            for (var i = 0; i < _votes.Length; i++)
+            {
+                _votes[i] = _order.MayWithdraw(i) ? 0 : _votes[i];
+            }
+
+            RequestVotes();
+            if (_votes[0] != 0)
+            {
+                OnLocked(0, isFinal: true);
+            }
+        }
+    }
+
+    private void OnLocked(int index, bool isFinal)
+    {
+        if (_order!.OnLocked(index, isFinal) is { } next)
+        {
+            RequestVote(next);
+            RestartResendTimer();
         }
     }
 
@@ -352,13 +409,15 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
         }
         else if (vote.Kind == VoteKind.No)
         {
-            AddAbortVote(from, vote.Reason);
+            AddAbortVote(from, vote.Reason, vote.Cause);
             _votes[index] = VoteKind.No;
             OnNo(from, vote.Reason);
         }
-        else if (State == CoordinatorState.Preparing && _votes[index] == 0)
+        else if (State == CoordinatorState.Preparing && _votes[index] == 0
+            && (vote.Kind == VoteKind.ReadOnly || !_order!.MayWithdraw(index)))
         {
             _votes[index] = vote.Kind;
+            OnLocked(index, isFinal: vote.Kind == VoteKind.ReadOnly);
             if (!_votes.Contains(default))
             {
                 OnAllYes();

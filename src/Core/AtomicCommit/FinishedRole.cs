@@ -42,6 +42,15 @@ public sealed record FinishedRole(
     /// <summary>For the host: whether it has reported the decision to the audit log.</summary>
     public bool IsReported { get; init; }
 
+    /// <summary>The cause of a participant's own No.</summary>
+    internal NoCause Cause { get; init; }
+
+    /// <summary>For the host: whether the role began before <see cref="Since"/>.</summary>
+    internal bool IsOlder { get; init; }
+
+    /// <summary>See <see cref="ParticipantStateMachine.MayHaveLostRecords"/>. It is not encoded.</summary>
+    internal bool MayHaveLostRecords { get; init; }
+
     /// <summary>Reads only the deadline from the bytes of <see cref="Encode"/>.</summary>
     public static long DeadlineOf(ReadOnlySpan<byte> input) => BinaryPrimitives.ReadInt64LittleEndian(input);
 
@@ -56,7 +65,10 @@ public sealed record FinishedRole(
         var votes = new AbortVote[r.Byte("votes")];
         for (var i = 0; i < votes.Length; i++)
         {
-            votes[i] = new AbortVote(new ParticipantId(r.Text("voter", ParticipantId.MaxLength)), r.Reason());
+            votes[i] = new AbortVote(new ParticipantId(r.Text("voter", ParticipantId.MaxLength)), r.Reason())
+            {
+                Cause = (NoCause)r.Byte("cause"),
+            };
         }
 
         return new FinishedRole(protocol, decision, descriptor, deadline)
@@ -68,6 +80,8 @@ public sealed record FinishedRole(
             AwaitsForget = r.Bool("awaits Forget"),
             IsByHand = r.Bool("by hand"),
             IsReported = r.Bool("reported"),
+            IsOlder = r.Bool("older"),
+            Cause = (NoCause)r.Byte("cause"),
             Redo = r.Payload("redo"),
             Undo = r.Payload("undo"),
         };
@@ -97,6 +111,7 @@ public sealed record FinishedRole(
         {
             w.Text(vote.Participant.Name ?? string.Empty);
             w.Text(TransactionVote.Truncate(vote.Reason));
+            w.Byte((int)vote.Cause);
         }
 
         w.Text(TransactionVote.Truncate(Reason));
@@ -104,6 +119,8 @@ public sealed record FinishedRole(
         w.Bool(AwaitsForget);
         w.Bool(IsByHand);
         w.Bool(IsReported);
+        w.Bool(IsOlder);
+        w.Byte((int)Cause);
         w.Bytes(Redo.Span);
         w.Bytes(Undo.Span);
         w.Flush();

@@ -14,8 +14,10 @@ public readonly record struct ParticipantId(string Name) : IComparable<Participa
     public bool IsValid => NameValidator.IsValid(Name, MaxLength);
 
     /// <summary>Whether the participant is a user's grain, and neither a tree nor a database.</summary>
-    internal bool IsGrain => !Name.StartsWith(TreePrefix, StringComparison.Ordinal)
-        && !Name.StartsWith("postgres.", StringComparison.Ordinal);
+    internal bool IsGrain => !Name.StartsWith(TreePrefix, StringComparison.Ordinal) && !IsDatabase;
+
+    /// <summary>Whether the participant is a database of the servers.</summary>
+    internal bool IsDatabase => Name.AsSpan().StartsWith("postgres.", StringComparison.Ordinal);
 
     /// <inheritdoc/>
     public int CompareTo(ParticipantId other) => string.CompareOrdinal(Name, other.Name);

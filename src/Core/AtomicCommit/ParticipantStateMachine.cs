@@ -5,11 +5,12 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// Yes, and forces an abort record before it votes No. It forces a commit record before the resource applies the commit, and acknowledges a decision only
 /// after the resource has carried it out. Each protocol defines what a participant in doubt does.
 /// </summary>
-public abstract class ParticipantStateMachine : TransactionStateMachine
+public abstract partial class ParticipantStateMachine : TransactionStateMachine
 {
     private readonly List<TransactionRole> _waiting = [];
     private IReadOnlyList<TransactionRecord> _records;
     private string _reason = string.Empty; // The reason for this participant's own abort, kept to repeat the No vote. Empty if another role decided the abort.
+    private NoCause _cause;
     private bool _holds;
     private bool _votesNo;
     private bool _isConfirmed;
@@ -92,6 +93,7 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
         base.Recall(state);
         (Descriptor, Redo, Undo, _reason) = (state.Descriptor, state.Redo, state.Undo, state.Reason);
         IsByHand = _isConfirmed = state.IsByHand;
+        _cause = state.Cause;
         State = Decision switch
         {
             AtomicCommit.Decision.Commit => ParticipantState.Committed,
@@ -102,13 +104,20 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
 
     private protected override FinishedRole Summarize(long deadline) => new(Protocol, Decision, Descriptor, deadline)
     {
-        Reason = _reason, IsByHand = IsByHand, Redo = Redo, Undo = Undo,
+        Reason = _reason, IsByHand = IsByHand, Redo = Redo, Undo = Undo, Cause = _cause,
     };
 
     private protected override void OnStart()
     {
         foreach (var record in _records)
         {
+            if (MayHaveLostRecords && _announced && LockOrder.IsDeferral(record) && record == _records[^1])
+            {
+                // The database may have prepared again.
+                IsVoteUnknown = true;
+                continue;
+            }
+
             ReplayRecord(record);
             IsVoteUnknown = false;
             if (MayHaveLostRecords && record is TransactionRecord.Announced announced)
@@ -145,10 +154,13 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
         switch (message)
         {
             case TransactionMessage.Prepare m:
-                OnPrepare(m.Descriptor, m.Payload, m.LockWait);
+                OnPrepare(m.Descriptor, m.Payload, m.LockWait, m.Turn);
                 break;
             case TransactionMessage.CanCommit m:
-                OnPrepare(m.Descriptor, m.Payload, m.LockWait);
+                OnPrepare(m.Descriptor, m.Payload, m.LockWait, m.Turn);
+                break;
+            case TransactionMessage.Withdraw:
+                OnWithdraw();
                 break;
             case TransactionMessage.Decide m:
                 OnDecide(from, m.Decision);
@@ -173,6 +185,12 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
         }
 
         Clear(TransactionTimer.Vote);
+        if (DeferAfterConflict(answer.Vote))
+        {
+            return;
+        }
+
+        (_payload, _cause) = (default, answer.Vote.Cause);
         if (answer.Redo.Length > TransactionRequest.MaxPayload || answer.Undo.Length > TransactionRequest.MaxPayload)
         {
             AbortUnilaterally($"redo or undo take more than {TransactionRequest.MaxPayload} bytes: split the transaction", holds: true);
@@ -191,7 +209,7 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
         else
         {
             (Redo, Undo, _holds) = (answer.Redo, answer.Undo, true);
-            Force(new TransactionRecord.Prepared(Descriptor!, answer.Redo, answer.Undo));
+            OnLocked(answer);
         }
     }
 
@@ -256,6 +274,10 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
             case TransactionRecord.Prepared:
                 State = ParticipantState.Prepared;
                 OnPrepared();
+                ReportIfFinal(_turn);
+                break;
+            case TransactionRecord.Decided when _stage != TurnStage.None && LockOrder.IsDeferral(record):
+                OnDeferralLogged();
                 break;
             case TransactionRecord.Decided decided:
                 ExecuteDecision(decided.Decision);
@@ -268,7 +290,11 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
 
     private protected override void OnTimer(TransactionTimer timer)
     {
-        if (timer == TransactionTimer.Vote)
+        if (timer == TransactionTimer.Vote && _stage != TurnStage.None)
+        {
+            AbortUnilaterally($"its turn did not come within {Options.VoteTimeout} ms", _holds || _announced);
+        }
+        else if (timer == TransactionTimer.Vote)
         {
             AbortUnilaterally($"the resource did not answer within {_lockWait + Options.ResourcePatience} ms", holds: true);
         }
@@ -371,7 +397,7 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
     private protected void Ignore(TransactionMessage message) =>
         Note($"ignored as {State}: {message.DescribeForOthers()}");
 
-    private void OnPrepare(TransactionDescriptor terms, ReadOnlyMemory<byte> payload, int lockWait)
+    private void OnPrepare(TransactionDescriptor terms, ReadOnlyMemory<byte> payload, int lockWait, LockTurn turn)
     {
         switch (State)
         {
@@ -382,24 +408,21 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
                 Descriptor = terms;
                 State = ParticipantState.Preparing;
                 (_payload, _lockWait) = (payload, lockWait > 0 ? Math.Min(lockWait, Options.LockWait) : Options.LockWait);
-                if (Mark.IsEmpty)
-                {
-                    PrepareResource();
-                }
-                else
-                {
-                    Force(new TransactionRecord.Announced(terms, Mark));
-                }
-
+                (_turn, _mayWithdraw) = (turn, turn is LockTurn.Try or LockTurn.Last);
+                AnnounceAndPrepare();
+                break;
+            case ParticipantState.Preparing:
+                OnTurn(turn, payload);
                 break;
             case ParticipantState.Prepared or ParticipantState.PreCommitted when !IsVoteUnknown:
                 ResendYesVote();
+                ReportIfFinal(turn);
                 break;
             case ParticipantState.ReadOnly:
                 Send(TransactionRole.Coordinator, new TransactionMessage.Voted(TransactionVote.ReadOnly));
                 break;
             case ParticipantState.Aborted or ParticipantState.Finishing when _reason.Length > 0:
-                Send(TransactionRole.Coordinator, new TransactionMessage.Voted(TransactionVote.No(_reason)));
+                SendNo(turn);
                 break;
             default:
                 Note($"ignored as {State}: repeated request");
@@ -407,12 +430,31 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
         }
     }
 
+    private void SendNo(LockTurn turn)
+    {
+        var vote = TransactionVote.No(_reason) with { Cause = turn == LockTurn.Unordered ? NoCause.Other : _cause };
+        Send(TransactionRole.Coordinator, new TransactionMessage.Voted(vote));
+    }
+
+    private void AnnounceAndPrepare()
+    {
+        if (Mark.IsEmpty || _announced)
+        {
+            PrepareResource();
+        }
+        else
+        {
+            Force(new TransactionRecord.Announced(Descriptor!, Mark));
+        }
+    }
+
     private void PrepareResource()
     {
-        var payload = _payload;
+        var prepare = new TransactionEffect.Prepare(_payload, _lockWait, Mark) { IsTry = _turn == LockTurn.Try };
         _payload = default;
+        _triesSince = prepare.IsTry ? Now.Monotonic : null;
         Set(TransactionTimer.Vote, _lockWait + Options.ResourcePatience);
-        Emit(new TransactionEffect.Prepare(payload, _lockWait, Mark), TimelineKind.ResourceAsked, "resource executes, keeping undo and redo");
+        Emit(prepare, TimelineKind.ResourceAsked, "resource executes, keeping undo and redo");
     }
 
     private void OnDecide(TransactionRole from, Decision decision)
@@ -480,6 +522,7 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
 
     private void AdoptDecision(Decision decision)
     {
+        HasReceivedCommit = decision == AtomicCommit.Decision.Commit;
         var record = new TransactionRecord.Decided(decision, Descriptor, string.Empty);
         if (decision == AtomicCommit.Decision.Commit || ForcesAbort)
         {
@@ -500,7 +543,7 @@ public abstract class ParticipantStateMachine : TransactionStateMachine
         if (_votesNo)
         {
             _votesNo = false;
-            Send(TransactionRole.Coordinator, new TransactionMessage.Voted(TransactionVote.No(_reason)));
+            SendNo(_turn);
         }
 
         OnDecided(decision);

@@ -19,6 +19,9 @@ public abstract record TransactionMessage
     {
         /// <summary>The maximum time to wait for locks, in ms, limited by <see cref="CommitOptions.LockWait"/>; 0 for that option's value.</summary>
         public int LockWait { get; init; }
+
+        /// <summary>How the participant gets its locks.</summary>
+        internal LockTurn Turn { get; init; }
     }
 
     /// <summary>The same request in the first phase of 3PC.</summary>
@@ -28,6 +31,9 @@ public abstract record TransactionMessage
     {
         /// <summary>The same as <see cref="Prepare.LockWait"/>.</summary>
         public int LockWait { get; init; }
+
+        /// <summary>How the participant gets its locks.</summary>
+        internal LockTurn Turn { get; init; }
     }
 
     /// <summary>The vote of a participant, to the coordinator.</summary>
@@ -102,12 +108,19 @@ public abstract record TransactionMessage
     /// <param name="Promised">That ballot.</param>
     public sealed record Nack(Ballot Promised) : TransactionMessage;
 
+    /// <summary>To the coordinator: the state of a participant's locks, see <see cref="LockOrder"/>.</summary>
+    internal sealed record LockReport(LockStatus Status) : TransactionMessage;
+
+    /// <summary>To a participant: its Yes does not count, and it must release its locks until its turn.</summary>
+    internal sealed record Withdraw : TransactionMessage;
+
     /// <summary>Formats the message as one line for a timeline.</summary>
     public string Describe() => this switch
     {
         Prepare m => $"Prepare ({m.Descriptor.Participants.Count} participants, {m.Payload.Length} bytes)",
         CanCommit m => $"CanCommit ({m.Descriptor.Participants.Count} participants, {m.Payload.Length} bytes)",
         Voted m => $"Vote {m.Vote}",
+        LockReport m => m.Status.ToString(),
         Decide m => m.Decision == Decision.Commit ? "Commit" : "Rollback",
         StateReport m => $"StateReport ({(m.PreCommitted ? "pre-committed" : "prepared")}{(m.Recovered ? ", recovered" : "")})",
         Done m => $"Done ({m.Decision})",

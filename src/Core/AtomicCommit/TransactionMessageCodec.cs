@@ -36,6 +36,11 @@ public static class TransactionMessageCodec
         Nack = 20,
         PrepareWithin = 21,
         CanCommitWithin = 22,
+        PrepareInTurn = 23,
+        CanCommitInTurn = 24,
+        VotedWithCause = 25,
+        LockReport = 26,
+        Withdraw = 27,
     }
 
     /// <summary>Appends the bytes of an envelope.</summary>
@@ -54,14 +59,22 @@ public static class TransactionMessageCodec
         switch (envelope.Message)
         {
             case TransactionMessage.Prepare m:
-                Question(ref w, m.Descriptor, m.Payload, m.LockWait);
+                Question(ref w, m.Descriptor, m.Payload, m.LockWait, m.Turn);
                 break;
             case TransactionMessage.CanCommit m:
-                Question(ref w, m.Descriptor, m.Payload, m.LockWait);
+                Question(ref w, m.Descriptor, m.Payload, m.LockWait, m.Turn);
                 break;
             case TransactionMessage.Voted m:
                 w.Byte((int)m.Vote.Kind);
                 w.Text(m.Vote.Reason);
+                if (m.Vote.Cause != NoCause.Other)
+                {
+                    w.Byte((int)m.Vote.Cause);
+                }
+
+                break;
+            case TransactionMessage.LockReport m:
+                w.Byte((int)m.Status);
                 break;
             case TransactionMessage.Decide m:
                 w.Byte((int)m.Decision);
@@ -127,6 +140,21 @@ public static class TransactionMessageCodec
             Tag.CanCommit => new TransactionMessage.CanCommit(r.Descriptor(), r.Payload("payload")),
             Tag.PrepareWithin => new TransactionMessage.Prepare(r.Descriptor(), r.Payload("payload")) { LockWait = LockWait(ref r) },
             Tag.CanCommitWithin => new TransactionMessage.CanCommit(r.Descriptor(), r.Payload("payload")) { LockWait = LockWait(ref r) },
+            Tag.PrepareInTurn => new TransactionMessage.Prepare(r.Descriptor(), r.Payload("payload"))
+            {
+                Turn = (LockTurn)Choice(ref r, "turn", (int)LockTurn.InOrder),
+                LockWait = r.Bool("has a lock wait") ? LockWait(ref r) : 0,
+            },
+            Tag.CanCommitInTurn => new TransactionMessage.CanCommit(r.Descriptor(), r.Payload("payload"))
+            {
+                Turn = (LockTurn)Choice(ref r, "turn", (int)LockTurn.InOrder),
+                LockWait = r.Bool("has a lock wait") ? LockWait(ref r) : 0,
+            },
+            Tag.VotedWithCause => new TransactionMessage.Voted(
+                r.Vote() with { Cause = (NoCause)Choice(ref r, "cause", (int)NoCause.Conflict) }),
+            Tag.LockReport => new TransactionMessage.LockReport(
+                (LockStatus)Choice(ref r, "status", (int)LockStatus.Final)),
+            Tag.Withdraw => new TransactionMessage.Withdraw(),
             Tag.Voted => new TransactionMessage.Voted(r.Vote()),
             Tag.PreCommit => new TransactionMessage.PreCommit(),
             Tag.PreCommitAck => new TransactionMessage.PreCommitAck(),
@@ -151,21 +179,36 @@ public static class TransactionMessageCodec
         return new TransactionEnvelope(id, from, to, message);
     }
 
-    private static void Question(ref FixedWidthWriter w, TransactionDescriptor terms, ReadOnlyMemory<byte> payload, int lockWait)
+    private static void Question(
+        ref FixedWidthWriter w, TransactionDescriptor terms, ReadOnlyMemory<byte> payload, int lockWait, LockTurn turn)
     {
         w.Descriptor(terms);
         w.Bytes(payload.Span);
+        if (turn != LockTurn.Unordered)
+        {
+            w.Byte((int)turn);
+            w.Bool(lockWait > 0);
+        }
+
         if (lockWait > 0)
         {
             w.Int(lockWait);
         }
     }
 
+    private static int Choice(ref FixedWidthReader r, string field, int last) =>
+        r.Byte(field) is >= 1 and var value && value <= last ? value : throw r.CreateError(field, $"not 1 to {last}");
+
     private static int LockWait(ref FixedWidthReader r) =>
         r.Int("lock wait") is var wait and >= 1 and <= TransactionRequest.MaxTimeout ? wait : throw r.CreateError("lock wait", $"it must be 1 to {TransactionRequest.MaxTimeout} ms");
 
     private static Tag TagOf(TransactionMessage message) => message switch
     {
+        TransactionMessage.Prepare { Turn: not LockTurn.Unordered } => Tag.PrepareInTurn,
+        TransactionMessage.CanCommit { Turn: not LockTurn.Unordered } => Tag.CanCommitInTurn,
+        TransactionMessage.Voted { Vote.Cause: not NoCause.Other } => Tag.VotedWithCause,
+        TransactionMessage.LockReport => Tag.LockReport,
+        TransactionMessage.Withdraw => Tag.Withdraw,
         TransactionMessage.Prepare { LockWait: > 0 } => Tag.PrepareWithin,
         TransactionMessage.CanCommit { LockWait: > 0 } => Tag.CanCommitWithin,
         TransactionMessage.Prepare => Tag.Prepare,

@@ -57,6 +57,7 @@ public abstract record TransactionRecord
     public string Describe() => this switch
     {
         Prepared r => $"prepared (redo {r.Redo.Length} bytes, undo {r.Undo.Length} bytes)",
+        Decided { Reason: LockOrder.Deferred } => "deferred",
         Decided r => (r.Decision == Decision.Commit ? "commit" : $"abort{(r.Reason.Length > 0 ? $" ({r.Reason})" : "")}") + (r.ByHand ? " (by hand)" : ""),
         Announced r => $"announced (mark {r.Mark.Length} bytes)",
         Promised r => $"promised {r.Ballot}",
@@ -66,7 +67,8 @@ public abstract record TransactionRecord
     };
 
     /// <summary>The same without the reason of an abort, which contains names of nodes, keys and values.</summary>
-    internal string DescribeForOthers() => (this is Decided r ? r with { Reason = string.Empty } : this).Describe();
+    internal string DescribeForOthers() =>
+        (this is Decided { Reason: not LockOrder.Deferred } r ? r with { Reason = string.Empty } : this).Describe();
 }
 
 /// <summary>A record with its owner, so that several roles can share a log.</summary>

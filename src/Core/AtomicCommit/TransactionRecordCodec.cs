@@ -102,8 +102,10 @@ public static class TransactionRecordCodec
                 return true;
             case Tag.Decided or Tag.DecidedByHand:
                 r.Decision();
-                r.Reason();
-                return r.Bool("terms") && owner.Kind == TransactionRoleKind.Coordinator;
+
+                // After a loss of records, a database with a deferral is in doubt.
+                var isDeferred = r.Reason() == LockOrder.Deferred && owner.Participant.IsDatabase;
+                return r.Bool("terms") && (isDeferred || owner.Kind == TransactionRoleKind.Coordinator);
             case Tag.End:
                 return false;
             default:

@@ -63,7 +63,11 @@ public sealed class TransactionRequest
 /// <summary>A No vote and its reason.</summary>
 /// <param name="Participant">The participant.</param>
 /// <param name="Reason">The reason.</param>
-public readonly record struct AbortVote(ParticipantId Participant, string Reason);
+public readonly record struct AbortVote(ParticipantId Participant, string Reason)
+{
+    /// <summary>The kind of reason.</summary>
+    internal NoCause Cause { get; init; }
+}
 
 /// <summary>The outcome of a transaction, as reported to the caller.</summary>
 public abstract record SubmissionOutcome

@@ -44,8 +44,8 @@ public static class TransactionRoleInfo
     /// <summary>Whether a message creates its receiving role if that role does not exist yet.</summary>
     public static bool IsCreatedBy(TransactionRoleKind kind, TransactionMessage message) => kind switch
     {
-        TransactionRoleKind.Coordinator => message is not TransactionMessage.Ack,
-        TransactionRoleKind.Participant => true,
+        TransactionRoleKind.Coordinator => message is not (TransactionMessage.Ack or TransactionMessage.LockReport),
+        TransactionRoleKind.Participant => message is not TransactionMessage.Withdraw,
         TransactionRoleKind.Acceptor => message is TransactionMessage.Phase1A or TransactionMessage.Phase2A or TransactionMessage.Done,
         TransactionRoleKind.Leader => message is TransactionMessage.Inquiry or TransactionMessage.Done,
         _ => false,

@@ -14,6 +14,9 @@ public abstract class TransactionStateMachine
 {
     private const int MaxDeferred = 256;
 
+    /// <summary>Takes the place of the forced record during <see cref="Erase"/>.</summary>
+    private static readonly TransactionRecord Erasure = new TransactionRecord.End();
+
     private readonly long[] _timers = new long[(int)TransactionTimer.Forget + 1];
     private readonly Queue<TransactionInput> _deferred = new();
     private TransactionRecord? _forcing;
@@ -53,6 +56,9 @@ public abstract class TransactionStateMachine
     private protected CommitOptions Options { get; }
 
     private protected Now Now { get; private set; }
+
+    /// <summary>The plan of the last submission.</summary>
+    private protected LockPlan Plan { get; private set; }
 
     /// <summary>Handles one input and appends the effects, in the order in which they must be carried out.</summary>
     /// <param name="input">The input.</param>
@@ -152,6 +158,18 @@ public abstract class TransactionStateMachine
         Trace(new TimelineEntry(Now.Wall, Self, TimelineKind.Forced, Record: record));
     }
 
+    /// <summary>Emits <see cref="TransactionEffect.Erase"/>. Other inputs wait for <see cref="OnErased"/>.</summary>
+    private protected void Erase(ReadOnlyMemory<byte>? undo)
+    {
+        _forcing = Erasure;
+        var note = undo is null ? "removes its record" : "withdraws its vote, and removes its records";
+        Emit(new TransactionEffect.Erase(undo, ++_token), TimelineKind.Noted, note);
+    }
+
+    private protected virtual void OnErased()
+    {
+    }
+
     private protected void Append(TransactionRecord record)
     {
         _effects.Add(new TransactionEffect.AppendLog(new KeyedTransactionRecord(Id, Self, record)));
@@ -209,6 +227,7 @@ public abstract class TransactionStateMachine
                 break;
             case TransactionInput.Submit submit:
                 Trace(new TimelineEntry(Now.Wall, Self, TimelineKind.Submitted, Note: $"submitted, {submit.Request.Descriptor.Protocol}"));
+                Plan = submit.Plan;
                 OnSubmit(submit.Request);
                 break;
             case TransactionInput.MessageReceived received:
@@ -248,6 +267,12 @@ public abstract class TransactionStateMachine
         if (_forcing is { } record && token == _token)
         {
             _forcing = null;
+            if (ReferenceEquals(record, Erasure))
+            {
+                OnErased();
+                return;
+            }
+
             Trace(new TimelineEntry(Now.Wall, Self, TimelineKind.Logged, Record: record));
             OnLogged(record);
         }
@@ -258,8 +283,9 @@ public abstract class TransactionStateMachine
         if (_forcing is { } record && token == _token)
         {
             OnLogUnknown();
-            var reason =
-                $"it is unknown whether '{record.DescribeForOthers()}' is in the log: the log must be read again";
+            var reason = ReferenceEquals(record, Erasure)
+                ? "it is unknown whether its locks and records are removed: the log must be read again"
+                : $"it is unknown whether '{record.DescribeForOthers()}' is in the log: the log must be read again";
             Emit(new TransactionEffect.Restart(reason), TimelineKind.Noted, reason);
             _isStopped = true;
         }
@@ -298,7 +324,11 @@ public abstract record TransactionInput
 
     /// <summary>To a coordinator: runs a transaction and reports the outcome. It may be repeated; the transaction runs once.</summary>
     /// <param name="Request">The transaction.</param>
-    public sealed record Submit(TransactionRequest Request) : TransactionInput;
+    public sealed record Submit(TransactionRequest Request) : TransactionInput
+    {
+        /// <summary>How the coordinator begins to ask for votes.</summary>
+        internal LockPlan Plan { get; init; }
+    }
 
     /// <summary>A message for this role has arrived.</summary>
     /// <param name="From">The sender.</param>
@@ -379,7 +409,20 @@ public abstract record TransactionEffect : Effect
     /// <param name="Payload">The operations.</param>
     /// <param name="LockWait">The maximum time to wait for locks, in ms. After that the resource votes No.</param>
     /// <param name="Mark">The mark in the log by which the resource must find the transaction again; empty if the log has none.</param>
-    public sealed record Prepare(ReadOnlyMemory<byte> Payload, int LockWait, ReadOnlyMemory<byte> Mark = default) : TransactionEffect;
+    public sealed record Prepare(ReadOnlyMemory<byte> Payload, int LockWait, ReadOnlyMemory<byte> Mark = default)
+        : TransactionEffect
+    {
+        /// <summary>Whether the resource must report a conflict instead of waiting for an undecided holder.</summary>
+        internal bool IsTry { get; init; }
+    }
+
+    /// <summary>Removes the records of a role that continues. The host answers as for <see cref="ForceLog"/>.</summary>
+    /// <param name="Before">
+    /// If not null, the resource first undoes its vote with this data. A failed call must not be repeated, because it
+    /// could still arrive after the next vote.
+    /// </param>
+    /// <param name="Token">The token for the answer.</param>
+    internal sealed record Erase(ReadOnlyMemory<byte>? Before, long Token) : TransactionEffect;
 
     /// <summary>
     /// To the resource: make the changes visible and release the locks. The answer is <see cref="TransactionInput.ResourceFinished"/>. It must be
@@ -448,7 +491,8 @@ public static class TransactionStateMachineFactory
     public static TransactionStateMachine Restore(TransactionRoleKey key, FinishedRole state, CommitOptions options)
     {
         // A leader that knows the decision starts no ballot, so its incarnation does not matter.
-        var machine = Create(key, state.Protocol, options, [], mayBegin: false, static () => 1);
+        var machine = Create(
+            key, state.Protocol, options, [], mayBegin: false, static () => 1, mayHaveLost: state.MayHaveLostRecords);
         machine.Recall(state);
         return machine;
     }

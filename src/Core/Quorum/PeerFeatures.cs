@@ -27,8 +27,11 @@ public enum PeerFeature
     /// <summary>Since 0.6.0: stores and exchanges the last recovery or restore.</summary>
     Losses = 32,
 
+    /// <summary>Since 0.7.0: its participants report conflicts and withdraw votes, which prevents deadlocks.</summary>
+    LockOrder = 64,
+
     /// <summary>The features of this version.</summary>
-    All = Extensions | LoggedAttaches | PackedRoles | Inspection | GrainWatermarks | Losses,
+    All = Extensions | LoggedAttaches | PackedRoles | Inspection | GrainWatermarks | Losses | LockOrder,
 }
 
 /// <summary>The other servers' features at one moment, and which servers prevent the use of each. Immutable.</summary>
@@ -75,7 +78,7 @@ public sealed class PeerFeatures
         PeerFeature.PackedRoles => peer.HasTrees,
 
         // Only these servers are asked.
-        PeerFeature.Inspection => peer is { HasTrees: true, IsUp: true },
+        PeerFeature.Inspection or PeerFeature.LockOrder => peer is { HasTrees: true, IsUp: true },
 
         // A server that is down runs grains when it returns.
         PeerFeature.GrainWatermarks => peer.HasTrees,

@@ -34,6 +34,12 @@ internal sealed class IncarnationEnvironment(TransactionHost host, ITransactionR
     /// <inheritdoc/>
     public long Time => host.Time;
 
+    /// <inheritdoc/>
+    public bool OrdersLocks => Context.OrdersLocks?.Invoke() != false;
+
+    /// <inheritdoc/>
+    public bool IsPaired => Context.NeedsTwoPhase?.Invoke() == true;
+
     private TransactionHostContext Context => host.Context;
 
     private ILogger Logger => host.Context.Logger;
@@ -187,8 +193,8 @@ internal sealed class IncarnationEnvironment(TransactionHost host, ITransactionR
         }
 
         Logger.LogWarning(
-            "Transaction {Id} is decided {Decision}, but {Participant} was deleted with all that it had prepared: "
-                + "{Reason}. {Role} no longer sends it the decision",
+            "Transaction {Id} is decided {Decision}, but {Participant} does not exist: {Reason}. Anything that it "
+                + "had prepared is lost, and {Role} no longer sends it the decision",
             role.Key.Id,
             decision,
             participant,
@@ -320,8 +326,9 @@ internal sealed class IncarnationEnvironment(TransactionHost host, ITransactionR
         {
             if (FindResource(role) is { } resource)
             {
-                await (decision == Decision.Commit
-                    ? resource.ApplyAsync(id, number, data)
+                await (decision == Decision.Commit ? resource.ApplyAsync(id, number, data)
+                    : role.Machine is ParticipantStateMachine { IsWithdrawing: true } voter
+                        ? resource.WithdrawAsync(id, number, voter.Redo, data)
                     : resource.UndoAsync(id, number, data));
                 return true;
             }

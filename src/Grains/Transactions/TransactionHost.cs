@@ -163,8 +163,11 @@ internal sealed class TransactionHost : IAsyncDisposable
             [.. r.Descriptor?.Participants.Select(p => p.Name) ?? []])
         {
             Host = Context.CoordinatorTree ?? string.Empty,
-            Decision = (int)(r.Machine?.Decision ?? 0),
+            Decision = r.Machine is ParticipantStateMachine { MayHaveVotedAgain: true }
+                ? 0
+                : (int)(r.Machine?.Decision ?? 0),
             ByHand = r.Machine is ParticipantStateMachine { IsByHand: true },
+            IsOlder = r.IsOlder,
         })
         .ToArray());
 
@@ -295,6 +298,9 @@ internal sealed record TransactionHostContext(
 
     /// <summary>Whether new transactions must use two-phase commit. A standby ensemble copies trees, not acceptors, and only two-phase commit writes the outcome to a tree before it informs the caller.</summary>
     public Func<bool>? NeedsTwoPhase { get; init; }
+
+    /// <summary>See <see cref="IRoleEnvironment.OrdersLocks"/>.</summary>
+    public Func<bool>? OrdersLocks { get; init; }
 
     /// <summary>Returns the number of roles of this server's acceptor.</summary>
     public Func<int>? CountAcceptorRoles { get; init; }

@@ -37,7 +37,7 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     private TransactionHost? _acceptor;
     private AcceptorLog? _acceptorLog;
     private bool _stopped;
-    private volatile bool _allowsWatermarks;
+    private volatile PeerFeatures? _features;
     private long _featuresDue;
 
     public TransactionHosts(
@@ -83,17 +83,19 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
             || _trees.Capacity.Transactions.IsFull(TransactionStage.Begin));
 
     /// <summary>Whether all servers have <see cref="PeerFeature.GrainWatermarks"/>. Thread-safe.</summary>
-    public bool AllowsWatermarks
+    public bool AllowsWatermarks => Features.Allows(PeerFeature.GrainWatermarks);
+
+    private PeerFeatures Features
     {
         get
         {
             if (Environment.TickCount64 is var now && now >= Volatile.Read(ref _featuresDue))
             {
-                _allowsWatermarks = _liveness.Features.Allows(PeerFeature.GrainWatermarks);
+                _features = _liveness.Features;
                 Volatile.Write(ref _featuresDue, now + FeaturesInterval);
             }
 
-            return _allowsWatermarks;
+            return _features!;
         }
     }
 
@@ -288,6 +290,7 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         HasWitness = HasWitness,
         FindAcceptorShortage = FindAcceptorShortage,
         CountAcceptorRoles = () => _acceptor?.RoleCount ?? 0,
+        OrdersLocks = () => Features.Allows(PeerFeature.LockOrder),
         NeedsTwoPhase = () => _trees.Standby.IsPaired,
         CrashesBefore = (machine, effect) => CrashesBefore?.Invoke(machine, effect) == true,
         StopsRoleBefore = (machine, effect) => StopsRoleBefore?.Invoke(machine, effect) == true,
@@ -295,6 +298,6 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
 
     // A participant whose kind is unknown on this server does not count as deleted, because other servers may know the kind.
     private async Task<string?> WhyGoneAsync(ParticipantId participant) => ParticipantRegistry.LogTreeOf(participant) is { } tree && await Existence.IsDeletedAsync(tree)
-        ? $"tree {tree}, which keeps its records, does not exist"
+        ? $"tree {tree}, which keeps its records, is not in 'gk trees list'"
         : null;
 }

@@ -234,7 +234,12 @@ internal static class TransactionAnswerFactory
     public static TransactionAnswer Of(TransactionId id, SubmissionOutcome outcome) => outcome switch
     {
         SubmissionOutcome.Committed => TransactionAnswer.Of(TransactionStatus.Committed, id.ToString()),
-        SubmissionOutcome.Aborted a => new TransactionAnswer(TransactionStatus.Aborted, id.ToString(), a.Reason, [.. a.Votes.Select(v => new TransactionNo(v.Participant.Name, v.Reason))], 0),
+        SubmissionOutcome.Aborted a => new TransactionAnswer(
+            TransactionStatus.Aborted,
+            id.ToString(),
+            a.Reason,
+            [.. a.Votes.Select(v => new TransactionNo(v.Participant.Name, v.Reason) { Cause = (NoVoteCause)v.Cause })],
+            0),
         SubmissionOutcome.InDoubt d => TransactionAnswer.Of(TransactionStatus.InDoubt, id.ToString(), d.Reason),
         _ => throw new InvariantViolationException($"unknown outcome {outcome.GetType().Name}"),
     };

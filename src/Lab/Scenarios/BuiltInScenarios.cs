@@ -10,7 +10,7 @@ public static class BuiltInScenarios
     private static readonly string[] Order =
     [
         "three-outcomes", "cap-minority", "base-degraded",
-        "2pc-commit", "2pc-abort", "2pc-conservative", "2pc-blocking", "2pc-inconsistent",
+        "2pc-commit", "2pc-abort", "2pc-conservative", "2pc-blocking", "2pc-inconsistent", "2pc-deadlock",
         "3pc-commit", "3pc-crash", "3pc-partition",
         "paxos-commit", "paxos-crash", "paxos-partition",
         "zab-write", "five-servers", "leader-crash",

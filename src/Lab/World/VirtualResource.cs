@@ -47,7 +47,7 @@ public class VirtualResource(EventLoop loop, SimRandom random)
             }
             else if (loop.Now >= deadline)
             {
-                Answer(TransactionVote.No($"locked by {NameOf(Holder.Value)}"));
+                Answer(TransactionVote.Conflict($"locked by {NameOf(Holder.Value)}"));
             }
             else
             {

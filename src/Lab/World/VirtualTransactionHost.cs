@@ -48,7 +48,8 @@ public abstract class VirtualTransactionHost(string name, EventLoop loop, SimRan
         if (Running)
         {
             var mayBegin = _ids!.MayBegin(id) && _begun.Add(id);
-            Step(Machine(new TransactionRoleKey(id, TransactionRole.Coordinator), mayBegin), new TransactionInput.Submit(request));
+            var submit = new TransactionInput.Submit(request) { Plan = LockPlan.Optimistic };
+            Step(Machine(new TransactionRoleKey(id, TransactionRole.Coordinator), mayBegin), submit);
         }
     }
 
@@ -194,6 +195,16 @@ public abstract class VirtualTransactionHost(string name, EventLoop loop, SimRan
         }
     }
 
+    private void Erase(TransactionStateMachine machine, long token)
+    {
+        var key = new TransactionRoleKey(machine.Id, machine.Self);
+        if (_machines.GetValueOrDefault(key) == machine)
+        {
+            Forget(key);
+            Step(machine, new TransactionInput.Logged(token));
+        }
+    }
+
     private void CarryOut(TransactionStateMachine machine, TransactionEffect effect)
     {
         switch (effect)
@@ -208,7 +219,14 @@ public abstract class VirtualTransactionHost(string name, EventLoop loop, SimRan
                 Write(entry, null);
                 break;
             case TransactionEffect.Prepare prepare:
-                resource.Prepare(machine.Id, GetPlannedVote(machine), prepare.LockWait, vote => Step(machine, new TransactionInput.ResourcePrepared(vote, prepare.Payload, prepare.Payload)));
+                resource.Prepare(machine.Id, GetPlannedVote(machine), prepare.IsTry ? 0 : prepare.LockWait, vote =>
+                    Step(machine, new TransactionInput.ResourcePrepared(vote, prepare.Payload, prepare.Payload)));
+                break;
+            case TransactionEffect.Erase { Before: null } erase:
+                loop.After(EventLoop.Millisecond, () => Erase(machine, erase.Token));
+                break;
+            case TransactionEffect.Erase erase:
+                resource.Finish(machine.Id, apply: false, () => Erase(machine, erase.Token));
                 break;
             case TransactionEffect.Apply or TransactionEffect.Undo:
                 resource.Finish(machine.Id, effect is TransactionEffect.Apply, () => Step(machine, new TransactionInput.ResourceFinished()));

@@ -181,9 +181,11 @@ public static class TransactionCallCodec
     {
         writer.Text(no.Participant);
         writer.Text(no.Reason);
+        writer.Int((int)no.Cause);
     }
 
-    private static TransactionNo ReadNo(ref CallReader reader) => new(reader.Text(), reader.Text());
+    private static TransactionNo ReadNo(ref CallReader reader) =>
+        new(reader.Text(), reader.Text()) { Cause = (NoVoteCause)reader.Int() };
 
     private static void Write(CallWriter writer, TreeStanding standing)
     {

@@ -3,6 +3,7 @@ using System.Diagnostics.CodeAnalysis;
 using System.Reflection;
 using System.Text.Json;
 using System.Text.Json.Serialization;
+using GrainKeeper.Contracts.Values;
 
 namespace GrainKeeper.Contracts.Transactions;
 
@@ -37,6 +38,8 @@ internal sealed record OperationFormat(string Kind, Type Type)
         UnmappedMemberHandling = JsonUnmappedMemberHandling.Disallow,
     };
 
+    private static Func<Type, ValueShape>? _sentFields;
+
     /// <summary>Whether a name is valid for a kind of grains.</summary>
     public static bool IsKind(string name) => name is { Length: >= 1 and <= 30 } and not ("tree" or "postgres")
         && name.All(c => char.IsAsciiLetterOrDigit(c) || c == '-');
@@ -68,13 +71,17 @@ internal sealed record OperationFormat(string Kind, Type Type)
     public byte[] Encode(object operation)
     {
         var sent = JsonSerializer.SerializeToUtf8Bytes(operation, Type, Json);
-        var received = JsonSerializer.SerializeToUtf8Bytes(Decode(sent), Type, Json);
-        return sent.AsSpan().SequenceEqual(received)
-            || JsonElement.DeepEquals(JsonElement.Parse(sent), JsonElement.Parse(received))
+        var received = Decode(sent);
+
+        // Getters may have filled caches of the original, so they run on the copy too.
+        JsonSerializer.Serialize(Stream.Null, received, Type, Json);
+        _sentFields ??= ValueShape.ByFields(field => (ValueShape.PropertyOf(field) ?? (MemberInfo)field)
+            .GetCustomAttribute<JsonIgnoreAttribute>()?.Condition != JsonIgnoreCondition.Always);
+        return ValueComparison.FindLoss(operation, received, _sentFields) is not { } loss
             ? sent
             : throw new ArgumentException(
-                $"{operation.GetType().Name} loses values in JSON: give each member a public setter, or a parameter "
-                    + "of the constructor",
+                $"{operation.GetType().Name} loses values in JSON: {loss}. Give each member a public setter, a "
+                    + "parameter of the constructor or [JsonIgnore], and list subclasses with [JsonDerivedType]",
                 nameof(operation));
     }
 

@@ -13,7 +13,8 @@ internal static class TransactionKeys
 
     private static readonly NumberKey LockWait = KeyFactories.Commit.Number(
         "transactions.lockWait", "ms", nameof(CommitOptions.LockWait),
-        "participant's wait for locks before it votes No, which resolves deadlocks. At most `transactions.voteTimeout`", (o, v) => o with { LockWait = (int)v });
+        "participant's wait for locks before it votes No. At most `transactions.voteTimeout`",
+        (o, v) => o with { LockWait = (int)v });
 
     private static readonly NumberKey ResendInterval = KeyFactories.Commit.Number(
         "transactions.resendInterval", "ms", nameof(CommitOptions.ResendInterval), "first interval for resending an unanswered message; doubles each time",

@@ -1,4 +1,5 @@
 using System.Net.Sockets;
+using GrainKeeper.Core.AtomicCommit;
 using Npgsql;
 
 namespace GrainKeeper.Silo.Postgres;
@@ -29,6 +30,16 @@ internal static class PostgresErrors
 
     /// <summary>Whether there is no prepared transaction with this id.</summary>
     public static bool IsMissing(PostgresException e) => e.SqlState == PostgresErrorCodes.UndefinedObject;
+
+    /// <summary>Returns the No vote for an error. Constraints and <c>RAISE</c> are the user's rules.</summary>
+    public static TransactionVote VoteOf(Exception error, string prefix = "") =>
+        (error as PostgresException)?.SqlState switch
+        {
+            PostgresErrorCodes.LockNotAvailable or PostgresErrorCodes.DeadlockDetected
+                or PostgresErrorCodes.SerializationFailure => TransactionVote.Conflict(prefix + Describe(error)),
+            ['2', '3', ..] or PostgresErrorCodes.RaiseException => TransactionVote.Refusal(prefix + Describe(error)),
+            _ => TransactionVote.No(prefix + Describe(error)),
+        };
 
     /// <summary>Returns the reason in one line.</summary>
     public static string Describe(Exception error) => error switch

@@ -20,6 +20,9 @@ namespace GrainKeeper.Silo.Postgres;
 /// </summary>
 internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
 {
+    /// <summary>The lock timeout of a try in ms. It outlasts most commits that are already decided.</summary>
+    private const int TryWait = 20;
+
     private readonly ConcurrentDictionary<string, PostgresPrepareAttempt> _attempts = new(StringComparer.Ordinal);
     private readonly SemaphoreSlim _preparing;
     private readonly SemaphoreSlim _finishing = new(PostgresDataSourceFactory.Finishing);
@@ -120,6 +123,10 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
             return No(e.Message);
         }
 
+        // A try has the usual time for the claim and the statements.
+        var isTry = lockWait == 0;
+        lockWait = isTry ? _limits.LockWait : lockWait;
+
         // Registered before anything is sent, so that a rollback can end the attempt first.
         using var attempt = new PostgresPrepareAttempt(TimeSpan.FromMilliseconds((long)lockWait + ResourceTimeout), leadership.Ended);
         if (!_attempts.TryAdd(own.Gid, attempt))
@@ -129,11 +136,11 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
 
         try
         {
-            return await Task.Run(() => PrepareAsync(leadership, own, statements, lockWait, attempt.Token));
+            return await Task.Run(() => PrepareAsync(leadership, own, statements, lockWait, isTry, attempt.Token));
         }
         catch (Exception e)
         {
-            return No(PostgresErrors.Describe(e));
+            return new(PostgresErrors.VoteOf(e), default, default);
         }
         finally
         {
@@ -221,7 +228,13 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
 
     private static TransactionInput.ResourcePrepared No(string reason) => new(TransactionVote.No(reason), default, default);
 
-    private async Task<TransactionInput.ResourcePrepared> PrepareAsync(PostgresLeadership leadership, PreparedTransactionId mark, SqlOperations statements, int lockWait, CancellationToken token)
+    private async Task<TransactionInput.ResourcePrepared> PrepareAsync(
+        PostgresLeadership leadership,
+        PreparedTransactionId mark,
+        SqlOperations statements,
+        int lockWait,
+        bool isTry,
+        CancellationToken token)
     {
         var until = Environment.TickCount64 + lockWait;
         try
@@ -233,15 +246,19 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
             return No(leadership.Problem ?? "the database has not been claimed yet");
         }
 
-        if (!await _preparing.WaitAsync(Left(until), token))
+        // The places may belong to transactions that wait for locks, so a try must not wait long for one either.
+        if (!await _preparing.WaitAsync(isTry ? TryWait : Left(until), token))
         {
-            return No($"{Options.MaxPreparing} transactions are being prepared, and none ended within LockWait: increase MaxPreparing");
+            var vote = TransactionVote.Conflict($"{Options.MaxPreparing} transactions are being prepared, and none "
+                + "ended within LockWait: increase MaxPreparing");
+            return new(vote, default, default);
         }
 
         try
         {
             await AtAsync(PostgresStep.Connect, mark.Id);
-            await using var connection = await _connections.OpenAsync(Left(until), lockWait + ResourceTimeout, token);
+            await using var connection = await _connections.OpenAsync(
+                isTry ? TryWait : Left(until), lockWait + ResourceTimeout, token);
             var mayBeOpen = true;
             try
             {
@@ -269,10 +286,10 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
         }
 
         await AtAsync(PostgresStep.Execute, mark.Id);
-        var (xid, problem) = await PostgresStatementExecutor.RunAsync(connection, statements, token);
+        var (xid, vote) = await PostgresStatementExecutor.RunAsync(connection, statements, token);
         if (xid is null)
         {
-            return (No(problem!), true);
+            return (new(vote, default, default), true);
         }
 
         await AtAsync(PostgresStep.Prepare, mark.Id);

@@ -1,3 +1,4 @@
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Sql;
 using Npgsql;
 using NpgsqlTypes;
@@ -11,8 +12,9 @@ internal static class PostgresStatementExecutor
     private const string Number = "SELECT pg_current_xact_id()::text AS " + NumberColumn;
 
     /// <summary>Starts a transaction and runs the statements, in a single round trip.</summary>
-    /// <returns>The transaction's number, or the reason for a No vote.</returns>
-    public static async Task<(string? Xid, string? Problem)> RunAsync(NpgsqlConnection connection, SqlOperations operations, CancellationToken token)
+    /// <returns>The transaction's number, or a No vote.</returns>
+    public static async Task<(string? Xid, TransactionVote Vote)> RunAsync(
+        NpgsqlConnection connection, SqlOperations operations, CancellationToken token)
     {
         await using var batch = new NpgsqlBatch(connection);
         batch.BatchCommands.Add(new NpgsqlBatchCommand($"BEGIN ISOLATION LEVEL {LevelOf(operations.Isolation)}"));
@@ -39,7 +41,7 @@ internal static class PostgresStatementExecutor
         }
         catch (PostgresException e) when (e.BatchCommand is NpgsqlBatchCommand failed && batch.BatchCommands.IndexOf(failed) - first is >= 0 and var index && index < operations.Statements.Count)
         {
-            return (null, $"statement {index + 1}: {PostgresErrors.Describe(e)}");
+            return (null, PostgresErrors.VoteOf(e, $"statement {index + 1}: "));
         }
 
         for (var i = 0; i < operations.Statements.Count; i++)
@@ -47,13 +49,15 @@ internal static class PostgresStatementExecutor
             var rows = (long)batch.BatchCommands[first + i].Rows;
             if (operations.Statements[i].Rows is { } expected && rows != expected)
             {
-                return (null, $"statement {i + 1} affected {rows} rows, {expected} were expected");
+                var reason = $"statement {i + 1} affected {rows} rows, {expected} were expected";
+                return (null, TransactionVote.Refusal(reason));
             }
         }
 
         return before is not null && before == after
-            ? (before, null)
-            : (null, "a statement has ended the transaction: changes that it committed remain committed");
+            ? (before, TransactionVote.Yes)
+            : (null, TransactionVote.No(
+                "a statement has ended the transaction: changes that it committed remain committed"));
     }
 
     private static NpgsqlBatchCommand Command(SqlStatement statement)

@@ -63,7 +63,10 @@ public sealed class DeletedTreeTests
         await Eventually.Is(() => IsOverAsync(bank, id.Transaction!), () => bank.Cluster.Describe(), Ensemble.TimeoutMilliseconds);
         var host = bank.HostOf(await bank.Cluster.WaitForLeaderAsync(), TreeName.Root);
         var lines = (await host.ShowAsync(TransactionId.Parse(id.Transaction!))).Where(l => l.Party == "coordinator").Select(l => l.What).ToList();
-        Assert.Contains("tree.right no longer exists and is not contacted again: tree right, which keeps its records, does not exist", lines);
+        Assert.Contains(
+            "tree.right does not exist and is not contacted again: tree right, which keeps its records, is not in "
+                + "'gk trees list'",
+            lines);
         Assert.Contains("done: all that still exist have acknowledged", lines);
         Assert.Contains(
             bank.Cluster.Running, s => s.Log.ToString()!.Contains($"Transaction {id.Transaction} is decided Commit, but tree.right was deleted", StringComparison.Ordinal));

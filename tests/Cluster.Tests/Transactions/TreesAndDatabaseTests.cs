@@ -45,6 +45,21 @@ public sealed class TreesAndDatabaseTests : IAsyncLifetime
         }
     }
 
+    [Fact]
+    public async Task Concurrent_transactions_on_the_same_row_and_nodes_all_commit()
+    {
+        var account = (await _bank.OpenAccountsAsync(1))[0];
+        var (before, set) = (await _database.VaultAsync(), TreeBankCluster.Set((account, "100", -1)));
+        var answers = await Task.WhenAll(Enumerable.Range(0, 12).Select(async i =>
+        {
+            var trees = TreeBankCluster.Submission(await _bank.AllotAsync(), (CommitProtocol)(1 + (i % 3)), set, set);
+            return await _bank.RunAsync(i % 4 == 0 ? trees : TreeBankCluster.WithVault(trees, 1));
+        }));
+
+        Assert.All(answers, answer => Assert.True(answer.Status == TransactionStatus.Committed, answer.Reason));
+        await AgreeAsync(account, before + 9, committed: false);
+    }
+
     private static TransactionSubmission Payment(TransactionAnswer id, CommitProtocol protocol, string account, int version, int vault) =>
         TreeBankCluster.WithVault(TreeBankCluster.Submission(id, protocol, TreeBankCluster.Set((account, "98", 0)), TreeBankCluster.Set((account, "101", version))), vault);
 
@@ -55,6 +70,7 @@ public sealed class TreesAndDatabaseTests : IAsyncLifetime
         var answer = await _bank.RunAsync(Payment(await _bank.AllotAsync(), protocol, account, version, vault));
         Assert.True(answer.Status == expected, $"{protocol}: {answer}");
         Assert.Equal(refusing is null ? [] : [refusing], answer.Votes.Select(v => v.Participant));
+        Assert.All(answer.Votes, vote => Assert.Equal(NoVoteCause.Refusal, vote.Cause));
         await AgreeAsync(account, before, expected == TransactionStatus.Committed);
     }
 

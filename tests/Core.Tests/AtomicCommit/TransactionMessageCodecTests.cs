@@ -39,6 +39,11 @@ public sealed class TransactionMessageCodecTests
         new TransactionMessage.Phase2A(Descriptor, Ballot.Zero, [new AcceptedVote(1, Ballot.Zero, true)]),
         new TransactionMessage.Phase2B(High, Votes, Descriptor),
         new TransactionMessage.Nack(High),
+        new TransactionMessage.Prepare(Descriptor, new byte[] { 1 }) { Turn = LockTurn.Try },
+        new TransactionMessage.CanCommit(Descriptor, new byte[] { 1 }) { Turn = LockTurn.InOrder, LockWait = 7 },
+        new TransactionMessage.Voted(TransactionVote.Refusal("too low")),
+        new TransactionMessage.LockReport(LockStatus.Final),
+        new TransactionMessage.Withdraw(),
     ];
 
     private static readonly TransactionRecord[] Records =
@@ -61,7 +66,8 @@ public sealed class TransactionMessageCodecTests
     public void Test_samples_cover_every_message_and_record_type()
     {
         Assert.Equal(
-            typeof(TransactionMessage).GetNestedTypes().Select(t => t.Name).Order(StringComparer.Ordinal),
+            typeof(TransactionMessage).Assembly.GetTypes().Where(t => t.BaseType == typeof(TransactionMessage))
+                .Select(t => t.Name).Order(StringComparer.Ordinal),
             Messages.Select(m => m.GetType().Name).Distinct().Order(StringComparer.Ordinal));
         Assert.Equal(
             typeof(TransactionRecord).GetNestedTypes().Select(t => t.Name).Order(StringComparer.Ordinal),

@@ -22,6 +22,9 @@ internal sealed class TransactionStateMachineProbe
     /// <summary>The last record forced.</summary>
     public TransactionRecord? LastForcedRecord { get; private set; }
 
+    /// <summary>The plan of submissions.</summary>
+    public LockPlan Plan { get; init; }
+
     public static ParticipantId A { get; } = new("a");
 
     public static ParticipantId B { get; } = new("b");
@@ -42,8 +45,8 @@ internal sealed class TransactionStateMachineProbe
     public string[] Submit(CommitProtocol protocol, params ParticipantId[] participants)
     {
         var terms = CreateDescriptor(protocol, participants);
-        return Step(new TransactionInput.Submit(new TransactionRequest(
-            protocol, terms.Participants.ToDictionary(p => p, _ => (ReadOnlyMemory<byte>)new byte[] { 1 }), terms.Acceptors)));
+        var operations = terms.Participants.ToDictionary(p => p, _ => (ReadOnlyMemory<byte>)new byte[] { 1 });
+        return Step(new TransactionInput.Submit(new(protocol, operations, terms.Acceptors)) { Plan = Plan });
     }
 
     public string[] Receive(string from, TransactionMessage message) => Step(new TransactionInput.MessageReceived(ParseRole(from), message));
@@ -106,6 +109,11 @@ internal sealed class TransactionStateMachineProbe
     {
         switch (effect)
         {
+            case TransactionEffect.Send { Envelope.Message: TransactionMessage.Prepare { Turn: > 0 and var turn } } e:
+                return $"{e.Envelope.To} ← {turn}";
+            case TransactionEffect.Erase e:
+                _token = e.Token;
+                return e.Before is null ? "erase" : "undo and erase";
             case TransactionEffect.Send e:
                 Assert.Equal(_machine.Self, e.Envelope.From);
                 Assert.Equal(_machine.Id, e.Envelope.Id);

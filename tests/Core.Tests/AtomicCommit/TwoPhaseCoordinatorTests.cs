@@ -104,7 +104,8 @@ public sealed class TwoPhaseCoordinatorTests
         Assert.Equal(["b ← Prepare", "c ← Prepare", "check b c"], c.Wait().Select(e => e.StartsWith("check", StringComparison.Ordinal) ? e : e[..11]));
         Assert.Empty(c.RemoveParticipant("a"));
         Assert.Equal(
-            ["decided Abort", "reply aborted [b: its tree was deleted] b no longer exists: its tree was deleted", "a ← Rollback", "b ← Rollback", "c ← Rollback"], c.RemoveParticipant("b"));
+            ["decided Abort", "reply aborted [b: its tree was deleted] b does not exist: its tree was deleted",
+                "a ← Rollback", "b ← Rollback", "c ← Rollback"], c.RemoveParticipant("b"));
         c.Receive("a", Ack);
         c.Receive("c", Ack);
         Assert.Equal(["b ← Rollback"], c.Wait());

@@ -56,6 +56,11 @@ public sealed class CommitOutcomeChecker(CommitSimulationWorld world)
                 break;
             case TransactionEffect.Undo when node.Resource.Applied.Contains(machine.Id):
                 throw new PropertyViolatedException("AC2 no reversal", $"{machine.Self} undoes {machine.Id} after it was applied");
+            case TransactionEffect.Erase when !_left.Contains((machine.Id, machine.Self.Participant)):
+                var isCommitted = _decisions.GetValueOrDefault(machine.Id).Decision == Decision.Commit;
+                Demand(!isCommitted, "no vote is withdrawn after the commit", machine);
+                _yes.GetValueOrDefault(machine.Id)?.Remove(machine.Self.Participant);
+                break;
             case TransactionEffect.Send send:
                 JudgeMessage(node, machine, send.Envelope);
                 break;

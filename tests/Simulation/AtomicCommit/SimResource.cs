@@ -17,6 +17,9 @@ public sealed class SimResource(EventLoop loop, SimRandom random, CommitSimulati
     protected override long? TimeToPrepare() => _random.Chance(profile.Silent) ? null : _random.Between(50, profile.MaxWork);
 
     /// <inheritdoc/>
+    protected override void Executed(TransactionId id) => Undone.Remove(id);
+
+    /// <inheritdoc/>
     protected override long TimeToFinish() => _random.Between(20, profile.MaxWork);
 
     /// <inheritdoc/>

@@ -23,6 +23,9 @@ internal sealed class BankAccount(BankSimulation bank, int number)
     /// <summary>Whether its votes have undo data.</summary>
     public bool HasUndo { get; } = bank.Random.Chance(0.25);
 
+    /// <summary>Whether its votes have the next state. Each of its activations has other code.</summary>
+    public bool IsTyped { get => field && !HasUndo; } = bank.Random.Chance(0.6);
+
     public AccountState Stored { get; set; } = new(0, FirstBalance, [], []);
 
     /// <summary>The changing transactions whose callers have received Committed.</summary>
@@ -43,6 +46,9 @@ internal sealed class BankAccount(BankSimulation bank, int number)
 /// <summary>Drives the product's <see cref="ParticipantActivation"/> in virtual time.</summary>
 internal sealed class AccountActivation : IParticipantState
 {
+    /// <summary>All code accepts amounts below this one. Their votes lack the state, as in version 0.6.0.</summary>
+    private const int SmallAmount = 10;
+
     private readonly BankSimulation _bank;
     private readonly BankAccount _account;
     private readonly int _silo;
@@ -64,7 +70,11 @@ internal sealed class AccountActivation : IParticipantState
 
     public List<string> Finished { get; private set; }
 
+    private byte[] Encoded => BitConverter.GetBytes(State.Balance);
+
     public bool MayCompact => !_bank.IsFaulty(0.02) || _account.HasUndo;
+
+    public bool MustProveKey => _account.IsTyped && State.ETag == 0;
 
     public Guid CreateClaim() => new(0, 0, 1, BitConverter.GetBytes(_bank.Random.NextBits()));
 
@@ -72,7 +82,11 @@ internal sealed class AccountActivation : IParticipantState
         BitConverter.ToInt32(operations.Span) switch
         {
             0 => new(TransactionVote.ReadOnly, default, default),
-            var amount when State.Balance + amount < 0 => new(TransactionVote.No("too low"), default, default),
+            var amount when State.Balance + amount < 0 => new(TransactionVote.Refusal("too low"), default, default),
+            var amount when _account.IsTyped && Math.Abs(amount) >= SmallAmount => new(
+                TransactionVote.Yes,
+                operations,
+                StateChange.Encode(Encoded, BitConverter.GetBytes(State.Balance + amount))),
             _ => new(TransactionVote.Yes, operations, _account.HasUndo ? operations : default),
         };
 
@@ -119,7 +133,7 @@ internal sealed class AccountActivation : IParticipantState
                 UseStorage(() => _account.Stored);
                 break;
             case ActivationEffect.Store store:
-                Store(store.Change);
+                Store(store.Change, store.Undo);
                 break;
             default:
                 IsGone = true;
@@ -127,13 +141,16 @@ internal sealed class AccountActivation : IParticipantState
         }
     }
 
-    private void Store(ActivationInput.Finish? change)
+    private void Store(ActivationInput.Finish? change, ReadOnlyMemory<byte> undo)
     {
-        var isRepeated = false;
+        var (isRepeated, isRefused) = (false, false);
         if (change is { Decision: Decision.Commit })
         {
             isRepeated = State.Applied.Contains(change.Id);
-            var balance = State.Balance + BitConverter.ToInt32(change.Data.Span);
+            var amount = BitConverter.ToInt32(change.Data.Span);
+            var logged = _account.IsTyped ? StateChange.Apply(Encoded, undo.Span) : null;
+            var balance = logged is null ? State.Balance + amount : BitConverter.ToInt32(logged);
+            isRefused = _account.IsTyped && logged is null && Math.Abs(amount) >= SmallAmount;
             State = State with { Balance = balance, Applied = State.Applied.Add(change.Id) };
         }
 
@@ -146,6 +163,7 @@ internal sealed class AccountActivation : IParticipantState
             }
 
             BankSimulation.Check(!isRepeated, "a transaction is applied once", $"{change?.Id} at {_account.Id}");
+            BankSimulation.Check(!isRefused, "a Yes does not depend on later code", $"{change?.Id} at {_account.Id}");
             BankSimulation.Check(next.Balance >= 0, "no balance is negative", $"{_account.Id} has {next.Balance}");
             return _account.Stored = next;
         });

@@ -91,11 +91,15 @@ internal sealed class BankLeader : VirtualRoleEnvironment
     }
 
     public override void Finish(
-        HostedTransactionRole role, Decision decision, ReadOnlyMemory<byte> data, Action<bool> done) => Call(
-        role,
-        0,
-        caller => new ActivationInput.Finish(caller, role.Key.Id.ToString(), _epoch, decision, data),
-        answer => done(answer is { Problem: null }));
+        HostedTransactionRole role, Decision decision, ReadOnlyMemory<byte> data, Action<bool> done)
+    {
+        var isIgnored = decision == Decision.Abort && AccountOf(role).IsTyped;
+        var call = new ActivationInput.Finish(this, $"{role.Key.Id}", _epoch, decision, isIgnored ? default : data)
+        {
+            IsWithdrawal = role.IsWithdrawing,
+        };
+        Call(role, 0, caller => call with { Caller = caller }, answer => done(answer is { Problem: null }));
+    }
 
     protected override void Write(KeyedTransactionRecord entry, Action<bool> done) => UseLog(done, () =>
     {
@@ -113,6 +117,9 @@ internal sealed class BankLeader : VirtualRoleEnvironment
         _log.Records.Remove(key);
         return true;
     });
+
+    private BankAccount AccountOf(HostedTransactionRole role) =>
+        _bank.Accounts.First(a => a.Id == role.Key.Role.Participant);
 
     private void UseLog<T>(Action<T?> done, Func<T> operation)
     {
@@ -133,6 +140,6 @@ internal sealed class BankLeader : VirtualRoleEnvironment
         Func<object, ActivationInput.Call> create,
         Action<ActivationEffect.Answer?> done) => _bank.Call<ActivationEffect.Answer>(
         lockWait,
-        reply => _bank.Accounts.First(a => a.Id == role.Key.Role.Participant).Activate(Silo).Step(create(reply)),
+        reply => AccountOf(role).Activate(Silo).Step(create(reply)),
         answer => Deliver(() => done(answer)));
 }

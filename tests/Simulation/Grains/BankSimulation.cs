@@ -6,7 +6,7 @@ using GrainKeeper.Core.Replica.Transactions.Hosting;
 namespace GrainKeeper.Simulation.Grains;
 
 /// <summary>
-/// Transfers between account grains: first with faults, then without, and at last after a restore of the logs. The
+/// Transfers between account grains: with faults, many at once, one at a time, and after a restore of the logs. The
 /// roles of the protocols, the claims and the activations are the product's; logs, calls and storage are models.
 /// </summary>
 internal sealed class BankSimulation
@@ -15,12 +15,14 @@ internal sealed class BankSimulation
     public const int CallTimeout = 2_000;
 
     private const int Rounds = 80;
+    private const int BusyCallers = 8;
     private const int MaxSettleSeconds = 240;
 
     private readonly CommitProtocol _protocol;
     private readonly BankLog[] _logs;
     private readonly List<Transfer> _transfers = [];
     private double _faultRate;
+    private bool _hasSettled;
 
     private BankSimulation(long seed, Action<string>? trace)
     {
@@ -56,6 +58,7 @@ internal sealed class BankSimulation
     {
         var bank = new BankSimulation(seed, trace);
         var copy = bank.RunWithFaults();
+        bank.RunBusy();
         bank.RunWithoutFaults(FinishedTransactions.Recent + 8);
         bank.Restore(copy);
         bank.RunWithoutFaults(3);
@@ -100,6 +103,10 @@ internal sealed class BankSimulation
             : null;
         var leader = log?.FindLeader();
         leader?.Deliver(() => leader.Roles.Receive(delivery));
+        if (IsUntimely(0.05))
+        {
+            After(Random.Below(300), () => Send(delivery, descriptor));
+        }
     });
 
     public void OnLeadershipEnded(BankLog log, int silo)
@@ -128,8 +135,12 @@ internal sealed class BankSimulation
         TransactionRecordTable[] copy = [];
         for (var round = 0; round < Rounds; round++)
         {
-            var transfer = Begin(_ => Random.Between(0, 110));
-            After(Random.Chance(0.15) ? Random.Below(pause * Rounds / 2) : 0, () => Submit(transfer));
+            do
+            {
+                var transfer = Begin(_ => Random.Between(0, 110));
+                After(Random.Chance(0.15) ? Random.Below(pause * Rounds / 2) : 0, () => Submit(transfer));
+            }
+            while (Random.Chance(0.2));
             After(Random.Below(pause), () => Read(Random.Pick(Accounts)));
             Pass(Random.Below(10 + StorageLatency));
             copy = round == copyAt ? [_logs[0].Records.Copy(), _logs[1].Records.Copy()] : copy;
@@ -145,6 +156,7 @@ internal sealed class BankSimulation
         _faultRate = 0;
         Pass(15_000);
         Settle();
+        _hasSettled = true;
         return copy;
     }
 
@@ -168,6 +180,37 @@ internal sealed class BankSimulation
     }
 
     private void Deactivate() => Random.Pick(Accounts)[Random.Below(Silos)]?.IsGone = true;
+
+    /// <summary>Callers of both coordinators use the same accounts without a pause, with the default limits.</summary>
+    private void RunBusy()
+    {
+        Root.Elect();
+        Pass(100);
+        Settle();
+        var (running, left) = (new List<Transfer>(), 5 * BusyCallers);
+        for (var until = Loop.Now + (MaxSettleSeconds * EventLoop.Second); left > 0 || running.Count > 0; Pass(2))
+        {
+            Check(Loop.Now < until, "every transaction ends", $"{running.Count} are running");
+            for (; left > 0 && running.Count < BusyCallers; left--)
+            {
+                running.Add(Begin(_ => Random.Between(0, 20)));
+                Submit(running[^1], lockWait: 0);
+            }
+
+            foreach (var ended in running.FindAll(t => t.Outcome is not null))
+            {
+                running.Remove(ended);
+                Check(
+                    ended.Outcome is SubmissionOutcome.Committed
+                        or SubmissionOutcome.Aborted { Votes: [{ Cause: NoCause.Refusal }] },
+                    "no transaction aborts for a deadlock, or starves",
+                    $"{ended.Id}: {ended.Outcome}");
+            }
+        }
+
+        Pass(ParticipantActivation.ReadTimeout);
+        Settle();
+    }
 
     /// <summary>Runs one transfer at a time. The first id is used last, so that it is below the watermarks.</summary>
     private void RunWithoutFaults(int count)
@@ -219,21 +262,20 @@ internal sealed class BankSimulation
         var order = Random.Permutation(Accounts.Length);
         home ??= _logs[Random.Below(2)];
         id ??= home.Leader.Roles.Admission!.AllocateId();
-        _transfers.Add(new(this, home, id!.Value, Accounts[order[0]], Accounts[order[1]], amount(Accounts[order[0]])));
+        BankAccount[] accounts = [.. order.Take(Random.Chance(0.3) ? 3 : 2).Select(i => Accounts[i])];
+        _transfers.Add(new(this, home, id!.Value, accounts, amount(accounts[0]) / (accounts.Length - 1)));
         return _transfers[^1];
     }
 
-    private void Submit(Transfer transfer)
+    private void Submit(Transfer transfer, int? lockWait = null)
     {
-        var operations = new Dictionary<ParticipantId, ReadOnlyMemory<byte>>
-        {
-            [transfer.From.Id] = BitConverter.GetBytes(-transfer.Amount),
-            [transfer.To.Id] = BitConverter.GetBytes(transfer.Amount),
-        };
+        var operations = transfer.Accounts.ToDictionary(
+            a => a.Id, _ => (ReadOnlyMemory<byte>)BitConverter.GetBytes(transfer.Amount));
+        operations[transfer.Accounts[0].Id] = BitConverter.GetBytes(transfer.Amount * (1 - operations.Count));
         int[] sites = _protocol == CommitProtocol.PaxosCommit ? [1, 2, 3] : [];
         var request = new TransactionRequest(_protocol, operations, sites.Length, sites)
         {
-            LockWait = Random.Pick<int>([20, 200, 1_000]),
+            LockWait = lockWait ?? Random.Pick<int>([20, 200, 1_000]),
         };
         transfer.Home.Leader.Roles.Admission!.Submit(transfer.Id, request, long.MaxValue, isPaired: false, transfer);
     }
@@ -241,7 +283,7 @@ internal sealed class BankSimulation
     private void Read(BankAccount account)
     {
         var activation = account.Activate(Root.FindLeader().Silo);
-        var (committed, mayFail, isAnswered) = (account.Committed, _faultRate > 0 || _transfers.Count <= Rounds, false);
+        var (committed, mayFail, isAnswered) = (account.Committed, !_hasSettled, false);
         After(ParticipantActivation.ReadTimeout + 1, () =>
             Check(isAnswered || activation.IsGone, "a read ends in time", account.Id.Name));
         activation.Step(new ActivationInput.Read((Action<ActivationEffect.Answer>)(answer =>
@@ -277,8 +319,9 @@ internal sealed class BankSimulation
         {
             var applied = Accounts.Count(a => a.Stored.Applied.Contains(transfer.Id.ToString()));
             Check(
-                (transfer.Outcome, applied)
-                    is (not SubmissionOutcome.Aborted, 2) or (not SubmissionOutcome.Committed, 0),
+                applied == 0
+                    ? transfer.Outcome is not SubmissionOutcome.Committed
+                    : applied == transfer.Accounts.Length && transfer.Outcome is not SubmissionOutcome.Aborted,
                 "the outcome is true",
                 $"{transfer.Id} has changed {applied} accounts");
         }
@@ -289,15 +332,16 @@ internal sealed class BankSimulation
             .FirstOrDefault(r => r is { Finished: false, Key.Role.Kind: TransactionRoleKind.Participant })
             ?.Key.ToString();
 
+    /// <summary>The first account pays the amount to each of the others.</summary>
     private sealed record Transfer(
-        BankSimulation Bank, BankLog Home, TransactionId Id, BankAccount From, BankAccount To, int Amount)
+        BankSimulation Bank, BankLog Home, TransactionId Id, BankAccount[] Accounts, int Amount)
         : ITransactionCaller
     {
         public SubmissionOutcome? Outcome { get; private set; }
 
         public Action<Decision>? OnDecided => null;
 
-        public bool Changes(BankAccount account) => Amount > 0 && (account == From || account == To);
+        public bool Changes(BankAccount account) => Amount > 0 && Accounts.Contains(account);
 
         public ICoordinatorSpan? StartSpan(TransactionId id, TransactionDescriptor descriptor) => null;
 

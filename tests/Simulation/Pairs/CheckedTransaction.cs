@@ -49,6 +49,9 @@ public sealed class CheckedTransaction(string name, PairSimulation world)
         return !_isFinished[database];
     }
 
+    /// <summary>Rolls back a branch that may be prepared again.</summary>
+    public void Withdraw(int database) => _preparedAt[database] = null;
+
     /// <summary>Commits or rolls back a branch.</summary>
     public void Finish(int database, bool commit, string actor)
     {

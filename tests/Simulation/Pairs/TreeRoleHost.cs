@@ -62,6 +62,8 @@ public sealed class TreeRoleHost(PairServer server, PairSimulation world)
             });
         }
 
+        public override bool IsPaired => _server.RootState.Record is not null;
+
         public override void Send(TransactionDelivery delivery, TransactionDescriptor? descriptor) =>
             _world.Transfers.Send(_server, delivery, descriptor);
 
@@ -86,6 +88,14 @@ public sealed class TreeRoleHost(PairServer server, PairSimulation world)
             TransactionEffect.Prepare prepare,
             Action<TransactionInput.ResourcePrepared, bool> done)
         {
+            // Transfers use different data, so conflicts are made up: those of every third transaction.
+            if (prepare.IsTry && role.Key.Id.Sequence % 3 == 0
+                && role.Descriptor!.IndexOf(role.Key.Role.Participant) == 0)
+            {
+                After(20, () => done(new(TransactionVote.Conflict("locked"), default, default), false));
+                return;
+            }
+
             if (role.IsTree)
             {
                 base.Prepare(role, prepare, done);
@@ -108,10 +118,15 @@ public sealed class TreeRoleHost(PairServer server, PairSimulation world)
                 return;
             }
 
+            var isWithdrawal = role.IsWithdrawing;
             CallDatabase(role, (transaction, database) =>
             {
                 // A database finds its branch only by the mark.
-                if (!data.IsEmpty)
+                if (isWithdrawal)
+                {
+                    transaction.Withdraw(database);
+                }
+                else if (!data.IsEmpty)
                 {
                     transaction.Finish(database, decision == Decision.Commit, _server.Name);
                 }

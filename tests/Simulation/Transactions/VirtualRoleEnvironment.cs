@@ -39,6 +39,9 @@ public abstract class VirtualRoleEnvironment : IRoleEnvironment
     /// <inheritdoc/>
     public long Time => _clock.Now.Monotonic;
 
+    /// <inheritdoc/>
+    public virtual bool IsPaired => false;
+
     /// <summary>Runs an action in the server, unless the incarnation has ended.</summary>
     public void Deliver(Action action) => _deliver(() =>
     {

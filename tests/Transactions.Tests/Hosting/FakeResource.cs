@@ -124,6 +124,17 @@ internal sealed class FakeResource(int balance) : IParticipantResource
         }
     }
 
+    public Task WithdrawAsync(TransactionId id, long incarnation, ReadOnlyMemory<byte> redo, ReadOnlyMemory<byte> undo)
+    {
+        lock (_gate)
+        {
+            Fail();
+            Calls.Enqueue($"withdraw {id}");
+            Free(id);
+            return Task.CompletedTask;
+        }
+    }
+
     private static TransactionInput.ResourcePrepared Answer(TransactionVote vote, ReadOnlyMemory<byte> redo) => new(vote, redo, redo);
 
     private void Fail()

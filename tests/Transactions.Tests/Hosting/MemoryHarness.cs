@@ -163,7 +163,10 @@ internal sealed class MemoryHarness
         Interlocked.Increment(ref _prepared);
         var redo = new byte[operations.Length];
         new Random((int)id.Sequence).NextBytes(redo);
-        return Task.FromResult(new TransactionInput.ResourcePrepared(TransactionVote.Yes, redo, default));
+
+        // Like a grain with its own implementation, it has no claim, so its votes are never withdrawn.
+        var vote = new TransactionInput.ResourcePrepared(TransactionVote.Yes, redo, default) { Claim = Guid.Empty };
+        return Task.FromResult(vote);
     }
 
     public Task ApplyAsync(TransactionId id, long incarnation, ReadOnlyMemory<byte> redo)

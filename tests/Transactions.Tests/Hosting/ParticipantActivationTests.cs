@@ -77,6 +77,22 @@ public sealed class ParticipantActivationTests
         Assert.All([Second, "root:2:1", "r:1:1"], id => Assert.False(finished.Covers(id)));
     }
 
+    [Fact]
+    public void Each_vote_of_a_transaction_is_undone_once()
+    {
+        _grain.MayCompact = true;
+        LockByFirst();
+        var undo = new ActivationInput.Finish(this, First, 1, Decision.Abort, new byte[1]);
+        var stored = new ActivationInput.StorageAnswered(null);
+        Assert.IsType<ActivationEffect.Store>(Assert.Single(_grain.Step(undo with { IsWithdrawal = true })));
+        _grain.Step(stored);
+        Assert.IsType<ActivationEffect.Answer>(Assert.Single(_grain.Grant()));
+
+        Assert.Equal([new ActivationEffect.Store(null)], _grain.Prepare(First));
+        Assert.Equal(VoteKind.Yes, VoteIn(_grain.Step(stored)).Kind);
+        Assert.Equal([new ActivationEffect.Store(undo)], _grain.Step(undo));
+    }
+
     private static TransactionVote VoteIn(List<ActivationEffect> effects) =>
         Assert.IsType<ActivationEffect.Answer>(Assert.Single(effects)).Vote!.Vote;
 

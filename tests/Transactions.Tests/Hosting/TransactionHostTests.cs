@@ -78,7 +78,9 @@ public sealed class TransactionHostTests
         Assert.False((await CoordinatorAsync()).Finished);
         Volatile.Write(ref away, false);
         await Eventually.Is(async () => (await CoordinatorAsync()).Finished, () => "the coordinator does not end");
-        Assert.Contains(await rig.Home.ShowAsync(id), l => l.What == "account.c no longer exists and is not contacted again: its tree was deleted");
+        Assert.Contains(
+            await rig.Home.ShowAsync(id),
+            l => l.What == "account.c does not exist and is not contacted again: its tree was deleted");
         Assert.Equal([70, 110], new[] { rig.Account("a").Balance, rig.Account("b").Balance });
     }
 

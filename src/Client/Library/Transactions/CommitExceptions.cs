@@ -34,6 +34,7 @@ public sealed partial class CommitAbortedException : GrainKeeperException
     // Servers of all versions end a tree's reason with the code of the operation that has failed.
     private static bool IsPermanent(TransactionNo vote) => vote.Participant.Split('.')[0] switch
     {
+        _ when vote.Cause != NoVoteCause.Other => vote.Cause == NoVoteCause.Refusal,
         "tree" => Enum.TryParse<ErrorCode>(vote.Reason.Split(": ")[^1], out var code)
             && !WithMessage(code, vote.Reason).IsTransient,
         "postgres" => FailedStatement().IsMatch(vote.Reason),

@@ -26,7 +26,8 @@ public sealed record TransactionSettings
     public TimeSpan BeginTimeout { get; init; } = TimeSpan.FromSeconds(10);
 
     /// <summary>
-    /// How long participants may wait for locks of other transactions. After that they vote No, which resolves deadlocks. Null (default): the servers' limit, 5 s unless configured otherwise.
+    /// How long participants may wait for locks of other transactions. After that they vote No. Null (default):
+    /// the servers' limit, 5 s unless configured otherwise.
     /// 1 ms to 1 h; a longer value than the servers' limit has the effect of that limit.
     /// </summary>
     /// <remarks>

@@ -13,7 +13,11 @@ internal abstract record ActivationInput
 
     /// <summary>The leader of an epoch sends a decision, with the redo or undo data of the vote.</summary>
     public sealed record Finish(object Caller, string Id, long Epoch, Decision Decision, ReadOnlyMemory<byte> Data)
-        : Call(Caller);
+        : Call(Caller)
+    {
+        /// <summary>Whether an abort only withdraws the vote, so that the leader may ask for another one.</summary>
+        public bool IsWithdrawal { get; init; }
+    }
 
     /// <summary>Is answered when the state includes all transactions that were committed before this call.</summary>
     public sealed record Read(object Caller) : Call(Caller);
@@ -46,7 +50,9 @@ internal abstract record ActivationEffect
     public sealed record Load : ActivationEffect;
 
     /// <summary>Carries out a decision, if there is one, and writes the state under its ETag.</summary>
-    public sealed record Store(ActivationInput.Finish? Change) : ActivationEffect;
+    /// <param name="Change">The decision.</param>
+    /// <param name="Undo">The undo data of the vote, in which a typed grain has its <see cref="StateChange"/>.</param>
+    public sealed record Store(ActivationInput.Finish? Change, ReadOnlyMemory<byte> Undo = default) : ActivationEffect;
 
     /// <summary>Deactivates the grain.</summary>
     public sealed record Deactivate : ActivationEffect;
@@ -60,6 +66,9 @@ internal interface IParticipantState
 
     /// <summary>Whether all servers understand watermarks.</summary>
     bool MayCompact { get; }
+
+    /// <summary>Whether a write must show, before a Yes, that the storage accepts the grain's key.</summary>
+    bool MustProveKey => false;
 
     /// <summary>Returns an id that no claim has had.</summary>
     Guid CreateClaim();

@@ -38,6 +38,9 @@ internal readonly struct FinishedTransactions(List<string> entries)
     /// <summary>Notes that a vote was undone. A later leader may still prepare and commit the transaction.</summary>
     public void AddUndone(string id) => Add(Undone + id);
 
+    /// <summary>Reverses <see cref="AddUndone"/>. Returns whether the list has changed.</summary>
+    public bool RemoveUndone(string id) => entries.Remove(Undone + id);
+
     /// <summary>Adds an id, as all versions understand it.</summary>
     public void Add(string id)
     {

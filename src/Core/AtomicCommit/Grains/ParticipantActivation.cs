@@ -155,7 +155,11 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
 
     private void Release(ActivationInput.Finish abort)
     {
-        _aborted.Enqueue((abort.Id, abort.Epoch));
+        if (!abort.IsWithdrawal)
+        {
+            _aborted.Enqueue((abort.Id, abort.Epoch));
+        }
+
         if (_aborted.Count > MaxAborted)
         {
             _aborted.Dequeue();
@@ -342,7 +346,8 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
             }
         }
 
-        UseStorage(new ActivationEffect.Store(call));
+        var vote = FindHeld(call.Id) ?? _grant.Prepared.FirstOrDefault(p => p.Id == call.Id);
+        UseStorage(new ActivationEffect.Store(call, vote?.Undo ?? default));
     }
 
     private void Vote()
@@ -352,6 +357,13 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
             if (call.Epoch != _grant.Epoch)
             {
                 Fail(call, DescribeOtherLeader(call.Epoch));
+            }
+            else if (_held.TrueForAll(h => h.Id == call.Id) && Finished.RemoveUndone(call.Id))
+            {
+                // The next vote of this transaction may have to be undone too.
+                _held.Clear();
+                UseStorage(new ActivationEffect.Store(null));
+                return;
             }
             else if (FindHeld(call.Id) is { } held)
             {
@@ -372,25 +384,33 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
                 UseStorage(new ActivationEffect.Store(null));
                 return;
             }
-            else
+            else if (!Validate(call))
             {
-                Validate(call);
+                // The call stays in the queue, and finds its vote after the write.
+                UseStorage(new ActivationEffect.Store(null));
+                return;
             }
 
             _prepares.RemoveFirst();
         }
     }
 
-    private void Validate(ActivationInput.Prepare call)
+    /// <summary>Returns false if the vote must wait for a write.</summary>
+    private bool Validate(ActivationInput.Prepare call)
     {
         var vote = state.Validate(call.Id, call.Operations);
         if (vote.Vote.Kind == VoteKind.Yes)
         {
             _held.Add(new HeldVote(call.Id, vote.Redo, vote.Undo));
             _renewsAt = _now + RenewalInterval;
+            if (state.MustProveKey)
+            {
+                return false;
+            }
         }
 
         SendVote(call, vote.Vote.Kind == VoteKind.ReadOnly ? vote with { Redo = ReadOnlyMarker } : vote);
+        return true;
     }
 
     private void SendVote(ActivationInput.Prepare call, TransactionInput.ResourcePrepared vote) =>
@@ -405,19 +425,20 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
             return;
         }
 
+        FailWhere(_prepares, FindConflict, NoCause.Conflict);
         FailWhere(_prepares, FindTimeout);
         FailWhere(_finishes, FindTimeout);
         FailWhere(_reads, FindTimeout);
     }
 
+    private string? FindConflict(Waiting waiting) => _now >= waiting.LockDeadline
+        && Holder is { } holder && waiting.Call is ActivationInput.Prepare prepare && prepare.Id != holder
+        ? $"{prepare.Id} waits for {holder}, which has locked {name}"
+        : null;
+
     /// <summary>Returns why a call has waited too long, or schedules its next deadline.</summary>
     private string? FindTimeout(Waiting waiting)
     {
-        if (_now >= waiting.LockDeadline && Holder is { } holder && waiting.Call is ActivationInput.Prepare prepare)
-        {
-            return $"{prepare.Id} waits for {holder}, which has locked {name}";
-        }
-
         if (_now < waiting.Deadline)
         {
             WakeAt(_now < waiting.LockDeadline ? Math.Min(waiting.LockDeadline, waiting.Deadline) : waiting.Deadline);
@@ -444,7 +465,7 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
         FailWhere(_reads, _ => problem);
     }
 
-    private void FailWhere(LinkedList<Waiting> calls, Func<Waiting, string?> findProblem)
+    private void FailWhere(LinkedList<Waiting> calls, Func<Waiting, string?> findProblem, NoCause cause = NoCause.Other)
     {
         for (var node = calls.First; node is not null;)
         {
@@ -452,14 +473,18 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
             if (findProblem(current.Value) is { } problem)
             {
                 calls.Remove(current);
-                Fail(current.Value.Call, problem);
+                Fail(current.Value.Call, problem, cause);
             }
         }
     }
 
-    private void Fail(ActivationInput.Call call, string problem) => _effects.Add(call is ActivationInput.Prepare
-        ? new ActivationEffect.Answer(call, null, new(TransactionVote.No(problem), default, default))
-        : new ActivationEffect.Answer(call, problem));
+    private void Fail(ActivationInput.Call call, string problem, NoCause cause = NoCause.Other)
+    {
+        var vote = TransactionVote.No(problem) with { Cause = cause };
+        _effects.Add(call is ActivationInput.Prepare
+            ? new ActivationEffect.Answer(call, null, new(vote, default, default))
+            : new ActivationEffect.Answer(call, problem));
+    }
 
     private string DescribeOtherLeader(long epoch) =>
         $"{name} was called by the leader of epoch {epoch}, but knows that of epoch {_grant.Epoch}: try again";

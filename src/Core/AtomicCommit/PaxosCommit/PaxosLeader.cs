@@ -58,7 +58,8 @@ public sealed class PaxosLeader : CoordinatorStateMachine
         }
     }
 
-    private protected override TransactionMessage CreateVoteRequest(ReadOnlyMemory<byte> payload) => new TransactionMessage.Prepare(Descriptor!, payload) { LockWait = LockWait };
+    private protected override TransactionMessage CreateVoteRequest(ReadOnlyMemory<byte> payload, LockTurn turn) =>
+        new TransactionMessage.Prepare(Descriptor!, payload) { LockWait = LockWait, Turn = turn };
 
     private protected override void OnStart()
     {

@@ -21,7 +21,8 @@ public sealed class ThreePhaseCoordinator(TransactionId id, CommitOptions option
 
     private protected override CommitProtocol Protocol => CommitProtocol.ThreePhase;
 
-    private protected override TransactionMessage CreateVoteRequest(ReadOnlyMemory<byte> payload) => new TransactionMessage.CanCommit(Descriptor!, payload) { LockWait = LockWait };
+    private protected override TransactionMessage CreateVoteRequest(ReadOnlyMemory<byte> payload, LockTurn turn) =>
+        new TransactionMessage.CanCommit(Descriptor!, payload) { LockWait = LockWait, Turn = turn };
 
     private protected override void OnStart()
     {

@@ -35,7 +35,7 @@ public sealed partial class ThreePhaseParticipant : ParticipantStateMachine
 
     /// <summary>Whether it may have had a later state, which is lost. No role may then decide by its state.</summary>
     private bool MayBeOutdated =>
-        MayHaveLostRecords && (State == ParticipantState.Initial || (IsInDoubt && IsRecovered));
+        MayHaveLostRecords && (State == ParticipantState.Initial || (IsInDoubt && IsRecovered) || MayHaveVotedAgain);
 
     internal override void Recall(FinishedRole state)
     {
@@ -71,6 +71,8 @@ public sealed partial class ThreePhaseParticipant : ParticipantStateMachine
         ResendYesVote();
         Set(TransactionTimer.Termination, Options.PreCommitWait);
     }
+
+    private protected override void OnWithdrawing() => _phase = TerminationPhase.None;
 
     private protected override void OnRecoveredInDoubt()
     {

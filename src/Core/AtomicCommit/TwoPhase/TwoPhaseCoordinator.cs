@@ -17,7 +17,8 @@ public sealed class TwoPhaseCoordinator(TransactionId id, CommitOptions options,
 
     private protected override CommitProtocol Protocol => CommitProtocol.TwoPhase;
 
-    private protected override TransactionMessage CreateVoteRequest(ReadOnlyMemory<byte> payload) => new TransactionMessage.Prepare(Descriptor!, payload) { LockWait = LockWait };
+    private protected override TransactionMessage CreateVoteRequest(ReadOnlyMemory<byte> payload, LockTurn turn) =>
+        new TransactionMessage.Prepare(Descriptor!, payload) { LockWait = LockWait, Turn = turn };
 
     private protected override void OnStart()
     {

@@ -163,7 +163,8 @@ internal static class TransactionDependencies
 
     /// <summary>Whether a tree's records satisfy the dependency of a transaction in another tree.</summary>
     public static bool IsMet(TransactionDependency dependency, TransactionRecordTable records) => records.Find(dependency.Role) is { } known
-        ? !dependency.MustBeDecided || known.Records().Any(r => r is TransactionRecord.Decided)
+        ? known.Records() is var found && !LockOrder.IsDeferral(found[^1])
+            && (!dependency.MustBeDecided || found.Any(r => r is TransactionRecord.Decided))
         : dependency.MustBeDecided;
 
     private static TransactionDependency[] ParticipantsOf(string tree, TransactionId id, TransactionDescriptor? descriptor, bool mustBeDecided) => descriptor is not { Protocol: CommitProtocol.TwoPhase }

@@ -25,6 +25,9 @@ internal sealed class TreeResourceManager
     private readonly RequestPreparer _validatingPreparer;
     private readonly RequestPreparer _replayingPreparer;
     private readonly PathLockTable<TransactionId> _locks;
+
+    // The locks that waiting transactions need, under one holder. Later transactions wait behind them, so none starves.
+    private readonly PathLockTable<bool> _wanted;
     private readonly Dictionary<TransactionId, PreparedOperations> _parts = [];
 
     // The deadlines by which preparations must have a prepared record. Entries refer to a preparation by number, not by object, because most preparations
@@ -48,6 +51,7 @@ internal sealed class TreeResourceManager
         (_state, _leader, _validatingPreparer, _replayingPreparer, _effects) = (state, leader, trial, sure, effects);
         Self = RoleOf(tree);
         _locks = new PathLockTable<TransactionId>(seed);
+        _wanted = new PathLockTable<bool>(seed);
         foreach (var role in state.TransactionRecordTable.Unsettled)
         {
             if (role.Key.Role == Self && !role.IsFinished && PreparedOf(role) is { } prepared)
@@ -146,7 +150,7 @@ internal sealed class TreeResourceManager
         {
             var preparedOperations = new PreparedOperations(operations, needs, request.Payload);
             var until = _leader.Now.Monotonic + Math.Clamp(request.LockWait, 0, 3_600_000);
-            Try(new WaitingPrepare(request.Ticket, request.Id, preparedOperations, until));
+            Try(new WaitingPrepare(request.Ticket, request.Id, preparedOperations, until, request.LockWait == 0));
         }
     }
 
@@ -181,7 +185,7 @@ internal sealed class TreeResourceManager
     }
 
     /// <summary>Whether the records of the tree's own participant are still needed.</summary>
-    public bool NeedsRecords(TransactionId id) => _parts.ContainsKey(id);
+    public bool NeedsRecords(TransactionId id) => _parts.GetValueOrDefault(id) is { IsRecorded: true };
 
     /// <summary>Applies or aborts a transaction.</summary>
     /// <param name="id">The transaction.</param>
@@ -262,6 +266,7 @@ internal sealed class TreeResourceManager
     /// <summary>Tries the waiting transactions again, because locks were released.</summary>
     public void Retry()
     {
+        _wanted.Clear();
         var all = _waiting;
         _waiting = [];
         foreach (var waitingPrepare in all)
@@ -337,7 +342,8 @@ internal sealed class TreeResourceManager
 
     private string? Problem(TransactionId id, List<LockRequest> needs)
     {
-        if (_parts.ContainsKey(id) || _waiting.Exists(w => w.Id == id) || _state.TransactionRecordTable.Find(new TransactionRoleKey(id, Self)) is not null)
+        if (_parts.ContainsKey(id) || _waiting.Exists(w => w.Id == id)
+            || _state.TransactionRecordTable.Find(new(id, Self))?.Records().All(LockOrder.IsDeferral) == false)
         {
             return $"{id} is already known to this tree";
         }
@@ -363,7 +369,7 @@ internal sealed class TreeResourceManager
     {
         if (_leader.IsPaused && _waiting.Count < MaxWaiting)
         {
-            _waiting.Add(waitingPrepare);
+            Wait(waitingPrepare);
             return;
         }
 
@@ -373,18 +379,35 @@ internal sealed class TreeResourceManager
             return;
         }
 
+        var over = _leader.Now.Monotonic >= waitingPrepare.Until;
         if (_locks.TryFindConflict(waitingPrepare.PreparedOperations.Needs, waitingPrepare.Id, out var conflict))
         {
-            var over = _leader.Now.Monotonic >= waitingPrepare.Until;
             if (over || _waiting.Count >= MaxWaiting)
             {
                 var why = over ? "waited too long" : $"found {MaxWaiting} others waiting";
-                Vote(waitingPrepare.Ticket, TransactionVote.No($"{waitingPrepare.Id} {why} for {conflict.Holder}, which has locked {Text(conflict.Path)}"));
+                Vote(waitingPrepare.Ticket, TransactionVote.Conflict(
+                    $"{waitingPrepare.Id} {why} for {conflict.Holder}, which has locked {Text(conflict.Path)}"));
                 return;
             }
 
-            _waiting.Add(waitingPrepare);
+            Wait(waitingPrepare);
             return;
+        }
+
+        if (_waiting.Count > 0 && _wanted.TryFindConflict(waitingPrepare.PreparedOperations.Needs, null, out var first))
+        {
+            if (waitingPrepare.IsTry)
+            {
+                Vote(waitingPrepare.Ticket, TransactionVote.Conflict($"others wait for {Text(first.Path)}"));
+                return;
+            }
+
+            // A transaction that can wait no longer takes its free locks instead of aborting.
+            if (!over && _waiting.Count < MaxWaiting)
+            {
+                Wait(waitingPrepare);
+                return;
+            }
         }
 
         var request = waitingPrepare.PreparedOperations.Operations.ToRequest();
@@ -393,7 +416,9 @@ internal sealed class TreeResourceManager
             request, _leader.LastProposed, _leader.Now.Wall, out var failed, _inherited);
         if (code != ErrorCode.Ok)
         {
-            Vote(waitingPrepare.Ticket, TransactionVote.No($"operation {failed + 1}{PathOf(waitingPrepare.PreparedOperations.Needs, failed)}: {code}"));
+            var reason = $"operation {failed + 1}{PathOf(waitingPrepare.PreparedOperations.Needs, failed)}: {code}";
+            var isRule = code is ErrorCode.BadVersion or ErrorCode.NoNode or ErrorCode.NodeExists or ErrorCode.NotEmpty;
+            Vote(waitingPrepare.Ticket, isRule ? TransactionVote.Refusal(reason) : TransactionVote.No(reason));
             return;
         }
 
@@ -429,7 +454,13 @@ internal sealed class TreeResourceManager
         }
 
         var named = new PreparedOperations(TreeOperations.Decode(payload), waiting.PreparedOperations.Needs, payload);
-        Try(new WaitingPrepare(waiting.Ticket, waiting.Id, named, waiting.Until));
+        Try(waiting with { PreparedOperations = named });
+    }
+
+    private void Wait(in WaitingPrepare waiting)
+    {
+        _waiting.Add(waiting);
+        _wanted.Lock(true, waiting.PreparedOperations.Needs);
     }
 
     private string? GiveUpWaiting(TransactionId id)
@@ -439,7 +470,7 @@ internal sealed class TreeResourceManager
             Vote(waitingPrepare.Ticket, TransactionVote.No("aborted"));
         }
 
-        _waiting.RemoveAll(w => w.Id == id);
+        _freed |= _waiting.RemoveAll(w => w.Id == id) > 0;
         return null;
     }
 
@@ -481,5 +512,6 @@ internal sealed class TreeResourceManager
         public long Number { get; set; }
     }
 
-    private readonly record struct WaitingPrepare(long Ticket, TransactionId Id, PreparedOperations PreparedOperations, long Until);
+    private readonly record struct WaitingPrepare(
+        long Ticket, TransactionId Id, PreparedOperations PreparedOperations, long Until, bool IsTry);
 }

@@ -54,7 +54,7 @@ internal static class UnfinishedTransactionReport
     private static UnfinishedTransaction Describe(TransactionRecordSet role, long knownSince, TransactionRole self)
     {
         var records = role.Records();
-        var decided = records.OfType<TransactionRecord.Decided>().LastOrDefault();
+        var decided = records.OfType<TransactionRecord.Decided>().LastOrDefault(r => !LockOrder.IsDeferral(r));
         var terms = records.Select(r => r switch
         {
             TransactionRecord.Prepared p => p.Descriptor,

@@ -58,6 +58,9 @@ internal sealed class PathLockTable<T>(ulong seed)
         }
     }
 
+    /// <summary>Releases all locks.</summary>
+    public void Clear() => _held.Clear();
+
     /// <summary>Releases the locks of a holder.</summary>
     public void Release(T holder, List<LockRequest> needs)
     {

@@ -20,6 +20,10 @@ internal interface IParticipantResource
 
     /// <summary>Undoes the changes durably, and releases the locks. Also called for transactions that were not prepared.</summary>
     Task UndoAsync(TransactionId id, long incarnation, ReadOnlyMemory<byte> undo);
+
+    /// <summary>The same for a Yes vote of a transaction that may be prepared again.</summary>
+    Task WithdrawAsync(TransactionId id, long incarnation, ReadOnlyMemory<byte> redo, ReadOnlyMemory<byte> undo) =>
+        UndoAsync(id, incarnation, undo);
 }
 
 /// <summary>A user's grain as a resource of transactions.</summary>
@@ -33,11 +37,11 @@ internal sealed class GrainResource(
     : IParticipantResource
 {
     /// <summary>Converts a grain's vote.</summary>
-    public static TransactionVote VoteOf(VoteKind kind, string reason) => kind switch
+    public static TransactionVote VoteOf(VoteKind kind, string reason, NoCause cause) => kind switch
     {
         VoteKind.Yes => TransactionVote.Yes,
         VoteKind.ReadOnly => TransactionVote.ReadOnly,
-        _ => TransactionVote.No(reason),
+        _ => TransactionVote.No(reason) with { Cause = Enum.IsDefined(cause) ? cause : NoCause.Other },
     };
 
     /// <inheritdoc/>
@@ -46,7 +50,7 @@ internal sealed class GrainResource(
         var answer = await find(operations)!
             .PrepareTransaction(Call(id, incarnation, claimOf()), operations.ToArray(), lockWait)
             .WaitAsync(callTimeout + TimeSpan.FromMilliseconds(lockWait));
-        return new(VoteOf((VoteKind)answer.Vote, answer.Reason), answer.Redo, answer.Undo)
+        return new(VoteOf((VoteKind)answer.Vote, answer.Reason, (NoCause)answer.Cause), answer.Redo, answer.Undo)
         {
             Claim = answer.Activation,
         };
@@ -59,6 +63,11 @@ internal sealed class GrainResource(
     /// <inheritdoc/>
     public Task UndoAsync(TransactionId id, long incarnation, ReadOnlyMemory<byte> undo) =>
         find(null)?.UndoTransaction(Call(id, incarnation), undo.ToArray()).WaitAsync(callTimeout) ?? Task.CompletedTask;
+
+    /// <inheritdoc/>
+    public Task WithdrawAsync(
+        TransactionId id, long incarnation, ReadOnlyMemory<byte> redo, ReadOnlyMemory<byte> undo) => find(redo)!
+        .UndoTransaction(Call(id, incarnation) with { IsWithdrawal = true }, undo.ToArray()).WaitAsync(callTimeout);
 
     private ParticipantCall Call(TransactionId id, long incarnation, Guid claim = default) =>
         signer.Call(participant.Name, id.ToString(), incarnation, claim);

@@ -32,6 +32,7 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
     private readonly ParticipantStorageCheck<ParticipantRecord<TState>> _check = new();
     private readonly List<ActivationEffect> _effects = [];
     private long _wakesAt = long.MaxValue;
+    private bool _isStored;
 
     /// <summary>Creates the driver during the activation of a grain.</summary>
     public ParticipantDriver(
@@ -61,6 +62,9 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
     public bool MayCompact => _servers.AllowsWatermarks;
 
     /// <inheritdoc/>
+    public bool MustProveKey => _code.HasAnyKey && !_isStored;
+
+    /// <inheritdoc/>
     public Guid CreateClaim() => Guid.NewGuid();
 
     /// <inheritdoc/>
@@ -75,10 +79,12 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
             }
 
             var vote = _code.Vote(id, operations);
-            return new(GrainResource.VoteOf(vote.Kind, vote.Reason), vote.Redo.ToArray(), vote.Undo.ToArray());
+            var converted = GrainResource.VoteOf(vote.Kind, vote.Reason, NoCause.Refusal);
+            return new(converted, vote.Redo.ToArray(), vote.Undo.ToArray());
         }
         catch (Exception e)
         {
+            _logger.LogWarning(e, "Transaction {Id}: {Participant} votes No because of an exception", id, _participant);
             return new(TransactionVote.No(IncarnationEnvironment.Describe(e)), default, default);
         }
     }
@@ -119,7 +125,10 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
     public Task FinishAsync(ParticipantCall call, Decision decision, byte[] data)
     {
         var caller = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
-        Step(new ActivationInput.Finish(caller, Check(call), call.Life, decision, data));
+        Step(new ActivationInput.Finish(caller, Check(call), call.Life, decision, data)
+        {
+            IsWithdrawal = call.IsWithdrawal,
+        });
         return caller.Task;
     }
 
@@ -175,7 +184,10 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
             case TaskCompletionSource<ParticipantAnswer> caller:
                 var (vote, redo, undo) = answer.Vote!;
                 var claim = answer.Vote.Claim.GetValueOrDefault();
-                caller.SetResult(new((int)vote.Kind, vote.Reason, redo.ToArray(), undo.ToArray(), claim));
+                caller.SetResult(new((int)vote.Kind, vote.Reason, redo.ToArray(), undo.ToArray(), claim)
+                {
+                    Cause = (int)vote.Cause,
+                });
                 break;
             case TaskCompletionSource caller:
                 caller.SetFromTask(error is null ? Task.CompletedTask : Task.FromException(error));
@@ -265,10 +277,11 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
         {
             if (store?.Change is { } change)
             {
-                _code.CarryOut(change.Id, change.Decision, change.Data);
+                _code.CarryOut(change.Id, change.Decision, change.Data, store.Undo);
             }
 
             await (store is null ? _storage.ReadStateAsync() : _storage.WriteStateAsync());
+            _isStored = store is not null || Finished.Count > 0;
             return new ActivationInput.StorageAnswered(null);
         }
         catch (Exception e)
@@ -312,11 +325,14 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
 /// <summary>The user's code in a participant's grain. It may throw.</summary>
 internal interface IParticipantCode
 {
+    /// <summary>Whether its key can be any string, which a storage may reject.</summary>
+    bool HasAnyKey => false;
+
     /// <summary>Votes on the present state.</summary>
     ParticipantVote Vote(string transaction, ReadOnlyMemory<byte> operations);
 
     /// <summary>Changes the state in memory, with the redo or undo data of the vote.</summary>
-    void CarryOut(string transaction, Decision decision, ReadOnlyMemory<byte> data);
+    void CarryOut(string transaction, Decision decision, ReadOnlyMemory<byte> data, ReadOnlyMemory<byte> undo);
 }
 
 /// <summary>Converts claims between the core's records and those of grain calls.</summary>

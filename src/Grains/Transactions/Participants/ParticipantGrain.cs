@@ -1,5 +1,7 @@
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Contracts.Values;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Grains;
 using Microsoft.Extensions.DependencyInjection;
 using Orleans.Core;
 using Orleans.Serialization;
@@ -26,8 +28,13 @@ public abstract class ParticipantGrain<TState, TOperation>
     private StateStorageBridge<ParticipantRecord<EncodedState>> _storage = null!;
     private Serializer<TState> _serializer = null!;
     private string _name = string.Empty;
-    private (string Transaction, EncodedState Before, EncodedState After)? _trial;
     private bool _isActivating;
+
+    /// <summary>The last vote, if its change was too large for the log.</summary>
+    private (string Transaction, EncodedState Before, EncodedState After)? _unlogged;
+
+    /// <inheritdoc/>
+    bool IParticipantCode.HasAnyKey => true;
 
     private ParticipantDriver<EncodedState> Driver => _driver ??= CreateDriver();
 
@@ -60,47 +67,61 @@ public abstract class ParticipantGrain<TState, TOperation>
     /// <inheritdoc/>
     ParticipantVote IParticipantCode.Vote(string transaction, ReadOnlyMemory<byte> operations)
     {
-        if (Run(operations, out var next) is { } refusal)
+        if (Run(operations, out var state) is { } refusal)
         {
             return ParticipantVote.No(refusal);
         }
 
+        var next = Encode(state);
+        if (ValueComparison.FindLoss(state, Decode(next)) is { } loss)
+        {
+            throw new InvalidOperationException($"{loss}: give the member an [Id], or mark it [field: NonSerialized]");
+        }
+
         Driver.VerifyStorable(transaction, next);
-        _trial = (transaction, _storage.State.State, next);
-        return ParticipantVote.Yes(operations);
+        var change = StateChange.Encode(_storage.State.State.Data, next.Data);
+        _unlogged = change is null ? (transaction, _storage.State.State, next) : null;
+
+        // Version 0.6.0 expects the operation as redo data, and ignores the undo data. So it can apply this vote too.
+        return ParticipantVote.Yes(operations, change);
     }
 
     /// <inheritdoc/>
-    void IParticipantCode.CarryOut(string transaction, Decision decision, ReadOnlyMemory<byte> data)
+    void IParticipantCode.CarryOut(
+        string transaction, Decision decision, ReadOnlyMemory<byte> data, ReadOnlyMemory<byte> undo)
     {
-        var (id, before, next) = _trial.GetValueOrDefault();
-        if ((id != transaction || before != _storage.State.State) && Run(data, out next) is { } refusal)
+        var (id, before, next) = _unlogged.GetValueOrDefault();
+        if (StateChange.Apply(_storage.State.State.Data, undo.Span) is { } logged)
         {
-            throw new InvalidOperationException(
-                $"{GetType().Name}.Apply refuses an operation that it has accepted before ({refusal}): its result may "
-                + "depend only on the state and the operation");
+            next = new() { Data = logged };
+        }
+        else if (id != transaction || before != _storage.State.State)
+        {
+            next = Run(data, out var state) is not { } refusal ? Encode(state) : throw new InvalidOperationException(
+                $"{GetType().Name}.Apply refuses an operation that it has accepted before ({refusal}), and the log "
+                + "lacks its result for this state: deploy code that accepts it");
         }
 
-        (_storage.State.State, _trial) = (next, null);
+        (_storage.State.State, _unlogged) = (next, null);
     }
 
     /// <summary>
     /// Changes the state, or refuses the operation. It runs on a copy, which becomes the grain's state if the
-    /// transaction commits. After a failover it may run again, and must then give the same result. So it must not use
-    /// the clock or have other effects. An exception aborts the transaction.
+    /// transaction commits. It may run more than once for a transaction, so it must have no other effects. An exception
+    /// is logged, and aborts the transaction.
     /// </summary>
     /// <param name="state">The state.</param>
     /// <param name="operation">The operation.</param>
     protected abstract OperationVote Apply(TState state, TOperation operation);
 
     /// <summary>Applies an operation to a copy of the state, and returns the refusal or null.</summary>
-    private string? Run(ReadOnlyMemory<byte> payload, out EncodedState next)
+    private string? Run(ReadOnlyMemory<byte> payload, out TState state)
     {
-        var state = Decode(_storage.State.State);
-        var refusal = Apply(state, (TOperation)Format.Decode(GrainKeys.Split(_name, payload).Operation.Span)).Refusal;
-        next = refusal is null ? new() { Data = _serializer.SerializeToArray(state) } : _storage.State.State;
-        return refusal;
+        state = Decode(_storage.State.State);
+        return Apply(state, (TOperation)Format.Decode(GrainKeys.Split(_name, payload).Operation.Span)).Refusal;
     }
+
+    private EncodedState Encode(TState state) => new() { Data = _serializer.SerializeToArray(state) };
 
     private TState Decode(EncodedState state) => state.Data is { } data ? _serializer.Deserialize(data)! : new();
 

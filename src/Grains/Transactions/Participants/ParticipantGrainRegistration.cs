@@ -1,4 +1,5 @@
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Placement;
 using Microsoft.Extensions.DependencyInjection;
 using Orleans.Metadata;
@@ -83,6 +84,13 @@ internal sealed class ParticipantGrainRegistration(Type grain, string logTree, s
     {
         public void ValidateConfiguration()
         {
+            if (services.GetService<GrainKeeperServerOptions>() is null)
+            {
+                throw new OrleansConfigurationException(
+                    "AddParticipantGrain needs a GrainKeeper server in this silo, because the grains run on the "
+                    + "leading server: call AddGrainKeeperServer() on the host's builder");
+            }
+
             owner.FindStorage(services);
             if (owner._arguments[0] is var state && !services.GetRequiredService<Serializer>().CanSerialize(state))
             {

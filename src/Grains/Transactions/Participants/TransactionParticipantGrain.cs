@@ -82,7 +82,8 @@ public abstract class TransactionParticipantGrain<TState>(IPersistentState<Parti
     }
 
     /// <inheritdoc/>
-    void IParticipantCode.CarryOut(string transaction, Decision decision, ReadOnlyMemory<byte> data)
+    void IParticipantCode.CarryOut(
+        string transaction, Decision decision, ReadOnlyMemory<byte> data, ReadOnlyMemory<byte> undo)
     {
         if (decision == Decision.Commit)
         {

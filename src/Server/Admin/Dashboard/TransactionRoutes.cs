@@ -75,6 +75,9 @@ internal sealed record TimelineView(string Id, IReadOnlyList<TimelineEventView> 
 internal sealed record TransactionView(
     string Id, string? Protocol, string State, HealthLevel Condition, long Since, IReadOnlyList<string> Participants, IReadOnlyList<TransactionRoleView> Parties)
 {
+    /// <summary>Whether it began before <see cref="Since"/>, which is then the time of a restart.</summary>
+    public bool IsOlder { get; init; }
+
     public static IReadOnlyList<TransactionView> Of(IEnumerable<TransactionSummary> roles, int max) =>
     [
         .. roles.GroupBy(p => p.Transaction, StringComparer.Ordinal)
@@ -100,7 +103,11 @@ internal sealed record TransactionView(
             condition,
             roles.Min(p => p.Since),
             roles.MaxBy(p => p.Participants.Length)!.Participants,
-            [.. roles.OrderBy(p => p.Party != "coordinator").ThenBy(p => p.Party, StringComparer.Ordinal).Select(p => new TransactionRoleView(p.Party, p.Server, p.State, p.LockCount, p.Locks))]);
+            [.. roles.OrderBy(p => p.Party != "coordinator").ThenBy(p => p.Party, StringComparer.Ordinal)
+                .Select(p => new TransactionRoleView(p.Party, p.Server, p.State, p.LockCount, p.Locks))])
+        {
+            IsOlder = roles.MinBy(p => p.Since)!.IsOlder,
+        };
     }
 }
 

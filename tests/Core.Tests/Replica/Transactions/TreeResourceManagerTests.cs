@@ -202,6 +202,22 @@ public class TreeResourceManagerTests
         Assert.All(xids, xid => Assert.True(IsAnswered(xid)));
     }
 
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Later_transactions_do_not_overtake_one_that_waits_for_the_same_path(bool isAborted)
+    {
+        var (a, b) = ((OpCode.SetData, Frames.SetData("/a", "x")), (OpCode.SetData, Frames.SetData("/b", "x")));
+        Leader.MustPrepare(1, a);
+        var both = Leader.Prepare(2, TransactionLogProbe.Operations(a, b));
+        var later = Leader.Prepare(3, TransactionLogProbe.Operations(b));
+        var attempt = Leader.Prepare(4, TransactionLogProbe.Operations(b), lockWait: 0);
+        Assert.Equal((null, "No (others wait for /b)"), (Leader.VoteOf(later), Leader.VoteOf(attempt)));
+
+        Leader.MustFinish(isAborted ? 2 : 1, commit: !isAborted);
+        Assert.Equal(isAborted ? ("No (aborted)", "Yes") : ("Yes", null), (Leader.VoteOf(both), Leader.VoteOf(later)));
+    }
+
     [Fact]
     public void Prepared_operation_blocks_only_conflicting_transactions()
     {

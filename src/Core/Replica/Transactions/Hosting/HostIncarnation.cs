@@ -46,6 +46,7 @@ public sealed class HostIncarnation
     {
         (Environment, Options, Number) = (environment, options, number);
         Remembered = new RememberedRoles(this, settled);
+        Contention = new GrainContention(this);
         Admission = ids is null ? null : new CoordinatorAdmission(this, ids, clockBefore);
     }
 
@@ -87,6 +88,9 @@ public sealed class HostIncarnation
 
     /// <summary>The number of resources that fail to carry out a decision. Other threads may read it.</summary>
     internal int FailingRoles { get; set; }
+
+    /// <summary>The conflicts at its grains.</summary>
+    internal GrainContention Contention { get; }
 
     /// <summary>The effects of the current step; empty between two steps.</summary>
     internal List<Effect> Effects { get; } = [];

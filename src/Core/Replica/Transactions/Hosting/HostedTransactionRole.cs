@@ -85,6 +85,12 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
     /// <summary>When the role was created here, in milliseconds since the Unix epoch.</summary>
     public long Since { get; private set; } = incarnation.Environment.Now.Wall;
 
+    /// <summary>Whether the role began before <see cref="Since"/>, because it continues an earlier one.</summary>
+    internal bool IsOlder { get; private set; }
+
+    /// <summary>Whether the resource is asked to withdraw its vote, so that it may be asked for another one.</summary>
+    internal bool IsWithdrawing => Machine is ParticipantStateMachine { IsWithdrawing: true };
+
     /// <summary>The estimated memory of the role, with the operations that it holds.</summary>
     public long Bytes { get; private set; } = MinBytes;
 
@@ -115,7 +121,7 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
     /// <param name="records">The records.</param>
     public void Restore(IReadOnlyList<TransactionRecord> records)
     {
-        _records = records;
+        (_records, IsOlder) = (records, true);
         if (Protocol != 0)
         {
             Start(isNew: false);
@@ -131,8 +137,9 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
     /// <summary>Continues from the state of a remembered role, without scheduling its deadline.</summary>
     public HostedTransactionRole Recall(FinishedRole state)
     {
-        Machine = TransactionStateMachineFactory.Restore(key, state, Options);
-        (Since, WasDecided) = (state.Since, true);
+        var mayHaveLost = state.Reason == LockOrder.Deferred && incarnation.Lineage.MayHaveLost(key.Id.Incarnation);
+        Machine = TransactionStateMachineFactory.Restore(key, state with { MayHaveLostRecords = mayHaveLost }, Options);
+        (Since, IsOlder, WasDecided) = (state.Since, state.IsOlder, true);
         OnDecided = state.IsReported ? static _ => { } : null;
         _reported = state.Decision == Decision.Abort ? new SubmissionOutcome.Aborted(state.Votes, state.Reason) : null;
         return this;
@@ -167,6 +174,7 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
         if (!_isReading)
         {
             _isReading = true;
+            IsOlder |= !IsRestarting;
             Read(ReadPause);
         }
     }
@@ -188,7 +196,7 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
         }
         else
         {
-            Step(new TransactionInput.Submit(request));
+            Step(new TransactionInput.Submit(request) { Plan = ChoosePlan(request.Descriptor.Participants) });
         }
     }
 
@@ -209,6 +217,11 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
                 Environment.Send(delivery with { Envelope = envelope }, Descriptor);
             }
 
+            return;
+        }
+
+        if (delivery.Envelope.Message is TransactionMessage.Withdraw && MustKeepVote(key.Role.Participant))
+        {
             return;
         }
 
@@ -251,7 +264,7 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
         else if (MayBePacked)
         {
             var state = Machine.Summarize() with { Since = Since, IsReported = OnDecided is not null };
-            incarnation.Remembered.Add(key, state);
+            incarnation.Remembered.Add(key, state with { IsOlder = IsOlder });
             incarnation.Remove(this);
         }
         else
@@ -360,11 +373,38 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
         }
     }
 
+    /// <summary>A transaction with a known conflict saves the work of votes that would be withdrawn.</summary>
+    private LockPlan ChoosePlan(IReadOnlyList<ParticipantId> participants)
+    {
+        if (!Environment.OrdersLocks)
+        {
+            return LockPlan.Unordered;
+        }
+
+        for (var i = 1; i < participants.Count; i++)
+        {
+            if (MustKeepVote(participants[i]) || HasRival(participants[i - 1]))
+            {
+                return LockPlan.InOrder;
+            }
+        }
+
+        return LockPlan.Optimistic;
+    }
+
+    /// <summary>A standby copies a decision when the other trees have a vote, which must be the final one.</summary>
+    private bool MustKeepVote(ParticipantId participant) =>
+        participant.Name.StartsWith(ParticipantId.TreePrefix, StringComparison.Ordinal)
+        && !participant.Name.AsSpan(ParticipantId.TreePrefix.Length).SequenceEqual(key.Id.Home)
+        && Environment.IsPaired;
+
+    private bool HasRival(ParticipantId grain) => incarnation.Contention.FindRival(grain, key.Id) is not null;
+
     private void CountMemory()
     {
         var payload = Machine switch
         {
-            ParticipantStateMachine { State: ParticipantState.Preparing } => _payloadBytes,
+            ParticipantStateMachine { State: ParticipantState.Preparing, MayHoldLocks: false } => _payloadBytes,
             ParticipantStateMachine participant => participant.Redo.Length + participant.Undo.Length,
             { Decision: not null } => 0,
             _ => _payloadBytes,
@@ -399,6 +439,10 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
                 break;
             case TransactionEffect.ForceLog force:
                 Force(machine, force);
+                ApplyEarly(machine);
+                break;
+            case TransactionEffect.Erase erase:
+                Erase(machine, erase);
                 break;
             case TransactionEffect.AppendLog { Entry.Record: TransactionRecord.Decided { Descriptor: null } } append
                 when machine is ParticipantStateMachine { LogsCompletion: true, Descriptor: not null }:
@@ -475,6 +519,48 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
             : new TransactionInput.LogOutcomeUnknown(force.Token)));
 
     /// <summary>
+    /// Lets a busy grain store a commit while the participant logs it. The sender has made the decision durable, the
+    /// grain applies it only once, and the acknowledgement still waits for the record.
+    /// </summary>
+    private void ApplyEarly(TransactionStateMachine machine)
+    {
+        if (machine is ParticipantStateMachine { HasReceivedCommit: true } participant
+            && incarnation.Claims.ContainsKey(participant.Participant)
+            && HasRival(participant.Participant) && Environment.OrdersLocks)
+        {
+            Environment.Finish(this, Decision.Commit, participant.Redo, static _ => { });
+        }
+    }
+
+    private void Erase(TransactionStateMachine machine, TransactionEffect.Erase erase)
+    {
+        if (erase.Before is { } undo)
+        {
+            Environment.Finish(this, Decision.Abort, undo, Forget);
+        }
+        else
+        {
+            Forget(isReleased: true);
+        }
+
+        void Forget(bool isReleased)
+        {
+            if (isReleased && !IsRemoved)
+            {
+                Environment.Forget([key], results => End(results[0]));
+            }
+            else
+            {
+                End(isErased: false);
+            }
+        }
+
+        void End(bool isErased) => Answer(machine, isErased
+            ? new TransactionInput.Logged(erase.Token)
+            : new TransactionInput.LogOutcomeUnknown(erase.Token));
+    }
+
+    /// <summary>
     /// Writes the record that the resource has carried out the decision, and retries until it is durable. Without this
     /// record the next leader would apply the transaction again, and a grain recognizes only its most recent
     /// transactions as duplicates.
@@ -544,8 +630,18 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
         }
     }
 
-    private void Prepare(TransactionStateMachine machine, TransactionEffect.Prepare prepare) =>
-        Environment.Prepare(this, prepare, (answer, hasFailed) =>
+    private void Prepare(TransactionStateMachine machine, TransactionEffect.Prepare prepare)
+    {
+        if (key.Role.Participant.IsGrain)
+        {
+            incarnation.Contention.Prepare(this, prepare, OnVote);
+        }
+        else
+        {
+            Environment.Prepare(this, prepare.IsTry ? prepare with { LockWait = 0 } : prepare, OnVote);
+        }
+
+        void OnVote(TransactionInput.ResourcePrepared answer, bool hasFailed)
         {
             if (hasFailed)
             {
@@ -564,7 +660,8 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
             }
 
             Answer(machine, answer);
-        });
+        }
+    }
 
     /// <summary>Makes the resource carry out the decision, and repeats the call until it succeeds.</summary>
     private void Finish(TransactionStateMachine machine, Decision decision, ReadOnlyMemory<byte> data, int pause)

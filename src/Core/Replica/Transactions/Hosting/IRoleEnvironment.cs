@@ -18,6 +18,12 @@ public interface IRoleEnvironment
     /// <summary>The monotonic part of <see cref="Now"/>.</summary>
     long Time { get; }
 
+    /// <summary>Whether all servers understand the messages of <see cref="LockOrder"/>.</summary>
+    bool OrdersLocks => true;
+
+    /// <summary>Whether the ensemble belongs to a pair now.</summary>
+    bool IsPaired => false;
+
     /// <summary>Ensures a call of <see cref="HostIncarnation.Tick"/> no later than a monotonic time.</summary>
     void WakeAt(long deadline);
 
@@ -63,7 +69,7 @@ public interface IRoleEnvironment
 
     /// <summary>Asks a participant's resource to prepare.</summary>
     /// <param name="role">The participant.</param>
-    /// <param name="prepare">The operations.</param>
+    /// <param name="prepare">The operations. A lock wait of 0 means that a conflict is reported at once.</param>
     /// <param name="done">Receives the vote, and whether the call has failed. A failed call votes No.</param>
     void Prepare(
         HostedTransactionRole role,

@@ -65,14 +65,15 @@ internal static class ParticipantClaims
         {
             // The grain may already have received such an abort, and would then keep the lock until its next renewal.
             if (role.Machine is ParticipantStateMachine { MayHoldLocks: true } machine
-                and not { Decision: Decision.Abort, Undo.IsEmpty: true })
+                and not ({ Undo.IsEmpty: true } and ({ Decision: Decision.Abort } or { IsWithdrawing: true })))
             {
                 prepared.Add(new HeldVote(role.Key.Id.ToString(), machine.Redo, machine.Undo));
             }
         }
 
         var finished = request.Held.Where(text => !TransactionId.TryParse(text, out var id)
-            || host.Find(new(id, TransactionRole.Of(participant))) is null or { Finished: true });
+            || host.Find(new(id, TransactionRole.Of(participant)))
+                is null or { Finished: true } or { Machine: ParticipantStateMachine { AwaitsTurn: true } });
         return new(ClaimStatus.Granted, Epoch: host.Number) { Prepared = prepared, Finished = [.. finished] };
     }
 }

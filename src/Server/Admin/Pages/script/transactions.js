@@ -44,7 +44,7 @@ function all() {
       h("tbody", null, list.transactions.map(t => h("tr", { key: t.id },
         h("th", { scope: "row" }, h("a", { href: `#/transactions?${new URLSearchParams({ id: t.id })}` }, h("code", null, t.id))),
         h("td", null, h("span", { class: "state" }, sign(t.condition, 10), " ", t.state)),
-        h("td", { class: "when" }, moment(t.since)),
+        h("td", { class: "when" }, t.isOlder ? "before " : "", moment(t.since)),
         h("td", null, t.protocol ?? "–"),
         h("td", null, t.participants.map((p, i) => [i > 0 && ", ", said(p)])),
         h("td", { class: "number" }, count(t.parties.reduce((sum, p) => sum + p.locked, 0))))))),
