@@ -22,6 +22,10 @@ internal interface IOrleansTellerGrain : IGrainWithIntegerKey
 {
     [Transaction(TransactionOption.Create)]
     Task Transfer(string from, string to);
+
+    /// <summary>Uses the accounts in the order of their keys, which avoids deadlocks.</summary>
+    [Transaction(TransactionOption.Create)]
+    Task TransferInOrder(string from, string to);
 }
 
 [GenerateSerializer, Alias("bench.Account")]
@@ -64,6 +68,17 @@ internal sealed class AccountGrain : TransactionParticipantGrain<Account>, IAcco
     }
 }
 
+internal sealed record Payment(int Amount);
+
+internal sealed class TypedAccountGrain : ParticipantGrain<Account, Payment>
+{
+    protected override OperationVote Apply(Account state, Payment operation)
+    {
+        state.Balance += operation.Amount;
+        return OperationVote.Yes;
+    }
+}
+
 [Reentrant]
 internal sealed class OrleansAccountGrain([TransactionalState(AccountGrain.Name)] ITransactionalState<Account> state)
     : Grain, IOrleansAccountGrain
@@ -78,4 +93,11 @@ internal sealed class OrleansTellerGrain : Grain, IOrleansTellerGrain
     public Task Transfer(string from, string to) => Task.WhenAll(
         GrainFactory.GetGrain<IOrleansAccountGrain>(from).Add(-1),
         GrainFactory.GetGrain<IOrleansAccountGrain>(to).Add(1));
+
+    public async Task TransferInOrder(string from, string to)
+    {
+        var (first, second, amount) = string.CompareOrdinal(from, to) < 0 ? (from, to, -1) : (to, from, 1);
+        await GrainFactory.GetGrain<IOrleansAccountGrain>(first).Add(amount);
+        await GrainFactory.GetGrain<IOrleansAccountGrain>(second).Add(-amount);
+    }
 }

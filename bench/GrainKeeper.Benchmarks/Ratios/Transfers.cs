@@ -10,13 +10,14 @@ using Operation = System.Func<int, System.Threading.CancellationToken, System.Th
 namespace GrainKeeper.Benchmarks.Ratios;
 
 /// <summary>
-/// Transfers between two grains. Each client uses its pairs of accounts in turn, so that no transfer waits for the
-/// locks of an earlier one.
+/// Transfers between two grains. Unless a function chooses the accounts, each client uses its own pairs in turn, so
+/// that no transfer waits for the locks of an earlier one.
 /// </summary>
 /// <param name="servers">The gateways.</param>
 internal sealed class Transfers(ConnectString servers) : IAsyncDisposable
 {
     private const int PairsOfClient = 16;
+    private const int FewAccounts = 8;
     private static readonly byte[] Withdrawal = BitConverter.GetBytes(-1);
     private static readonly byte[] Deposit = BitConverter.GetBytes(1);
     private IHost? _orleans;
@@ -31,7 +32,48 @@ internal sealed class Transfers(ConnectString servers) : IAsyncDisposable
             DatabasesBenchmark.RequireCommitted(await transaction.CommitAsync(token));
         });
 
+    /// <summary>Two of eight accounts, in random order.</summary>
+    public static (string From, string To) AmongEight(int client)
+    {
+        var from = Random.Shared.Next(FewAccounts);
+        return ($"few{from}", $"few{(from + Random.Shared.Next(1, FewAccounts)) % FewAccounts}");
+    }
+
+    /// <summary>The client's own account and a common one, whose key is the first.</summary>
+    public static (string From, string To) ToOne(int client) => ($"own{client}", "common");
+
+    public static Operation ByGrainKeeper(TransactionClient client, Func<int, (string From, string To)> choose) =>
+        async (number, token) =>
+        {
+            var (from, to) = choose(number);
+            var transaction = await client.BeginAsync(cancellationToken: token);
+            transaction.Grain(from, new Payment(-1)).Grain(to, new Payment(1));
+            DatabasesBenchmark.RequireCommitted(await transaction.CommitAsync(token));
+        };
+
     public async Task<Operation> ByOrleansAsync(int clients, CancellationToken token)
+    {
+        var teller = await ConnectAsync(token);
+        return InTurn(clients, (pair, _) => teller.Transfer($"{pair}a", $"{pair}b"));
+    }
+
+    public async Task<Operation> ByOrleansAsync(Func<int, (string From, string To)> choose, CancellationToken token)
+    {
+        var teller = await ConnectAsync(token);
+        return (number, _) =>
+        {
+            var (from, to) = choose(number);
+            return teller.TransferInOrder(from, to);
+        };
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        await (_orleans?.StopAsync() ?? Task.CompletedTask);
+        _orleans?.Dispose();
+    }
+
+    private async Task<IOrleansTellerGrain> ConnectAsync(CancellationToken token)
     {
         if (_orleans is null)
         {
@@ -44,14 +86,7 @@ internal sealed class Transfers(ConnectString servers) : IAsyncDisposable
             await _orleans.StartAsync(token);
         }
 
-        var teller = _orleans.Services.GetRequiredService<IGrainFactory>().GetGrain<IOrleansTellerGrain>(0);
-        return InTurn(clients, (pair, _) => teller.Transfer($"{pair}a", $"{pair}b"));
-    }
-
-    public async ValueTask DisposeAsync()
-    {
-        await (_orleans?.StopAsync() ?? Task.CompletedTask);
-        _orleans?.Dispose();
+        return _orleans.Services.GetRequiredService<IGrainFactory>().GetGrain<IOrleansTellerGrain>(0);
     }
 
     private static Operation InTurn(int clients, Operation transfer)

@@ -45,6 +45,7 @@ internal static class TxServer
         if (Environment.GetEnvironmentVariable("GK_BENCH_STORAGE") is { Length: > 0 } storage)
         {
             silo.AddTransactionParticipant<IAccountGrain>(AccountGrain.Name, allow: "world:anyone").UseTransactions();
+            silo.AddParticipantGrain<TypedAccountGrain>(["world:anyone"]);
             silo.Services.AddGrainStorage(
                 ProviderConstants.DEFAULT_STORAGE_PROVIDER_NAME,
                 (services, _) => new PostgresGrainStorage(
