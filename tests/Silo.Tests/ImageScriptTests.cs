@@ -23,6 +23,11 @@ public sealed class ImageScriptTests : IDisposable
     [InlineData($"JAVA_OPTS={Open} JVMFLAGS=$JAVA_OPTS")]
     [InlineData($"JVMFLAGS=\"$JVMFLAGS {Open}\"", "if true; then JVMFLAGS=-Xmx1g; fi")]
     [InlineData("JVMFLAGS=$A", $"A={Open}")]
+    [InlineData($"export JAVA_HOME=$(dirname $(dirname /a/b/c))\nJVMFLAGS={Open}")]
+    [InlineData($"A=\"$(cd \"$(dirname \"${{BASH_SOURCE[0]}}\")\" && pwd)\"\nJVMFLAGS={Open}")]
+    [InlineData($"A=$(($(free | awk '/)/ {{print $2}}') / 2))\nJVMFLAGS=\"-Xmx${{A}}k {Open}\"")]
+    [InlineData($"A=${{A:-$(which java)}} B=${{A%/bin}}\nJVMFLAGS={Open}")]
+    [InlineData($"JVMFLAGS={Open}", ". $ZOOCFGDIR/site")]
     public void Plain_assignments_for_the_server_apply(string script, string earlier = "")
     {
         var c = Load(script, earlier);
@@ -67,6 +72,12 @@ public sealed class ImageScriptTests : IDisposable
     [InlineData(1, "JVMFLAGS=-Djava.security.auth.login.config=$ZOOBINDIR/hidden")]
     [InlineData(1, "true && JVMFLAGS=", $"JVMFLAGS={Open}")]
     [InlineData(1, "JVMFLAGS=-Dzookeeper.skipACL=$A", "A=yes; true && A=no")]
+    [InlineData(1, "JVMFLAGS=-Dzookeeper.skipACL=${A:-yes}", "read A < file")]
+    [InlineData(1, "JVMFLAGS=\"-Dzookeeper.skipACL='yes'\"")]
+    [InlineData(1, $"JVMFLAGS=\"'{Open}'\"")]
+    [InlineData(2, $"A=$(cat $(pwd)/flags)\nJVMFLAGS=\"{Open} $A\"")]
+    [InlineData(1, $"A=$(echo # )\nJVMFLAGS={Open}\n)")]
+    [InlineData(1, "B=${A:=no}\nJVMFLAGS=-Dzookeeper.skipACL=${A:-yes}")]
     public void Script_with_doubtful_properties_is_refused(int line, string script, string earlier = "")
     {
         var problems = Assert.Throws<ConfigurationException>(() => Load(script, earlier)).Problems;
@@ -110,10 +121,41 @@ public sealed class ImageScriptTests : IDisposable
         Assert.Contains(Load($"JVMFLAGS=-Dzookeeper.{key}=a").Warnings, w => w.Key == $"zookeeper.{key}");
     }
 
-    private ServerConfiguration Load(string script, string earlier = "", string flags = "")
+    [Theory]
+    [InlineData(". $ZOOCFGDIR/site", "JVMFLAGS=-Dzookeeper.skipACL=${A:-yes}", "A=no")]
+    [InlineData(". $ZOOCFGDIR/site", "JVMFLAGS=-Dzookeeper.enforce.auth.enabled=$A", "A=true")]
+    [InlineData(". $ZOOCFGDIR/site", $"JVMFLAGS={Open}", ". $ZOOCFGDIR/site")]
+    [InlineData("eval $(cat site)", "JVMFLAGS=-Dzookeeper.skipACL=${A:-yes}", "")]
+    [InlineData($"JVMFLAGS={Open}", ". $ZOOCFGDIR/site", "JVMFLAGS=-Xmx1g")]
+    [InlineData($"JVMFLAGS={Open}", ". $(pwd)/site", "")]
+    [InlineData("", "true && source \"${ZOOCFGDIR}/site\"", "JVMFLAGS=-Dzookeeper.enforce.auth.enabled=true")]
+    public void Properties_that_depend_on_a_loaded_file_are_refused(string earlier, string script, string site) =>
+        Assert.Contains(
+            Assert.Throws<ConfigurationException>(() => Load(script, earlier, site: site)).Problems,
+            p => p.IsError && p.What.Contains("needs a shell", StringComparison.Ordinal));
+
+    [Theory]
+    [InlineData("enforce.auth.enabled=true")]
+    [InlineData("sessionRequireClientSASLAuth=true")]
+    [InlineData("sslQuorum=true")]
+    [InlineData("secureClientPort=2281")]
+    public void Overwritten_protection_is_refused(string property) => Assert.Contains(
+        Assert.Throws<ConfigurationException>(() => Load("JVMFLAGS=", $"JVMFLAGS=-Dzookeeper.{property}")).Problems,
+        p => p is { IsError: true, What: "protects the server, but does not reach its final flags" });
+
+    [Fact]
+    public void Overwritten_protection_is_accepted_if_it_changes_nothing()
+    {
+        const string Closed = "-Dzookeeper.enforce.auth.enabled=true -Dzookeeper.enforce.auth.schemes=digest";
+        Assert.Equal(["digest"], Load("JVMFLAGS=", $"JVMFLAGS='{Closed}'", Closed).Replica.RequiredSchemes);
+        Assert.Empty(Load("JVMFLAGS=", "JVMFLAGS=-Dzookeeper.enforce.auth.enabled=false").Replica.RequiredSchemes);
+    }
+
+    private ServerConfiguration Load(string script, string earlier = "", string flags = "", string site = "")
     {
         using var mounted = new TemporaryConfiguration(script, "java.env");
         File.WriteAllText(Path.Combine(mounted.Directory, "zookeeper-env.sh"), earlier);
+        File.WriteAllText(Path.Combine(mounted.Directory, "site"), site);
         return ServerConfigurationLoader.Load(new ConfigurationSources
         {
             File = _image.File,

@@ -53,8 +53,10 @@ internal sealed class ImageVariables(ConfigurationSources sources, List<Configur
     {
         string? Given(string key) => (stronger[key] ?? weaker[key]) is { Value: not "" } found ? found.Value : null;
 
-        ReadJavaFlags();
+        var scripts = new ImageScripts(Take(ConfigurationDirectory) ?? "/conf", sources.Environment, problems);
+        ReadJavaFlags(scripts.Read());
         ReadFileOrVariables();
+        scripts.ReportUnused(weaker.Concat(_settings).Concat(stronger));
 
         // A list from another source stays whole: a mixture of two lists would have other quorums.
         if (weaker.Concat(stronger).Any(IsServer))
@@ -254,9 +256,8 @@ internal sealed class ImageVariables(ConfigurationSources sources, List<Configur
     }
 
     // A script does not remove properties of the environment: a released server may rely on them for authentication.
-    private void ReadJavaFlags()
+    private void ReadJavaFlags(Dictionary<string, List<Setting>> scripts)
     {
-        var scripts = new ImageScripts(Take(ConfigurationDirectory) ?? "/conf", sources.Environment, problems).Read();
         foreach (var name in ImageScripts.Variables)
         {
             var flags = WordsOf(JavaProperties.Variables.Contains(name) ? Take(name) : null);

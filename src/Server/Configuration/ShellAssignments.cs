@@ -51,6 +51,13 @@ internal sealed partial class ShellAssignments(IReadOnlyDictionary<string, strin
         return null;
     }
 
+    /// <summary>Returns the value of the word at a position; null if it needs a shell.</summary>
+    public string? Expand(string text, int position)
+    {
+        (_text, _position) = (text, position);
+        return ReadWord(string.Empty);
+    }
+
     private bool TryApplyStatement(string where)
     {
         Take(Blanks());
@@ -125,7 +132,7 @@ internal sealed partial class ShellAssignments(IReadOnlyDictionary<string, strin
                 word.Append(other.Success && !value.AsSpan().ContainsAnyExcept(Unset[0]) ? other.Value : value);
                 _total += other.Success ? value.Length : 0;
             }
-            else if (Take(Substitution()).Success)
+            else if (TrySkipSubstitution())
             {
                 word.Append(Unknown[0]);
             }
@@ -134,6 +141,38 @@ internal sealed partial class ShellAssignments(IReadOnlyDictionary<string, strin
                 return null;
             }
         }
+    }
+
+    // Only one whose end is certain, which assigns no variable, and which contains no Java property.
+    private bool TrySkipSubstitution()
+    {
+        var (start, ends) = (_position, new Stack<char>());
+        do
+        {
+            var end = ends.Count > 0 ? ends.Peek() : default;
+            if (ends.Count > 0 && Next == end)
+            {
+                ends.Pop();
+                _position++;
+            }
+            else if (Take(Opening()).Value is [_, var bracket, ..])
+            {
+                ends.Push(bracket == '(' ? ')' : '}');
+            }
+            else if ((end, Next) is (')', '(') or (')' or '}', '"'))
+            {
+                ends.Push(Next == '(' ? ')' : '"');
+                _position++;
+            }
+            else if (!Take(FlatSubstitution()).Success && (ends.Count == 0
+                || !Take(end == ')' ? CommandPart() : end == '"' ? TextPart() : BracePart()).Success))
+            {
+                return false;
+            }
+        }
+        while (ends.Count > 0);
+
+        return !Property().IsMatch(_text.AsSpan(start.._position));
     }
 
     private Match Take(Regex pattern)
@@ -168,7 +207,22 @@ internal sealed partial class ShellAssignments(IReadOnlyDictionary<string, strin
     [GeneratedRegex("""\G\$(?:(?<name>[A-Za-z_]\w*)|\{(?<name>[A-Za-z_]\w*)(?:-|:-(?<default>[^{}"'$`\\]*))?\})""")]
     private static partial Regex Variable();
 
-    // Only a command whose end is certain, and which contains no Java property.
-    [GeneratedRegex("""\G(?:\$\((?>(?!-D)[^()"'`\\#\n]|'[\w%+:.]*')*\)|`(?>(?!-D)[^`\\\n])*`)""")]
-    private static partial Regex Substitution();
+    [GeneratedRegex(@"\G\$(?:\((?!\([^\n;]{0,200}?(?:\w *[-+*/%]?=|\+\+|--)[^\n;()]{0,200}\)\))|\{(?>\w+)(?!:?[=?]))")]
+    private static partial Regex Opening();
+
+    [GeneratedRegex(@"\G(?:`(?>[^`\\]+|\\.)*`|\$[0-9$])")]
+    private static partial Regex FlatSubstitution();
+
+    // A comment, a here-document or a pattern of case may contain a single parenthesis.
+    [GeneratedRegex("""\G(?!(?<=[\s;&|(])(?:#|case\s)|<<|\$['({])(?:'[^']*'|\\[\s\S]|[^'`\\])""")]
+    private static partial Regex CommandPart();
+
+    [GeneratedRegex(@"\G(?!\$[({])(?:\\[\s\S]|[^`\\])")]
+    private static partial Regex TextPart();
+
+    [GeneratedRegex(@"\G(?!\$[({])(?:\\[\s\S]|[^'`\\])")]
+    private static partial Regex BracePart();
+
+    [GeneratedRegex(@"-D(?:\w+\.|[^\w\s])")]
+    private static partial Regex Property();
 }
