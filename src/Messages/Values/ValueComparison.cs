@@ -153,11 +153,21 @@ internal sealed class ValueComparison
             }
         }
 
-        if (!shape.HasItems)
+        foreach (var item in shape.HasItems ? PairItems(original, copy, shape) : [])
         {
-            yield break;
+            yield return item;
         }
+    }
 
+    private IEnumerable<Part> PairItems(object original, object copy, ValueShape shape) =>
+        shape.CopyItem is { } copyOf
+        && original.GetType().GenericTypeArguments.SequenceEqual(copy.GetType().GenericTypeArguments)
+            ? ItemsOf((original as IDictionary)?.Values ?? original, asEntries: false)
+                .Select((item, index) => new Part(null, index, item, copyOf(item)))
+            : PairItems(original, copy);
+
+    private IEnumerable<Part> PairItems(object original, object copy)
+    {
         var asEntries = original is IDictionary && copy is IDictionary;
         var (items, copies) = (ItemsOf(original, asEntries), ItemsOf(copy, asEntries));
         var index = 0;

@@ -35,6 +35,12 @@ internal sealed class ValueShape(ValueMember[] members, bool hasItems = false)
     /// <summary>Whether its items count.</summary>
     public bool HasItems => hasItems;
 
+    /// <summary>
+    /// For a generic collection that other threads may have changed since it was copied: copies one item, or one value
+    /// of a dictionary. Each item is then compared with such a copy.
+    /// </summary>
+    public Func<object?, object?>? CopyItem { get; init; }
+
     /// <summary>Describes types by their <see cref="FieldsOf"/>. Keep the function: it has a cache.</summary>
     [RequiresUnreferencedCode(UsesReflection)]
     public static Func<Type, ValueShape> ByFields(Func<FieldInfo, bool> include) => Cached(type =>

@@ -118,6 +118,76 @@ public sealed partial class JsonValueTests
             new Dictionary<string, int> { ["Tea"] = 1 }, new(web) { DictionaryKeyPolicy = JsonNamingPolicy.CamelCase });
     }
 
+    [Fact]
+    public void Computed_property_does_not_change_the_field_of_its_name()
+    {
+        var read = Copy(new Site { Host = "a" });
+
+        Assert.Equal("https://a", read.Url);
+        Assert.Equal(["localhost", "a"], read.Names);
+    }
+
+    [Fact]
+    public void Ignored_member_excuses_only_what_follows_from_it()
+    {
+        AssertRefused(new Purse().Add(250), "Purse.Euros is read back with another value");
+        AssertWrittenAsByWebOptions(new Purse { Pin = "1" });
+    }
+
+    [Fact]
+    public void Concurrent_collections_may_change_during_a_write()
+    {
+        var read = Copy(new Busy());
+
+        Assert.Equal([KeyValuePair.Create("a", 1)], read.Counts);
+        Assert.Equal([1, 2], read.Waiting);
+    }
+
+    [Fact]
+    public void Losses_in_concurrent_collections_are_refused()
+    {
+        AssertRefused(
+            new ConcurrentDictionary<int, Price> { [1] = new Reduced(2, 1) },
+            "ConcurrentDictionary[0] is Reduced, but is read back as Price");
+        AssertRefused(new ConcurrentStack<int>([1, 2]), "ConcurrentStack[0] is read back with another value");
+        var web = (JsonTypeInfo<Busy>)JsonSerializerOptions.Web.GetTypeInfo(typeof(Busy));
+        AssertRefused(new Busy { Counts = { ["a"] = 7 } }, "Busy.Counts[0] is read back with another value", web);
+    }
+
+    [Fact]
+    public void Read_does_not_change_a_shared_default()
+    {
+        Assert.Equal(["admin"], DefaultJson.Of<Tagged>().Decode("/a", """{"tags":["admin"]}"""u8)!.Tags);
+        Assert.Empty(new Tagged().Tags);
+    }
+
+    [Theory]
+    [InlineData("1")]
+    [InlineData("null")]
+    [InlineData("\"1.0\"")]
+    public void Constants_and_derived_properties_ignore_the_stored_text(string schema)
+    {
+        var json = $$"""{"host":"new","port":1,"url":"old","schema":{{schema}},"origin":"other"}""";
+
+        var read = DefaultJson.Of<Address>().Decode("/a", Encoding.UTF8.GetBytes(json))!;
+
+        Assert.Equal(("https://new:1", 2, "other"), (read.Url, read.Schema, read.Origin));
+    }
+
+    [Fact]
+    public void Field_that_a_getter_returns_is_read_back_unless_a_setter_computes_it()
+    {
+        Assert.False(Copy(new Draft<int> { Text = "a" }.Save()).IsDirty);
+        Assert.Equal(3, DefaultJson.Of<Draft<int>>().Decode("/a", """{"text":"new","length":9}"""u8)!.Length);
+    }
+
+    [Fact]
+    public void Library_types_that_hide_their_data_are_refused()
+    {
+        AssertRefused(new PriorityQueue<int, int>([(1, 1)]), "PriorityQueue.Count is read back with another value");
+        AssertRefused(new IOException("disk"), "IOException.Message is read back with another value");
+    }
+
     private static T Copy<T>(T value) =>
         DefaultJson.Of<T>().Decode("/a", TreeOperation.SetJson("/a", value).Data.Span)!;
 
@@ -193,6 +263,84 @@ public sealed partial class JsonValueTests
         public decimal Euros => _cents / 100m;
 
         public Wallet Add(int cents) => new() { _cents = _cents + cents };
+    }
+
+    private sealed class Site
+    {
+        private readonly string _url = "https://";
+        private readonly List<string> _names = ["localhost"];
+
+        public string Host { get; set; } = "";
+
+        public string Url => _url + Host;
+
+        public IEnumerable<string> Names => _names.Append(Host);
+    }
+
+    private sealed class Purse
+    {
+        private int _cents;
+
+        [JsonIgnore]
+        public string? Pin { get; set; }
+
+        public bool HasPin => Pin is not null;
+
+        public decimal Euros => _cents / 100m;
+
+        public Purse Add(int cents) => new() { _cents = _cents + cents };
+    }
+
+    private sealed class Busy : IJsonOnSerialized
+    {
+        public ConcurrentDictionary<string, int> Counts { get; } = new() { ["a"] = 1 };
+
+        public ConcurrentQueue<int> Waiting { get; set; } = new([1, 2]);
+
+        public void OnSerialized() => Waiting.Enqueue(++Counts["a"]);
+    }
+
+    private sealed class Tagged
+    {
+        private static readonly List<string> None = [];
+
+        public IReadOnlyList<string> Tags { get; } = None;
+    }
+
+    private sealed record Address(string Host, int Port)
+    {
+        public string Origin { get; } = Environment.MachineName;
+
+        public string Url { get; } = $"https://{Host}:{Port}";
+
+        public int Schema { get; } = 2;
+    }
+
+    private sealed class Draft<T>
+    {
+        private bool _changed;
+        private int _size;
+
+        public string Text
+        {
+            get;
+            set
+            {
+                field = value;
+                _size = value.Length;
+                _changed = true;
+            }
+        } = "";
+
+        public int Length => _size;
+
+        public bool IsDirty => _changed;
+
+        public Draft<T> Save()
+        {
+            _changed = false;
+            return this;
+        }
     }
 
     private sealed class Tally

@@ -51,7 +51,7 @@ internal static class DefaultJson
                 && property.AttributeProvider is MemberInfo member
                 && !JsonShapes.IsIgnored(member) && !ValueShape.IsOfLibrary(member.DeclaringType!))
             {
-                property.Set = member is FieldInfo field ? SetterOf(field) : SetterOf((PropertyInfo)member);
+                property.Set = SetterOf(member, type);
             }
         }
     }
@@ -77,47 +77,32 @@ internal static class DefaultJson
         };
     }
 
-    private static Action<object, object?>? SetterOf(PropertyInfo property)
+    private static Action<object, object?>? SetterOf(MemberInfo member, JsonTypeInfo type)
     {
-        if (property.SetMethod is { } setter)
+        if (member is PropertyInfo { SetMethod: { } setter })
         {
             return (owner, value) => setter.Invoke(owner, BindingFlags.DoNotWrapExceptions, null, [value], null);
         }
 
-        var fields = ValueShape.FieldsOf(property.DeclaringType).Where(f => !JsonShapes.IsIgnored(f)).ToList();
-
-        // A field that can become null may cache a computed property.
-        var named = fields.Find(f => f.Name.TrimStart('_').Equals(property.Name, StringComparison.OrdinalIgnoreCase)
-            && (f.IsInitOnly || (f.FieldType.IsValueType && Nullable.GetUnderlyingType(f.FieldType) is null)));
-        if (named is null || !named.FieldType.IsAssignableTo(property.PropertyType))
-        {
-            var generated = fields.Find(f => f.Name == $"<{property.Name}>k__BackingField");
-            return generated is not null && JsonShapes.IsStored(property) ? SetterOf(generated) : null;
-        }
-
-        var set = SetterOf(named);
-        return !named.FieldType.IsValueType ? set : (owner, value) =>
-        {
-            var before = named.GetValue(owner);
-            set(owner, value);
-
-            // The property is a function of the field, and not its value.
-            if (!Equals(property.GetValue(owner), value))
-            {
-                named.SetValue(owner, before);
-            }
-        };
+        var field = member as FieldInfo ?? (JsonShapes.IsStored(member)
+            ? member.DeclaringType!.GetField($"<{member.Name}>k__BackingField", ValueShape.Declared)
+            : FieldUse.ShownBy((PropertyInfo)member));
+        return field is null || (field.IsPublic && field != member) || JsonShapes.IsIgnored(field)
+            || FieldUse.IsDerived(field, type.ConstructorAttributeProvider)
+            ? null
+            : SetterOf(field, FieldUse.IsCreatedByOwner(field));
     }
 
-    private static Action<object, object?> SetterOf(FieldInfo field) => (owner, value) =>
+    private static Action<object, object?> SetterOf(FieldInfo field, bool mayFill) => (owner, value) =>
     {
         var present = field.GetValue(owner);
-        if (TryFill(present, value) || (present is not (null or ValueType) && HaveSameJson(present, value)))
+        if (((mayFill || value is null) && TryFill(present, value))
+            || (present is not (null or ValueType) && HaveSameJson(present, value)))
         {
             return;
         }
 
-        // A collection with items is not cleared, because other objects may share it as their default.
+        // Any other collection is replaced, because other objects may share it as their default.
         if (present is IEnumerable && present.GetType().GetProperty("Comparer") is { } comparer
             && present.GetType().GetConstructor([comparer.PropertyType]) is { } constructor
             && constructor.Invoke([comparer.GetValue(present)]) is var empty && TryFill(empty, value))

@@ -24,7 +24,8 @@ internal static class JsonShapes
     /// <summary>Returns the shapes of a contract's type and of its parts.</summary>
     public static Func<Type, ValueShape> Of(JsonTypeInfo contract) => Known.GetOrAdd(
         contract,
-        static root => ValueShape.Cached(type => Describe(type, type == root.Type ? root : Find(root.Options, type))));
+        static root => ValueShape.Cached(
+            type => Describe(type, type == root.Type ? root : Find(root.Options, type), root.Options)));
 
     /// <summary>Whether the program's own converter decides what is stored.</summary>
     public static bool HasOwnConverter(JsonTypeInfo? type) =>
@@ -43,7 +44,7 @@ internal static class JsonShapes
     public static IEnumerable<ValueMember> PublicDataOf(Type type) =>
         FieldsOf(type).Where(f => f.IsPublic && !f.IsIgnored).Select(f => ValueShape.MemberOf(f.Info));
 
-    private static ValueShape Describe(Type type, JsonTypeInfo? contract)
+    private static ValueShape Describe(Type type, JsonTypeInfo? contract, JsonSerializerOptions options)
     {
         // A member of the type object is read as a JsonElement. No program can read anonymous types and proxies.
         if (HasOwnConverter(contract) || type == typeof(JsonElement) || type.Assembly.IsDynamic
@@ -55,7 +56,9 @@ internal static class JsonShapes
 
         if (type != typeof(string) && type.IsAssignableTo(typeof(IEnumerable)))
         {
-            return ChangesItems(contract) ? ValueShape.Ignored : new([.. PublicDataOf(type)], hasItems: true);
+            return ChangesItems(contract)
+                ? ValueShape.Ignored
+                : new([.. PublicDataOf(type)], hasItems: true) { CopyItem = ItemCopierOf(type, options) };
         }
 
         if (type.IsValueType && type.IsAssignableTo(typeof(ITuple)))
@@ -74,6 +77,20 @@ internal static class JsonShapes
         return type.IsEnum || (isOfLibrary && !type.IsGenericType) ? ValueShape.Scalar : new([.. PublicDataOf(type)]);
     }
 
+    // JSON reverses a stack, which no single item shows.
+    private static bool IsLive(Type type) =>
+        type is { Namespace: "System.Collections.Concurrent", IsGenericType: true, Name: not "ConcurrentStack`1" };
+
+    private static Func<object?, object?>? ItemCopierOf(Type type, JsonSerializerOptions options) =>
+        IsLive(type) && options.ReferenceHandler is null && Find(options, type.GenericTypeArguments[^1]) is { } contract
+            ? item => item is null ? null : Compute(
+                i => JsonSerializer.Deserialize(JsonSerializer.SerializeToUtf8Bytes(i, contract), contract), item)
+            : null;
+
+    // A concurrent collection that JSON does not read must be compared as a whole.
+    private static object? Snapshot(object? value) => value is null || !IsLive(value.GetType()) ? value
+        : value is IDictionary entries ? new Hashtable(entries) : (value as IEnumerable)?.Cast<object>().ToArray();
+
     private static bool ChangesItems(JsonTypeInfo? collection) => collection is { ElementType: { } item }
         && (HasOwnConverter(Find(collection.Options, item))
             || collection is { KeyType: not null, Options.DictionaryKeyPolicy: not null }
@@ -86,16 +103,18 @@ internal static class JsonShapes
     {
         var fields = FieldsOf(type.Type);
 
-        // A computed property may differ on purpose if it can depend on an ignored member.
-        var hasPrivateData = fields.Any(f => !f.IsPublic) && !fields.Any(f => f.IsIgnored);
+        // The fields of .NET's own types are not listed. Most of these types are tools, such as a Stopwatch.
+        var hasPrivateData = fields.Any(f => !f.IsPublic && !f.IsIgnored) || type.Type.IsAssignableTo(typeof(Exception))
+            || type.Type is { IsClass: true, Namespace: "System.Collections.Generic" };
+        var ignored = fields.Where(f => f.IsIgnored).Select(f => f.Info).ToList();
         var listed = type.Properties.Select(p => (p.AttributeProvider as MemberInfo)?.Name).ToHashSet();
         var omitted = fields.Where(f => !f.IsIgnored && !listed.Contains(f.Info.Name)
             && (f.Info.IsPublic ? !type.Options.IncludeFields : listed.Count == 0 && !f.IsPublic));
-        return type.Properties.Select(p => MemberOf(p, hasPrivateData)).OfType<ValueMember>()
+        return type.Properties.Select(p => MemberOf(p, hasPrivateData, ignored)).OfType<ValueMember>()
             .Concat(omitted.Select(f => ValueShape.MemberOf(f.Info)));
     }
 
-    private static ValueMember? MemberOf(JsonPropertyInfo property, bool hasPrivateData)
+    private static ValueMember? MemberOf(JsonPropertyInfo property, bool hasPrivateData, List<FieldInfo> ignored)
     {
         var (options, member) = (property.Options, property.AttributeProvider as MemberInfo);
         var isRead = property.Set is not null || property.AssociatedParameter is not null;
@@ -111,7 +130,8 @@ internal static class JsonShapes
         if (!isRead && !IsStored(member))
         {
             return hasPrivateData && type is not null
-                ? new(name, owner => Compute(get, owner), (original, copy) => AlwaysDiffers(get, type, original, copy))
+                ? new(name, owner => Snapshot(Compute(get, owner)), (original, copy) =>
+                    original != copy && AlwaysDiffers(get, type, original, copy, ignored))
                 : null;
         }
 
@@ -125,15 +145,30 @@ internal static class JsonShapes
 
         var omitsNull = options.DefaultIgnoreCondition != JsonIgnoreCondition.Never;
         var omitsCycles = isRead && options.ReferenceHandler == ReferenceHandler.IgnoreCycles;
-        return new(name, get, (original, copy) => property.ShouldSerialize?.Invoke(original, get(original)) != false
+        var isFilled = isRead || JsonObjectCreationHandling.Populate == (property.ObjectCreationHandling
+            ?? Find(options, property.DeclaringType)?.PreferredPropertyObjectCreationHandling
+            ?? options.PreferredObjectCreationHandling);
+        return new(name, isFilled ? get : owner => Snapshot(get(owner)), (original, copy) =>
+            property.ShouldSerialize?.Invoke(original, get(original)) != false
             && !(omitsNull && get(original) is null) && !(omitsCycles && get(copy) is null));
     }
 
     // A property that depends on the clock also differs between two reads of the original.
-    private static bool AlwaysDiffers(Func<object, object?> get, JsonTypeInfo type, object original, object copy)
+    private static bool AlwaysDiffers(
+        Func<object, object?> get, JsonTypeInfo type, object original, object copy, List<FieldInfo> ignored)
     {
         var first = Read(original);
-        return !Equals(first, Read(copy)) && Equals(first, Read(original));
+        if (first == Read(copy))
+        {
+            return false;
+        }
+
+        // What follows from ignored members differs on purpose. The copy only borrows them: it may have a finalizer.
+        var own = ignored.ConvertAll(field => (Field: field, Value: field.GetValue(copy)));
+        ignored.ForEach(field => field.SetValue(copy, field.GetValue(original)));
+        var second = Read(copy);
+        own.ForEach(pair => pair.Field.SetValue(copy, pair.Value));
+        return first != second && first == Read(original);
 
         string? Read(object owner) => Compute(o => JsonSerializer.Serialize(get(o), type), owner) as string;
     }
@@ -168,11 +203,17 @@ internal static class JsonShapes
         List<DataField> fields = [];
         if (CanListFields)
         {
+            List<FieldInfo?> ignored = [];
+            foreach (var property in type.GetProperties().Where(p => p.CanWrite && IsIgnored(p)))
+            {
+                ignored.Add(FieldUse.ShownBy(property));
+            }
+
             foreach (var field in ValueShape.FieldsOf(type))
             {
                 var property = ValueShape.PropertyOf(field);
                 var isPublic = field.IsPublic || property?.GetMethod?.IsPublic == true;
-                fields.Add(new(field, isPublic, IsIgnored(property ?? (MemberInfo)field)));
+                fields.Add(new(field, isPublic, IsIgnored(property ?? (MemberInfo)field) || ignored.Contains(field)));
             }
         }
 
