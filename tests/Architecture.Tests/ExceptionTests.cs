@@ -19,8 +19,8 @@ public sealed class ExceptionTests
     [InlineData(false, true, "CommitInDoubt CommitUnknown ConnectionLoss OperationTimeout OutcomeUnknown")]
     [InlineData(
         false, false,
-        "BulkLoad DirectoryInUse DiskFull EmptyWitness Export Import InvariantViolation JuteFormat ServerStart Storage "
-            + "StorageCorrupt WrongDirectory")]
+        "BulkLoad CommitCanceled DirectoryInUse DiskFull EmptyWitness Export Import InvariantViolation JuteFormat "
+            + "ServerStart Storage StorageCorrupt WrongDirectory")]
     public void Every_exception_is_listed_with_its_default_answers(bool isNotApplied, bool isTransient, string names)
     {
         var found =

@@ -159,7 +159,8 @@ internal sealed partial class RequestPreparer
         }
 
         var size = SizeOf(path.Span, record.Data.Length);
-        if (!dataCapacityTracker.TryReserve(size, coordinates || kind is NodeKind.Ephemeral or NodeKind.Container, size))
+        var passes = coordinates || kind is NodeKind.Ephemeral or NodeKind.Container;
+        if (!dataCapacityTracker.TryReserve(size, passes, size))
         {
             return ErrorCode.SystemError;
         }

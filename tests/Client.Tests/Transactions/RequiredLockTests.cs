@@ -307,13 +307,14 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
                 .Tree("root", TreeOperation.CreateText(commits ? path : path + "/orphan", ""))
                 .Enlist(new SlowDatabase(() => Task.CompletedTask, cancel.CancelAsync));
             var error = await Record.ExceptionAsync(() => transaction.CommitOrThrowAsync(cancel.Token));
-            if (held.Lost.IsCancellationRequested || error is OperationCanceledException { InnerException: null })
+            if (held.Lost.IsCancellationRequested || error is not CommitCanceledException known)
             {
                 return false;
             }
 
-            Assert.Equal((commits, commits), (error is null, await workers.Client.ExistsAsync(path) is not null));
-            Assert.True(error is null or OperationCanceledException
+            Assert.Equal((commits, !commits), (known.Outcome is TransactionOutcome.Committed, known.IsNotApplied));
+            Assert.Equal(commits, await workers.Client.ExistsAsync(path) is not null);
+            Assert.True(commits || known is
             {
                 IsNotApplied: true, InnerException: CommitAbortedException { IsTransient: false },
             });

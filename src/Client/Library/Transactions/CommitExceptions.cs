@@ -56,3 +56,17 @@ public sealed class CommitInDoubtException(TransactionOutcome.InDoubt outcome)
     /// <summary>The outcome, with the transaction's id.</summary>
     public TransactionOutcome.InDoubt Outcome { get; } = outcome;
 }
+
+/// <summary>A commit under a lock was cancelled, but its transaction has ended, and may have committed.</summary>
+public sealed class CommitCanceledException : OperationCanceledException
+{
+    internal CommitCanceledException(TransactionOutcome.Committed outcome, CancellationToken token)
+        : base($"the wait was cancelled, but transaction {outcome.Id} has committed: do not repeat it", token) =>
+        Outcome = outcome;
+
+    internal CommitCanceledException(TransactionOutcome outcome, CommitAbortedException abort, CancellationToken token)
+        : base($"the wait was cancelled, and {abort.Message}", abort, token) => Outcome = outcome;
+
+    /// <summary><see cref="TransactionOutcome.Committed"/> or <see cref="TransactionOutcome.Aborted"/>.</summary>
+    public TransactionOutcome Outcome { get; }
+}

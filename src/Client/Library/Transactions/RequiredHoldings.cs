@@ -19,6 +19,9 @@ internal sealed class RequiredHoldings
     // The holdings that were lost before this transaction revoked them. Its own commit may continue after that.
     private volatile Holding[]? _lostBefore;
 
+    /// <summary>See <see cref="NoteFinished"/>.</summary>
+    public bool IsFinished => _isFinished;
+
     /// <summary>The holdings.</summary>
     public IReadOnlyCollection<Holding> All => _held.Values;
 

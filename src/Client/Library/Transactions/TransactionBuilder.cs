@@ -65,8 +65,8 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// <remarks>
     /// When the commit ends, in any way, its outcome is visible at all participants, or <see cref="Holding.Lost"/> is
     /// cancelled. With participants outside of the client's tree, the transaction uses 2PC.
-    /// A cancelled commit waits 250 ms more. If it has committed by then, it returns. If it has aborted, the
-    /// cancellation has an inner <see cref="CommitAbortedException"/>.
+    /// A cancelled commit waits 250 ms more. If it knows its outcome by then, but does not return it, it throws
+    /// <see cref="CommitCanceledException"/> with that outcome.
     /// </remarks>
     /// <param name="held">The holding, in the tree and chroot of this transaction's client.</param>
     /// <exception cref="ArgumentException">The transaction requires more than 64 holdings.</exception>
@@ -252,13 +252,15 @@ public sealed class TransactionBuilder : IAsyncDisposable
             await commit.EndedOnPool();
             switch (commit.IsCompletedSuccessfully ? commit.Result : null)
             {
-                case TransactionOutcome.Committed committed:
-                    return committed;
-
                 // A program that passes Lost or a stopping token expects a cancellation, and may catch nothing else.
+                // A cancellation of the wait for a slow participant does not hide the decision.
+                case TransactionOutcome.Committed committed:
+                    return _required.IsFinished && token.IsCancellationRequested
+                        ? throw new CommitCanceledException(committed, token)
+                        : committed;
                 case TransactionOutcome.Aborted aborted when token.IsCancellationRequested:
                     var error = ErrorOf(_required.Explain(aborted));
-                    throw new OperationCanceledException($"the wait was cancelled, and {error.Message}", error, token);
+                    throw new CommitCanceledException(error.Outcome, error, token);
                 case TransactionOutcome.Aborted aborted:
                     return _required.Explain(aborted);
                 default:
