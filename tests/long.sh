@@ -89,7 +89,7 @@ long_services() {
   dotnet test tests/Client.Tests -c Release --filter Part=services --logger 'console;verbosity=detailed'
 }
 
-# Programs that guard databases with locks, in 100 faults.
+# Programs that guard databases with locks, in 70 faults. GRAINKEEPER_MYSQLD selects MySQL.
 long_guard() { dotnet test tests/Client.Tests -c Release --filter Part=guard --logger 'console;verbosity=detailed'; }
 
 # ClickHouse's current engine has 550 MB.

@@ -304,12 +304,6 @@ internal sealed class RecipeState
     /// <summary>The counters with pending additions.</summary>
     internal Dictionary<string, CounterWriter> Counters { get; } = new(StringComparer.Ordinal);
 
-    /// <summary>The number of holdings that have claimed a database.</summary>
-    internal long Claims { get; set; }
-
-    /// <summary>When a release last stopped waiting for the deletion of its claim.</summary>
-    internal long? SlowDeletionAt { get; set; }
-
     /// <summary>Whether a server has recently ignored a conditional create.</summary>
     internal bool HasEarlierServers { get; set; }
 
