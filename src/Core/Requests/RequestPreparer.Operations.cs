@@ -60,7 +60,7 @@ internal sealed partial class RequestPreparer
         // An atomic commit has no restore flags, because a leader of an earlier version may have to finish it.
         var restoreFlag = request.SessionId == 0 ? 0 : RestoreFlagOf(record);
         var mode = (CreateMode)(record.Flags - restoreFlag);
-        var isPlaceholder = mode == Placeholder.Mode && request.Type == OpCode.Create2 && record.Data.IsEmpty;
+        var isPlaceholder = Placeholder.IsMode(mode) && request.Type == OpCode.Create2 && record.Data.IsEmpty;
         var (kind, sequential) = (NodeKind.Ttl, false);
         var code = isPlaceholder ? ErrorCode.Ok : KindOf(type, mode, record.Ttl, out kind, out sequential);
         if (code != ErrorCode.Ok)
@@ -159,6 +159,8 @@ internal sealed partial class RequestPreparer
         }
 
         var size = SizeOf(path.Span, record.Data.Length);
+        var usesReserve = isPlaceholder
+            && (size > dataCapacityTracker.Available.PersistentData || ExceedsQuota(path.Span, 1, 0, request.Who));
         var passes = coordinates || kind is NodeKind.Ephemeral or NodeKind.Container;
         if (!dataCapacityTracker.TryReserve(size, passes, size))
         {
@@ -168,7 +170,7 @@ internal sealed partial class RequestPreparer
         var lifetime = kind switch
         {
             NodeKind.Ephemeral => request.SessionId,
-            NodeKind.Ttl => isPlaceholder ? Placeholder.LifetimeBelow(parent.AVersion) : record.Ttl,
+            NodeKind.Ttl => isPlaceholder ? Placeholder.LifetimeOf(mode, usesReserve, parent.AVersion) : record.Ttl,
             _ => 0,
         };
         parent.CVersion = restoreFlag == RestoreFlags.RaiseSequence

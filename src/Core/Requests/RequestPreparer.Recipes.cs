@@ -40,10 +40,10 @@ internal sealed partial class RequestPreparer
         return CheckMayStay(path.Span, node, caller) is not ErrorCode.Ok and var full ? full : ErrorCode.NodeExists;
     }
 
-    /// <summary>Refuses to turn a placeholder into data while reserves are in use, which it would use up.</summary>
+    /// <summary>Refuses to turn a placeholder into data if only a reserve has space for it.</summary>
     private ErrorCode CheckMayStay(ReadOnlySpan<byte> path, in OutstandingNode node, Credentials caller)
     {
-        if (node.Kind != NodeKind.Ttl || !node.IsUnwritten)
+        if (!Placeholder.UsesReserve(node.Lifetime) || !node.IsUnwritten)
         {
             return ErrorCode.Ok;
         }
@@ -82,14 +82,14 @@ internal sealed partial class RequestPreparer
     {
         if (request is { CachesReply: false, IsConditional: false, SessionId: not 0 })
         {
-            return mode == Placeholder.Mode;
+            return Placeholder.IsMode(mode);
         }
 
         var slash = path.LastIndexOf((byte)'/');
         var name = path[(slash + 1)..];
         return mode switch
         {
-            Placeholder.Mode => true,
+            Placeholder.Mode or Placeholder.AncestorMode => true,
             CreateMode.EphemeralSequential => name.StartsWith("_c_"u8),
 
             // Clients before 0.7.0 create containers instead of placeholders.

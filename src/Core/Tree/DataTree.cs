@@ -241,7 +241,7 @@ public sealed class DataTree
         {
             NodeKind.Container => changes.CVersion > 0,
             NodeKind.Ttl when Placeholder.Is(entry.Kind, entry.Value) =>
-                Placeholder.IsUnused(entry.Kind, entry.Value, new NodeRef(_store, entry.Node).Stat, wall),
+                Placeholder.IsFound(entry.Value, new NodeRef(_store, entry.Node).Stat, wall),
             NodeKind.Ttl => wall - changes.Mtime > entry.Value,
             _ => false,
         };

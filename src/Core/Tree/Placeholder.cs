@@ -15,18 +15,35 @@ internal static class Placeholder
     /// <summary>The mode in a create2 without data. A leader before 0.7.0 answers BadArguments.</summary>
     public const CreateMode Mode = (CreateMode)0x400;
 
-    private const long FirstLifetime = 0xFF_4C6B_0000;
+    /// <summary>The same for an ancestor, which the leader deletes only together with a lock below it.</summary>
+    public const CreateMode AncestorMode = (CreateMode)0x401;
+
+    private const long FirstLifetime = 0xFF_4C68_0000;
+    private const long AncestorBit = 0x2_0000;
+    private const long ReserveBit = 0x1_0000;
     private const long AclVersionMask = 0xFFFF;
 
     /// <summary>The time in ms that a client has to create the first child.</summary>
     private const int TimeForFirstChild = 60_000;
 
     /// <summary>Returns the stored time to live. Its low bits record the version of the parent's ACL.</summary>
-    public static long LifetimeBelow(int parentAclVersion) => FirstLifetime | (parentAclVersion & AclVersionMask);
+    public static long LifetimeOf(CreateMode mode, bool usesReserve, int parentAclVersion) => FirstLifetime
+        | (mode == AncestorMode ? AncestorBit : 0) | (usesReserve ? ReserveBit : 0)
+        | (parentAclVersion & AclVersionMask);
+
+    /// <summary>Whether a mode creates a placeholder.</summary>
+    public static bool IsMode(CreateMode mode) => mode is Mode or AncestorMode;
+
+    /// <summary>Whether an unwritten node was created while an ordinary one would have been refused.</summary>
+    public static bool UsesReserve(long lifetime) => (lifetime & ReserveBit) != 0;
+
+    /// <summary>Whether the search for unused nodes reports it. An ancestor's last child may have been data.</summary>
+    public static bool IsFound(long lifetime, in Stat node, long wall) =>
+        IsUnused(NodeKind.Ttl, lifetime, node, wall) && ((lifetime & AncestorBit) == 0 || node.Pzxid == node.Czxid);
 
     /// <summary>Whether a node with this stored kind and lifetime was created as a placeholder.</summary>
     public static bool Is(NodeKind kind, long lifetime) =>
-        kind == NodeKind.Ttl && (lifetime & ~AclVersionMask) == FirstLifetime;
+        kind == NodeKind.Ttl && (lifetime & ~(AncestorBit | ReserveBit | AclVersionMask)) == FirstLifetime;
 
     /// <summary>Returns the kind that readers see.</summary>
     public static NodeKind VisibleKind(NodeKind kind, long lifetime) => Is(kind, lifetime) ? NodeKind.Persistent : kind;

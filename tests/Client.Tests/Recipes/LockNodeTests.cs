@@ -36,6 +36,61 @@ public sealed class LockNodeTests
     }
 
     [Fact]
+    public async Task Ancestor_does_not_disappear_with_the_data_below_it()
+    {
+        await using var w = await ContractWorld.StartAsync();
+        var release = await w.HoldAsync("/jobs/lock");
+        await w.Client.CreateAsync("/jobs/a");
+        await release();
+        await w.CollectAsync();
+
+        await w.Client.DeleteAsync("/jobs/a");
+        await w.CollectAsync();
+
+        Assert.Equal(["/jobs"], (await w.NodesAsync()).Keys);
+    }
+
+    [Fact]
+    public async Task Node_that_has_needed_no_reserve_can_be_kept_while_everything_is_full()
+    {
+        await using var w = await ContractWorld.StartAsync();
+        var release = await w.HoldAsync("/app/lock");
+        await w.LimitAsync(1);
+        w.FillMemory();
+
+        Assert.Null(await w.Client.CreateIfMissingAsync("/app"));
+        await w.Client.SetDataAsync("/app/lock", "small");
+        await Task.WhenAll(release(), w.FreeAsync());
+        await w.CollectAsync();
+
+        Assert.Equal(["/app", "/app/lock"], (await w.NodesAsync()).Keys);
+    }
+
+    [Theory]
+    [InlineData(Bulk.ExistingNodes.SkipSame)]
+    [InlineData(Bulk.ExistingNodes.Replace)]
+    public async Task Empty_node_of_a_bulk_load_stays_although_a_lock_has_created_it(Bulk.ExistingNodes existing)
+    {
+        await using var w = await ContractWorld.StartAsync();
+        var release = await w.HoldAsync("/app/lock");
+
+        await w.Client.BulkLoadAsync(AsyncEnumerable.Repeat(new Bulk.BulkNode("/app"), 1), new() { Existing = existing });
+        await release();
+        await w.CollectAsync();
+
+        Assert.Equal(["/app"], (await w.NodesAsync()).Keys);
+    }
+
+    [Fact]
+    public async Task Counter_refuses_an_empty_container_which_would_lose_its_number()
+    {
+        await using var w = await ContractWorld.StartAsync();
+        await w.Other.CreateAsync("/c", mode: CreateMode.Container);
+
+        await Assert.ThrowsAsync<InvalidOperationException>(() => new DistributedCounter(w.Client, "/c").AddAsync());
+    }
+
+    [Fact]
     public async Task Nodes_of_locks_disappear_below_a_parent_that_had_its_own_acl_before()
     {
         await using var w = await ContractWorld.StartAsync();
@@ -55,7 +110,7 @@ public sealed class LockNodeTests
         await using var w = await ContractWorld.StartAsync();
         w.Replica.OnFrames = batch =>
         {
-            while (batch.AsSpan().IndexOf("anyone\0\0\u0004\0"u8) is >= 0 and var at)
+            while (batch.AsSpan().IndexOf("anyone\0\0\u0004"u8) is >= 0 and var at)
             {
                 batch[at + 8] = 8;
             }

@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Recipes;
 using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
@@ -228,7 +229,25 @@ internal sealed class ExistingNodeResolver(GrainKeeperClient client, ExistingNod
     internal async Task<(List<BulkNode> Missing, int Replaced)> ResolveAsync(List<BulkNode> nodes, CancellationToken token)
     {
         var met = await Task.WhenAll(nodes.Select(n => ResolveAsync(n, token))).ConfigureAwait(false);
+        await Task.WhenAll(nodes
+            .Where((n, i) => met[i] == ExistingNodeOutcome.Kept && n is { Kind: NodeKind.Persistent, Data.Length: 0 })
+            .Select(n => RecipeCall.RunAsync(client, null, n.Path, call => KeepAsync(call, n), token)))
+            .ConfigureAwait(false);
         return ([.. nodes.Where((_, i) => met[i] == ExistingNodeOutcome.Missing)], met.Count(m => m == ExistingNodeOutcome.Replaced));
+    }
+
+    /// <summary>Makes a <see cref="Placeholder"/> stay. For any other node, this create is not even logged.</summary>
+    private async Task KeepAsync(RecipeCall call, BulkNode node)
+    {
+        try
+        {
+            await call.RetryAsync(() => client.CreateRequest(node.Path, default, CreateMode.Persistent, node.Acl)
+                .Unless(int.MaxValue, string.Empty));
+        }
+        catch (GrainKeeperException e) when (e is NoAuthException or InvalidAclException or BadArgumentsException)
+        {
+            // A load may skip a node that it could not create.
+        }
     }
 
     private async Task<ExistingNodeOutcome> ResolveAsync(BulkNode node, CancellationToken token)

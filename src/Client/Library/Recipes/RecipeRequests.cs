@@ -55,14 +55,14 @@ internal static class RecipeRequests
         this RecipeCall call, string path, CreateMode mode = CreateMode.Persistent, ReadOnlyMemory<byte> data = default,
         bool isAncestor = false)
     {
-        var sent = mode;
+        var sent = isAncestor && mode == Placeholder.Mode ? Placeholder.AncestorMode : mode;
         for (PendingRequest<CreatedNode?>? last = null; ;)
         {
             try
             {
                 await call.RetryAsync(() => last = call.Create(path, sent, data));
             }
-            catch (BadArgumentsException) when (sent == Placeholder.Mode)
+            catch (BadArgumentsException) when (Placeholder.IsMode(sent))
             {
                 // A leader before 0.7.0 needs a container below marked ancestors.
                 sent = isAncestor ? CreateMode.Persistent : CreateMode.Container;
@@ -72,7 +72,7 @@ internal static class RecipeRequests
             if (last!.Code != ErrorCode.NoNode)
             {
                 // If the mark is refused, the node only stays.
-                if (isAncestor && sent != mode && last.Code == ErrorCode.Ok)
+                if (sent == CreateMode.Persistent && sent != mode && last.Code == ErrorCode.Ok)
                 {
                     _ = call.Session.Enqueue(call.Set(path, default, LockAncestor.MarkingVersion));
                 }
@@ -126,6 +126,16 @@ internal static class RecipeRequests
         {
             var node = await call.GetAsync(path);
             if (node is { Data.IsEmpty: false } or { Stat.Version: not 0 })
+            {
+                return node;
+            }
+
+            // The servers would delete a container with its value. Older locks and Curator create such nodes.
+            if (node is not null && await call.RetryAsync(() => new PendingRequest<NodeDetails?>(
+                OpCode.GetNode, RequestBodies.Path(call.Session.Chroot.ToServer(path)), path, ReplyBodies.Node)
+            {
+                IsInternal = true,
+            }) is { Kind: not NodeKind.Persistent })
             {
                 return node;
             }

@@ -262,7 +262,7 @@ internal sealed class AuditTrail(ReplicaOptions options, ReplicaState state, Rec
 
     private static string KindOf(int flags) => (CreateMode)flags switch
     {
-        CreateMode.Persistent or Placeholder.Mode => "persistent",
+        CreateMode.Persistent or Placeholder.Mode or Placeholder.AncestorMode => "persistent",
         CreateMode.Ephemeral => "ephemeral",
         CreateMode.PersistentSequential => "persistent_sequential",
         CreateMode.EphemeralSequential => "ephemeral_sequential",
