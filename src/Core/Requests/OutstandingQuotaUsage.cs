@@ -18,6 +18,9 @@ internal sealed class OutstandingQuotaUsage(Func<DataTree> tree, ulong seed)
     private readonly Deque<Change> _order = new();
     private int _inMulti = -1;
 
+    /// <summary>What the operations of the present multi have added to each subtree so far.</summary>
+    private Dictionary<ReadOnlyMemory<byte>, QuotaUsage>? _ofMulti;
+
     /// <summary>Whether any subtree has a quota.</summary>
     public bool IsNeeded => !tree().Quotas.IsEmpty;
 
@@ -29,15 +32,16 @@ internal sealed class OutstandingQuotaUsage(Func<DataTree> tree, ulong seed)
     /// <param name="count">The additional nodes.</param>
     /// <param name="bytes">The additional bytes.</param>
     /// <param name="restorer">In a restore the client: limits that it may change are ignored. Otherwise null.</param>
-    /// <param name="usesReserve">Whether the change may exceed each limit by a tenth, or by a small minimum.</param>
+    /// <param name="reserve">When the change may exceed each limit by a tenth, or by a small minimum.</param>
     public bool Exceeds(
-        ReadOnlySpan<byte> path, int count, int bytes, Credentials? restorer = null, bool usesReserve = false) =>
-        ExceedsAny(path, count == 0 ? null : count, bytes, restorer, usesReserve);
+        ReadOnlySpan<byte> path, int count, int bytes, Credentials? restorer = null,
+        ReserveUse reserve = ReserveUse.Never) =>
+        ExceedsAny(path, count == 0 ? null : count, bytes, restorer, reserve);
 
     /// <summary>Whether a subtree that contains the path already has more nodes than its enforced limit.</summary>
-    public bool HasTooManyNodes(ReadOnlySpan<byte> path) => ExceedsAny(path, 0, 0, null, usesReserve: false);
+    public bool HasTooManyNodes(ReadOnlySpan<byte> path) => ExceedsAny(path, 0, 0, null, ReserveUse.Never);
 
-    private bool ExceedsAny(ReadOnlySpan<byte> path, int? count, int bytes, Credentials? restorer, bool usesReserve)
+    private bool ExceedsAny(ReadOnlySpan<byte> path, int? count, int bytes, Credentials? restorer, ReserveUse reserve)
     {
         var book = tree().Quotas;
         var length = path.Length;
@@ -46,7 +50,11 @@ internal sealed class OutstandingQuotaUsage(Func<DataTree> tree, ulong seed)
             var top = path[..length];
             var limits = book.LimitsOf(top);
             _ahead.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(top, out var ahead);
-            if (usesReserve)
+            var earlier = default(QuotaUsage);
+            _ofMulti?.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(top, out earlier);
+            var grows = (limits.CountHard > -1 && earlier.Count + count > 0)
+                || (limits.BytesHard > -1 && earlier.Bytes + bytes > 0);
+            if (reserve == ReserveUse.Always || (reserve == ReserveUse.WithoutGrowth && !grows))
             {
                 ahead = ahead.Plus(
                     -Math.Max(limits.CountHard / 10, MinReserveOfNodes),
@@ -105,7 +113,7 @@ internal sealed class OutstandingQuotaUsage(Func<DataTree> tree, ulong seed)
             Undo(_order.RemoveLast());
         }
 
-        _inMulti = -1;
+        (_inMulti, _ofMulti) = (-1, null);
     }
 
     /// <summary>Removes the changes of proposals that are applied, because the tree has them now.</summary>
@@ -122,6 +130,11 @@ internal sealed class OutstandingQuotaUsage(Func<DataTree> tree, ulong seed)
         _ahead.TryGetValue(top, out var ahead);
         _ahead[top] = ahead.Plus(count, bytes);
         _order.Add(new Change(zxid, top, count, bytes));
+        if (_inMulti >= 0)
+        {
+            _ofMulti ??= new(_ahead.Comparer);
+            _ofMulti[top] = _ofMulti.GetValueOrDefault(top).Plus(count, bytes);
+        }
     }
 
     private void Undo(in Change change)
@@ -139,4 +152,17 @@ internal sealed class OutstandingQuotaUsage(Func<DataTree> tree, ulong seed)
     }
 
     private readonly record struct Change(Zxid Zxid, ReadOnlyMemory<byte> Top, long Count, long Bytes);
+}
+
+/// <summary>When a change may use the reserve of a quota.</summary>
+internal enum ReserveUse
+{
+    /// <summary>ZooKeeper's rule applies.</summary>
+    Never,
+
+    /// <summary>If its request does not make the subtree grow. Locks in the reserve must not prevent that.</summary>
+    WithoutGrowth,
+
+    /// <summary>In any case.</summary>
+    Always,
 }

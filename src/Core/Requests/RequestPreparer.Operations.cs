@@ -152,7 +152,7 @@ internal sealed partial class RequestPreparer
         }
 
         var coordinates = Coordinates(request, path.Span, mode);
-        if (!isTemporary && ExceedsQuota(path.Span, 1, record.Data.Length, request.Who, coordinates)
+        if (!isTemporary && ExceedsQuota(request, path.Span, mode, 1, record.Data.Length)
             && !(coordinates && record.Data.IsEmpty && DrainsQueue(path.Span, kind, parent)))
         {
             return ErrorCode.QuotaExceeded;
@@ -272,6 +272,11 @@ internal sealed partial class RequestPreparer
             LockStep = new LockStep(parent.Czxid, IsRelease: true);
         }
 
+        if (parent.Children == 1 && Placeholder.UsesReserve(parent.Lifetime) && parent.IsUnwritten)
+        {
+            ReleasedInReserve = ParentOf(path, parentLength);
+        }
+
         writer.Delete(OpCode.Delete, path.Span);
         PutDeleted(path, zxid);
         return ErrorCode.Ok;
@@ -289,8 +294,7 @@ internal sealed partial class RequestPreparer
         }
 
         var growth = record.Data.Length - node.DataLength;
-        if (ExceedsQuota(path.Span, 0, growth, caller) && (!Coordinates(request, path.Span, CreateMode.Persistent)
-            || ExceedsQuota(path.Span, 0, growth, caller, usesReserve: true)))
+        if (ExceedsQuota(request, path.Span, CreateMode.Persistent, 0, growth))
         {
             return ErrorCode.QuotaExceeded;
         }

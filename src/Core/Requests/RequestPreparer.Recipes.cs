@@ -7,6 +7,9 @@ namespace GrainKeeper.Core.Requests;
 /// <content>The rules for the recipes of GrainKeeper's client: tries, placeholders, and the use of reserves.</content>
 internal sealed partial class RequestPreparer
 {
+    /// <summary>The placeholder in a reserve whose last child the last prepared request deletes; or empty.</summary>
+    public ReadOnlyMemory<byte> ReleasedInReserve { get; private set; }
+
     /// <summary>
     /// If a request creates a persistent node where an unwritten <see cref="Placeholder"/> exists, creates the
     /// transaction that makes it stay. It must precede the answer NodeExists, on which the program relies.
@@ -92,6 +95,9 @@ internal sealed partial class RequestPreparer
             Placeholder.Mode or Placeholder.AncestorMode => true,
             CreateMode.EphemeralSequential => name.StartsWith("_c_"u8),
 
+            // An instance in the default directory of services. It must be able to replace another one.
+            CreateMode.Ephemeral => path[..Math.Max(path[..slash].LastIndexOf((byte)'/'), 0)].EndsWith("/services"u8),
+
             // Clients before 0.7.0 create containers instead of placeholders.
             CreateMode.Container => IsListOfConsumers(path),
 
@@ -103,6 +109,12 @@ internal sealed partial class RequestPreparer
             _ => false,
         };
     }
+
+    /// <summary>Whether a change exceeds a hard quota. Only GrainKeeper's client gets a reserve.</summary>
+    private bool ExceedsQuota(in WriteRequest request, ReadOnlySpan<byte> path, CreateMode mode, int count, int bytes)
+        => ExceedsQuota(path, count, bytes, request.Who) && ExceedsQuota(
+            path, count, bytes, request.Who, Coordinates(request, path, mode) ? ReserveUse.Always
+                : request.CachesReply ? ReserveUse.WithoutGrowth : ReserveUse.Never);
 
     private static bool IsListOfConsumers(ReadOnlySpan<byte> path) =>
         path.EndsWith("/takers"u8) || path.EndsWith("/claims"u8);

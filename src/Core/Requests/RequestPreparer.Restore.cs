@@ -76,7 +76,7 @@ internal sealed partial class RequestPreparer
 
     /// <summary>Whether a change exceeds a hard quota. A restore may exceed those that its client may change.</summary>
     private bool ExceedsQuota(
-        ReadOnlySpan<byte> path, int count, int bytes, Credentials caller, bool usesReserve = false) =>
+        ReadOnlySpan<byte> path, int count, int bytes, Credentials caller, ReserveUse reserve = ReserveUse.Never) =>
         rules.EnforceQuota && changes.Usage.Exceeds(
-            path, count, bytes, !caller.IsRestoring ? null : rules.SkipAcl ? Credentials.Server : caller, usesReserve);
+            path, count, bytes, !caller.IsRestoring ? null : rules.SkipAcl ? Credentials.Server : caller, reserve);
 }

@@ -53,7 +53,7 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
         _visitedBefore = changes.Visited;
         Reconfigured = null;
         LockStep = null;
-        _wantedPlaceholder = default;
+        _wantedPlaceholder = ReleasedInReserve = default;
         var writer = new TxnWriter(_scratch);
         writer.Begin(HeaderOf(request, request.Type, wall));
         var code = Result = PrepareAny(request, writer, zxid, wall);

@@ -74,11 +74,45 @@ public sealed class LockNodeTests
         await using var w = await ContractWorld.StartAsync();
         var release = await w.HoldAsync("/app/lock");
 
-        await w.Client.BulkLoadAsync(AsyncEnumerable.Repeat(new Bulk.BulkNode("/app"), 1), new() { Existing = existing });
+        await w.Client.BulkLoadAsync(
+            AsyncEnumerable.Repeat(new Bulk.BulkNode("/app"), 1), new() { Existing = existing });
         await release();
         await w.CollectAsync();
 
         Assert.Equal(["/app"], (await w.NodesAsync()).Keys);
+    }
+
+    [Fact]
+    public async Task Released_lock_frees_the_reserve_without_a_search()
+    {
+        await using var w = await ContractWorld.StartAsync();
+        await w.LimitAsync(1);
+        w.Replica.Clock.Stop();
+
+        for (var i = 0; i < 3; i++)
+        {
+            await (await w.HoldAsync($"/orders/{i}/lock"))();
+            await Eventually.Is(async () => await w.Other.ExistsAsync("/orders") is null, "the deletion");
+        }
+
+        w.Replica.Clock.Resume();
+    }
+
+    [Fact]
+    public async Task Data_can_shrink_and_move_but_not_grow_while_a_lock_uses_the_reserve()
+    {
+        await using var w = await ContractWorld.StartAsync();
+        await w.WriteAsync("/a", "12345");
+        await w.LimitAsync(2, bytes: 5);
+        await using var leadership = await new LeaderElection(w.Other, "/e").CampaignAsync("a name");
+
+        await w.Client.SetDataAsync("/a", "1234");
+        await w.Client.MultiOrThrowAsync([new TreeOperation.Delete("/a"), TreeOperation.CreateText("/b", "1234")]);
+
+        await Assert.ThrowsAsync<QuotaExceededException>(() => w.Client.SetDataAsync("/b", "12345"));
+        await Assert.ThrowsAsync<QuotaExceededException>(() => w.Client.MultiOrThrowAsync(
+            [new TreeOperation.Delete("/b"), TreeOperation.CreateText("/c", ""), TreeOperation.CreateText("/d", "")]));
+        Assert.Equal("1234", await w.Client.GetTextAsync("/b"));
     }
 
     [Fact]
@@ -175,6 +209,7 @@ public sealed class LockNodeTests
 
     [Theory]
     [InlineData("/q/takers/_c_1-lock-", CreateMode.EphemeralSequential)]
+    [InlineData("/services/mail/one", CreateMode.Ephemeral)]
     [InlineData("/q/claims", CreateMode.Container)]
     [InlineData("/q/items/item-0000000007", CreateMode.Persistent)]
     [InlineData("/grainkeeper/transactions", CreateMode.Persistent)]
@@ -183,9 +218,10 @@ public sealed class LockNodeTests
         await using var w = await ContractWorld.StartAsync();
         await new DistributedQueue(w.Other, "/q").EnqueueAsync("job");
         await Task.WhenAll(w.Other.CreateAsync("/q/takers"), w.Other.CreateAsync("/grainkeeper"));
+        await w.WriteAsync("/services/mail", string.Empty);
         w.Replica.ReplyCacheSize = 0;
         var likeCurator = await w.ConnectAsync(w.Options);
-        await w.LimitAsync(6);
+        await w.LimitAsync(8);
 
         await Assert.ThrowsAsync<QuotaExceededException>(() => likeCurator.CreateAsync(path, mode: mode));
         Assert.StartsWith(path, (await w.Client.CreateAsync(path, mode: mode)).Path, StringComparison.Ordinal);

@@ -21,14 +21,16 @@ namespace GrainKeeper.Client.Recipes;
 /// <param name="kind">The part of the name before the sequence number.</param>
 internal sealed class Contender(RecipeCall call, string parent, string kind = "lock-")
 {
+    private const int MaxRefusals = 5;
+
     /// <summary>Longer timeouts exceed the range of timers, and count as infinite.</summary>
     private static readonly TimeSpan MaxTimeout = TimeSpan.FromDays(49);
 
     /// <summary>Whether the leader may count children that are no entries, so that only a listing can decide.</summary>
     private bool _distrustsRefusal;
 
-    /// <summary>Whether a quota has refused an ordinary create, as it does if the session caches no replies.</summary>
-    private bool _asksForReserve;
+    /// <summary>The refusals by a quota. Without cached replies, only conditional creates get a reserve.</summary>
+    private int _refusals;
 
     internal ReadOnlyMemory<byte> Data { get; init; }
 
@@ -108,9 +110,10 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
                     return isFree.Value ? entry : null;
                 }
             }
-            catch (QuotaExceededException) when (!_asksForReserve)
+            catch (QuotaExceededException) when (_refusals < MaxRefusals)
             {
-                _asksForReserve = true;
+                // The leader frees the reserve soon after each release.
+                await (_refusals++ == 0 ? Task.CompletedTask : call.BackOffAsync());
             }
             catch (GrainKeeperException e) when (call.MayRetry(e))
             {
@@ -135,7 +138,7 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
         var recipes = call.Client.Recipes;
         var isNewParent = recipes.IsNewParent(parent, call.Session.Time);
         var limit = GivesUp && !_distrustsRefusal ? Permits : int.MaxValue;
-        var isConditional = (GivesUp || _asksForReserve) && !recipes.HasEarlierServers;
+        var isConditional = (GivesUp || _refusals > 0) && !recipes.HasEarlierServers;
         PendingRequest<CreatedNode?>? node = null;
         if (isNewParent)
         {

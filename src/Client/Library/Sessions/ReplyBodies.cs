@@ -26,7 +26,7 @@ internal static class ReplyBodies
         var data = reader.ReadBuffer(out var isNull).ToArray();
         var acl = AclJuteConverter.ToList(AclVector.Read(ref reader));
         var stat = Core.Jute.Stat.Read(ref reader);
-        var (kind, ttl) = ((NodeKind)reader.ReadInt(), reader.ReadLong());
+        var (kind, ttl) = KindOf(ref reader);
 
         // Servers up to 0.3.0 end here. Their cversion contains all bits of the sequence number except the highest.
         var (sequence, isAclStored) = reader.Remaining > 0
@@ -97,7 +97,7 @@ internal static class ReplyBodies
             var data = reader.ReadBuffer().ToArray();
             var version = reader.ReadInt();
             var acl = AclJuteConverter.ToList(AclVector.Read(ref reader));
-            var (kind, ttl) = ((NodeKind)reader.ReadInt(), reader.ReadLong());
+            var (kind, ttl) = KindOf(ref reader);
             var what = type switch
             {
                 OpCode.Create => NodeChangeType.Created,
@@ -220,6 +220,13 @@ internal static class ReplyBodies
         }
 
         return strings;
+    }
+
+    // A server before 0.7.0 reports a placeholder as it is stored.
+    private static (NodeKind Kind, long Ttl) KindOf(ref JuteReader reader)
+    {
+        var (kind, ttl) = ((NodeKind)reader.ReadInt(), reader.ReadLong());
+        return Placeholder.Is(kind, ttl) ? (NodeKind.Persistent, 0) : (kind, ttl);
     }
 }
 

@@ -32,12 +32,40 @@ internal sealed class ExpiredNodeCollector(ReplicaOptions options, ReplicaState 
 
     private readonly List<byte[]> _collectable = [];
     private readonly ByteBuffer _body = new();
+    private readonly Queue<byte[]> _released = [];
+    private long _nextSearch = now + options.ContainerCheckInterval;
+    private long _releasedAt = long.MaxValue;
     private int _collected;
     private int _found;
     private bool _hasMoreToCheck;
 
-    /// <summary>Monotonic ms at which <see cref="Collect"/> is due.</summary>
-    public long NextDeadline { get; private set; } = now + options.ContainerCheckInterval;
+    /// <summary>Monotonic ms at which <see cref="Tick"/> is due.</summary>
+    public long NextDeadline => Math.Min(_nextSearch, _releasedAt);
+
+    /// <summary>Deletes an unused placeholder in the next step. A search would free the reserve too late.</summary>
+    public void DeleteSoon(ReadOnlySpan<byte> path, long now)
+    {
+        if (!path.IsEmpty && _released.Count < MaxPerStep)
+        {
+            _released.Enqueue(path.ToArray());
+            _releasedAt = Math.Min(_releasedAt, now);
+        }
+    }
+
+    /// <summary>Does the work that is due.</summary>
+    public void Tick(Now now)
+    {
+        while (_released.Count > 0 && requests.HasCapacity)
+        {
+            Delete(_released.Dequeue());
+        }
+
+        _releasedAt = _released.Count > 0 ? now.Monotonic + Pause : long.MaxValue;
+        if (now.Monotonic >= _nextSearch)
+        {
+            Collect(now);
+        }
+    }
 
     /// <summary>Searches for expired nodes and deletes the first of them. The others follow in further steps.</summary>
     public void Collect(Now now)
@@ -59,12 +87,12 @@ internal sealed class ExpiredNodeCollector(ReplicaOptions options, ReplicaState 
 
         if (_collected < _collectable.Count || (_hasMoreToCheck && _found < options.ContainerMaxPerCheck))
         {
-            NextDeadline = now.Monotonic + Pause;
+            _nextSearch = now.Monotonic + Pause;
             return;
         }
 
         _found = 0;
-        NextDeadline = now.Monotonic + options.ContainerCheckInterval;
+        _nextSearch = now.Monotonic + options.ContainerCheckInterval;
     }
 
     /// <summary>Deletes a node, and the ancestors that exist only for locks. Those with other children stay.</summary>

@@ -186,10 +186,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         _waiters.Tick();
         _barriers.Tick(_proposals.Now.Monotonic);
         _expiry.Tick(_proposals.Now.Monotonic);
-        if (_proposals.Now.Monotonic >= _collector.NextDeadline)
-        {
-            DeleteExpiredNodes();
-        }
+        _collector.Tick(_proposals.Now);
     }
 
     /// <summary>Deletes expired nodes now, not only at the end of the interval.</summary>
@@ -572,6 +569,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
             _proposals.Propose(payload);
         }
 
+        _collector.DeleteSoon(_preparer.ReleasedInReserve.Span, _proposals.Now.Monotonic);
         if (_preparer.LockStep is { } step)
         {
             _proposals.AddLockStep(step);

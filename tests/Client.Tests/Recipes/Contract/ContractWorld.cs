@@ -145,7 +145,7 @@ internal sealed class ContractWorld : TimeProvider, IAsyncDisposable
         return LimitAsync(-1);
     }
 
-    public async Task ExpireSessionAsync()
+    public async Task ExpireSessionAsync(Func<Task>? beforeRenewal = null)
     {
         var session = Client.SessionId;
         await Client.CreateAsync("/alive", mode: CreateMode.Ephemeral);
@@ -153,6 +153,7 @@ internal sealed class ContractWorld : TimeProvider, IAsyncDisposable
         await Eventually.Is(() => Client.State != ClientState.Connected, "the outage");
         await PassAsync((int)(Options.SessionTimeout / Step));
         await UntilAsync(async () => await Other.ExistsAsync("/alive") is null, "the expiry");
+        await (beforeRenewal?.Invoke() ?? Task.CompletedTask);
         Replica.SwitchOn(1);
         await UntilAsync(
             () => Task.FromResult(Client.State == ClientState.Connected && Client.SessionId != session), "the renewal");

@@ -31,11 +31,7 @@ public sealed class RecipeContractTests
         {
             IsFull = true,
             HasReserve = false,
-            Before = async (w, _) =>
-            {
-                await Task.WhenAll(Enumerable.Range(0, 50).Select(i => w.Other.CreateAsync($"/junk{i}")));
-                await w.LimitAsync(1, bytes: 1);
-            },
+            Before = (w, _) => UseUpReserveAsync(w),
         },
         ["full memory"] = new() { IsFull = true, Before = (w, _) => Task.Run(w.FillMemory) },
         ["a chroot with inherited ACLs"] = new() { IsProtected = true },
@@ -49,6 +45,15 @@ public sealed class RecipeContractTests
             },
         },
         ["a new session"] = new() { During = (w, _) => w.ExpireSessionAsync() },
+        ["a quota that fills during an outage"] = new()
+        {
+            During = async (w, _) =>
+            {
+                await w.ExpireSessionAsync(() => UseUpReserveAsync(w));
+                await w.PassAsync(40);
+                await w.FreeAsync();
+            },
+        },
         ["a leader change"] = new()
         {
             During = (w, _) =>
@@ -153,6 +158,12 @@ public sealed class RecipeContractTests
             default:
                 return use;
         }
+    }
+
+    private static async Task UseUpReserveAsync(ContractWorld w)
+    {
+        await Task.WhenAll(Enumerable.Range(0, 50).Select(i => w.Other.CreateAsync($"/junk{i}")));
+        await w.LimitAsync(1, bytes: 1);
     }
 
     private sealed class Condition
