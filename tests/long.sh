@@ -82,6 +82,9 @@ long_samples() {
   step build samples/Aspire
   step samples/Orders/run 30
   step tests/Bank/try
+  step samples/Outbox/run
+  built tests/ClusterBank
+  step tests/ClusterBank/try
 }
 
 # Three instances of a service behind YARP, for ten minutes.
