@@ -2,6 +2,7 @@
 from dataclasses import dataclass
 
 TREES, DATABASES, GRAINS = 'Transactions over trees', 'Transactions over own connections', 'Transactions over grains'
+CLUSTER = 'Transactions over a separate cluster'
 
 
 @dataclass(frozen=True)
@@ -27,4 +28,6 @@ RATIOS = {ratio.name: ratio for ratio in (
     Ratio('tx-grains', "transfers between new grains ÷ Orleans' transactions, 16 clients",
           'new-grains-16', 'orleans-16', 2, GRAINS),
     Ratio('tx-old-grains', 'the same after 1,000 transactions of each grain', 'old-grains-16', 'orleans-16', 2, GRAINS),
+    Ratio('tx-outbox', "two grains and a row in one commit ÷ Orleans' commit and then an insert, 16 clients",
+          'outbox-16', 'dual-16', 0.6, CLUSTER),
 )}

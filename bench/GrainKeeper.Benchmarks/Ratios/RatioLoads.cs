@@ -16,7 +16,7 @@ namespace GrainKeeper.Benchmarks.Ratios;
 /// <param name="postgres">The connection string of a superuser; null if no load needs it.</param>
 internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsyncDisposable
 {
-    public const string Kinds = "set, 2pc, 3pc, paxos; with --postgres bare, own, scope, local, guarded; "
+    public const string Kinds = "set, 2pc, 3pc, paxos; with --postgres bare, own, scope, local, guarded, outbox, dual; "
         + "on servers that were started with 'serve' new-grains, old-grains, orleans";
 
     private const int BlockedThreads = 64;
@@ -25,6 +25,7 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
     private readonly List<GrainKeeperClient> _sessions = [];
     private readonly TransactionClient _transactions = new(new GrainKeeperClientOptions { Servers = servers });
     private readonly Transfers _transfers = new(servers);
+    private readonly List<OutboxTransfers> _clusters = [];
     private DatabasesBenchmark? _databases;
     private LocalCommits? _local;
     private bool _isBalanced;
@@ -40,6 +41,8 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
         "scope" => Of((await DatabasesAsync(token)).CommitScopeAsync),
         "local" or "guarded" when postgres is not null =>
             await (_local ??= new(servers, postgres)).CreateAsync(kind == "guarded", clients, token),
+        "outbox" or "dual" when postgres is not null =>
+            await StartClusterAsync(new(servers, postgres, isAtomic: kind == "outbox"), clients, token),
         "new-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.NewPrefix, clients),
         "old-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.OldPrefix, clients),
         "orleans" => await _transfers.ByOrleansAsync(clients, token),
@@ -51,11 +54,18 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
         await Task.WhenAll(_sessions.Select(s => s.DisposeAsync().AsTask()));
         await _transactions.DisposeAsync();
         await _transfers.DisposeAsync();
+        await Task.WhenAll(_clusters.Select(c => c.DisposeAsync().AsTask()));
         await (_local?.DisposeAsync() ?? ValueTask.CompletedTask);
         await (_databases?.DisposeAsync() ?? ValueTask.CompletedTask);
     }
 
     private static Operation Of(Func<long, CancellationToken, Task> change) => (client, token) => change(client, token);
+
+    private Task<Operation> StartClusterAsync(OutboxTransfers cluster, int clients, CancellationToken token)
+    {
+        _clusters.Add(cluster);
+        return cluster.StartAsync(clients, token);
+    }
 
     private async Task<Operation> SetAsync(int clients, CancellationToken token)
     {
