@@ -28,6 +28,10 @@ RATIOS = {ratio.name: ratio for ratio in (
     Ratio('tx-grains', "transfers between new grains ÷ Orleans' transactions, 16 clients",
           'new-grains-16', 'orleans-16', 2, GRAINS),
     Ratio('tx-old-grains', 'the same after 1,000 transactions of each grain', 'old-grains-16', 'orleans-16', 2, GRAINS),
+    Ratio('tx-eight-grains', "eight accounts in random order ÷ Orleans' transactions with ordered keys, 16 clients",
+          'eight-grains-16', 'eight-orleans-16', 1.2, GRAINS),
+    Ratio('tx-hot-grain', 'the same with one account in every transfer',
+          'hot-grains-16', 'hot-orleans-16', 0.8, GRAINS),
     Ratio('tx-outbox', "two grains and a row in one commit ÷ Orleans' commit and then an insert, 16 clients",
           'outbox-16', 'dual-16', 0.6, CLUSTER),
 )}

@@ -10,14 +10,15 @@ namespace GrainKeeper.Benchmarks.Ratios;
 
 /// <summary>
 /// Creates the loads of <see cref="RatiosCommand"/>, and owns their connections. An operation receives the number of
-/// its client. Each client has its own data, and an operation throws unless it has committed.
+/// its client. An operation throws unless it has committed.
 /// </summary>
 /// <param name="servers">The gateways.</param>
 /// <param name="postgres">The connection string of a superuser; null if no load needs it.</param>
 internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsyncDisposable
 {
     public const string Kinds = "set, 2pc, 3pc, paxos; with --postgres bare, own, scope, local, guarded, outbox, dual; "
-        + "on servers that were started with 'serve' new-grains, old-grains, orleans";
+        + "on servers that were started with 'serve' new-grains, old-grains, orleans, eight-grains, eight-orleans, "
+        + "hot-grains, hot-orleans";
 
     private const int BlockedThreads = 64;
     private static readonly TimeSpan HandOverTime = TimeSpan.FromSeconds(1);
@@ -46,6 +47,10 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
         "new-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.NewPrefix, clients),
         "old-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.OldPrefix, clients),
         "orleans" => await _transfers.ByOrleansAsync(clients, token),
+        "eight-grains" => Transfers.ByGrainKeeper(_transactions, Transfers.AmongEight),
+        "eight-orleans" => await _transfers.ByOrleansAsync(Transfers.AmongEight, token),
+        "hot-grains" => Transfers.ByGrainKeeper(_transactions, Transfers.ToOne),
+        "hot-orleans" => await _transfers.ByOrleansAsync(Transfers.ToOne, token),
         _ => throw new ArgumentException($"there is no load '{kind}': choose from {Kinds}", nameof(kind)),
     };
 
