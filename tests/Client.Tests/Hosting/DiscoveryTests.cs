@@ -124,7 +124,8 @@ public sealed class DiscoveryTests : RecipeTest
 
     // No address is contacted: only several ports without TLS are asked for their protocol.
     [Theory]
-    [InlineData("one:1", "https://a:1/ https://localhost:2/ https://[::1]:3/", "https://a:1/", null)]
+    [InlineData("one:1", "https://a:1/ https://localhost:1/ https://[::1]:1/", "https://a:1/", null)]
+    [InlineData("one:1", "https://a:1/ https://localhost:2/", "https://a:1/", "omits https://localhost:2/")]
     [InlineData("one:1", "https://a:1/ https://b:1/", null, null)]
     [InlineData("one:1", "https://a:1/ http://a:2/", null, null)]
     [InlineData("one:1", "https://a:1/ https://a:2/", null, "spread over https://a:1/, https://a:2/")]

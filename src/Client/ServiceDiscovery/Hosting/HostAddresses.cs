@@ -68,6 +68,11 @@ internal sealed partial class HostAddresses(IServiceProvider services, GrainKeep
             LogSeveralPorts(service, chosen);
         }
 
+        if (urls.ExceptBy(chosen.Select(url => url.Port), url => url.Port).ToList() is [_, ..] omitted)
+        {
+            LogOmitted(service, omitted, chosen);
+        }
+
         return chosen;
     }
 
@@ -154,6 +159,10 @@ internal sealed partial class HostAddresses(IServiceProvider services, GrainKeep
     [LoggerMessage(2, LogLevel.Warning, "Calls of service {Service} are spread over {Urls}. If a port has another "
         + "purpose, list it in NamedPorts, or pass the addresses to AddGrainKeeperServiceInstance")]
     private partial void LogSeveralPorts(string service, List<Uri> urls);
+
+    [LoggerMessage(3, LogLevel.Warning, "Service {Service} omits {Omitted}, so all calls go to {Urls}. List a port "
+        + "with another purpose in NamedPorts, or pass the addresses to AddGrainKeeperServiceInstance")]
+    private partial void LogOmitted(string service, List<Uri> omitted, List<Uri> urls);
 }
 
 /// <summary>A line of an instance's node: <c>URL</c>, or <c>NAME=URL</c>, which version 0.5.0 ignores.</summary>
