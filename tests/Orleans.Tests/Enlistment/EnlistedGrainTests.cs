@@ -71,6 +71,7 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
 
         Assert.Equal(part is "writer" or "reader", aborted.InnerException is OrleansBrokenTransactionLockException);
         Assert.Equal(part != "node", aborted.IsTransient);
+        Assert.Equal(part is "node" or "lock" ? "Refusal" : "Conflict", $"{aborted.Outcome.Votes.Single().Cause}");
         await AssertBalancesAsync(0, 0);
     }
 

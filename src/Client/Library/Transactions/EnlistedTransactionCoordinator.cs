@@ -215,6 +215,15 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
 
     private static string BranchOf(string id, int index) => $"{id}/{index + 1}";
 
+    // The SQLSTATEs of constraints and RAISE, and those of serialization failures, deadlocks and lock timeouts.
+    private static NoVoteCause Classify(ITransactionResource resource, Exception e) =>
+        (e as DbException ?? e.InnerException as DbException)?.SqlState switch
+        {
+            ['2', '3', ..] or "P0001" => NoVoteCause.Refusal,
+            "40001" or "40P01" or "55P03" => NoVoteCause.Conflict,
+            _ => resource is IConflictingResource own && own.IsConflict(e) ? NoVoteCause.Conflict : NoVoteCause.Other,
+        };
+
     private async Task<TransactionOutcome> WaitAsync(Task<TransactionOutcome> committing, CancellationToken token)
     {
         _gate.Open();
@@ -410,7 +419,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         {
             // The packages of the databases add the remedy in an outer exception.
             Cause = Cause as DbException ?? e as DbException ?? e.InnerException as DbException ?? e;
-            return (null, new TransactionNo(resource.Name, e.Message));
+            return (null, new TransactionNo(resource.Name, e.Message) { Cause = Classify(resource, e) });
         }
     }
 
@@ -752,11 +761,25 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             && operations[result.FailedAt] is TreeOperation.Check check && Required.Paths.Contains(check.Path))
         {
             return new TransactionNo(
-                "tree." + client.Tree, $"the required lock {check.Path} is not held in this tree: acquire it again");
+                "tree." + client.Tree, $"the required lock {check.Path} is not held in this tree: acquire it again")
+            {
+                Cause = NoVoteCause.Refusal,
+            };
         }
 
-        return new TransactionNo("tree." + client.Tree, result.FailedAt == 0
+        var vote = new TransactionNo("tree." + client.Tree, result.FailedAt == 0
             ? $"the session has ended since the transaction began, so other programs may have rolled it back ({error})"
             : $"{operations[result.FailedAt] switch { TreeOperation.Create o => "create " + o.Path, TreeOperation.Delete o => "delete " + o.Path, TreeOperation.SetData o => "setData " + o.Path, TreeOperation.Check o => "check " + o.Path, _ => "operation" }}: {error}");
+        return result.FailedAt > 0
+            && error is ErrorCode.NoNode or ErrorCode.NodeExists or ErrorCode.BadVersion or ErrorCode.NotEmpty
+            ? vote with { Cause = NoVoteCause.Refusal }
+            : vote;
     }
+}
+
+/// <summary>A resource whose conflicts have no SQLSTATE.</summary>
+internal interface IConflictingResource : ITransactionResource
+{
+    /// <summary>Whether another transaction has caused a failure to prepare.</summary>
+    bool IsConflict(Exception failure);
 }

@@ -8,7 +8,7 @@ using TransactionInfo = Orleans.Transactions.TransactionInfo;
 namespace GrainKeeper.Orleans.Enlistment;
 
 /// <summary>The caller's side: one transaction of Orleans as a resource of a GrainKeeper transaction.</summary>
-internal sealed class ClusterResource(TransactionBuilder transaction, GrainTransactions grains) : ITransactionResource
+internal sealed class ClusterResource(TransactionBuilder transaction, GrainTransactions grains) : IConflictingResource
 {
     private TransactionInfo? _info;
     private string _record = string.Empty;
@@ -98,6 +98,9 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
 
     public Task RollbackAsync(string? branch, CancellationToken cancellationToken) =>
         Task.WhenAll(_participants.Select(p => AbortAsync(p.Key))).WaitAsync(cancellationToken);
+
+    public bool IsConflict(Exception failure) => (_failure ?? failure) is OrleansCascadingAbortException
+        or OrleansBrokenTransactionLockException or OrleansTransactionLockUpgradeException;
 
     private static IEnumerable<ClusterResource> AllOf(TransactionBuilder transaction) =>
         transaction.Enlisted?.Resources.OfType<ClusterResource>() ?? [];
