@@ -97,6 +97,8 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
         await AssertRefusedAsync<NotSupportedException>("use CreateOrJoin", () => _bob.AddSeparately(1));
         await AssertRefusedAsync<NotSupportedException>("use CreateOrJoin", () => _alice.AskToAddSeparately(_bob));
         await AssertRefusedAsync<NotSupportedException>("ITransactionCommitter", notary.Sign);
+        await AssertRefusedAsync<NotSupportedException>(
+            "use CreateOrJoin", () => Plain.RunTransaction(TransactionOption.Create, () => _bob.Add(1)));
         await using var transaction = await _bank.Keeper.Transactions.BeginAsync();
         await Plain.RunTransaction(TransactionOption.Create, async () =>
         {

@@ -39,6 +39,25 @@ public sealed class GrainRecoveryTests(GrainKeeperFixture keeper) : IAsyncLifeti
     }
 
     [Fact]
+    public async Task Grain_commits_after_several_calls_have_waited_for_a_failed_load()
+    {
+        await using var bank = await StartAsync();
+        var purse = await bank.CommitHalfAsync();
+        var (reached, failed) = (new TaskCompletionSource(), new TaskCompletionSource());
+        _storage.BeforeRead = () => reached.TrySetResult() ? failed.Task : Task.CompletedTask;
+        await reached.Task.WaitAsync(TimeSpan.FromSeconds(60));
+        var resource = purse.AsReference<ITransactionalResourceExtension>();
+        Enumerable.Range(0, 2).ToList().ForEach(_ => resource.Abort(PurseGrain.State, Guid.NewGuid()).Ignore());
+        await purse.Activate();
+        _storage.Repair(purse);
+
+        failed.SetException(new IOException("the storage is down"));
+
+        await bank.SettlesAsync(purse, 30);
+        Assert.Equal(31, await purse.Add(1));
+    }
+
+    [Fact]
     public async Task Worker_commits_inactive_grains_despite_a_broken_one_and_then_frees_the_required_lock()
     {
         await using var old = await StartAsync();
@@ -150,20 +169,21 @@ public sealed class GrainRecoveryTests(GrainKeeperFixture keeper) : IAsyncLifeti
         var purse = bank.NewPurse();
         await using var held = await bank.Keeper.GetLock("/lock").AcquireAsync();
 
-        // The second transaction finds the node.
-        foreach (var expected in new[] { typeof(TransactionOutcome.Committed), typeof(TransactionOutcome.Aborted) })
+        var own = bank.Silo.GetRequiredService<GrainKeeperClient>();
+        foreach (var (caller, result) in new[] { (own, "Committed"), (own, "NodeExists"), (bank.Keeper, "DetectRoll") })
         {
             await using var one = first.CreateConnection();
             await using var two = second.CreateConnection();
-            await using var transaction = await bank.Keeper.Transactions.BeginAsync();
+            await using var transaction = await caller.Transactions.BeginAsync();
             await transaction.Require(held).EnlistAsync(one);
             await transaction.EnlistAsync(bank.Grains, () => purse.Add(30));
             await transaction.EnlistAsync(two);
             await new NpgsqlCommand("insert into outbox values (1)", one).ExecuteNonQueryAsync();
             await new MySqlCommand("insert into outbox values (1)", two).ExecuteNonQueryAsync();
 
-            Assert.IsType(expected, await transaction.Tree("root", TreeOperation.CreateText("/n", "")).CommitAsync());
+            var outcome = await transaction.Tree("root", TreeOperation.CreateText("/n", "")).CommitAsync();
 
+            Assert.Contains(result, $"{outcome}", StringComparison.Ordinal);
             Assert.Equal(30, await purse.Read());
             Assert.Equal(1L, await first.CreateCommand("select count(*) from outbox").ExecuteScalarAsync());
             Assert.Equal(1L, await second.CreateCommand("select count(*) from outbox").ExecuteScalarAsync());

@@ -11,6 +11,8 @@ internal sealed class PurseStorage
     private readonly ConcurrentDictionary<GrainId, Func<int, Task>> _hooks = new();
     private readonly ConcurrentDictionary<GrainId, (int Reads, int Writes)> _accesses = new();
 
+    public Func<Task> BeforeRead { get; set; } = () => Task.CompletedTask;
+
     /// <summary>Returns the stored balance, and the number of prepared versions.</summary>
     public (int Committed, int Pending) Of(IPurse purse) =>
         _rows.GetValueOrDefault((purse.GetGrainId(), PurseGrain.State))?.Summary ?? default;
@@ -35,6 +37,7 @@ internal sealed class PurseStorage
         public async Task ReadStateAsync<T>(string stateName, GrainId grainId, IGrainState<T> grainState)
         {
             await Task.Yield();
+            await storage.BeforeRead();
             storage._accesses.AddOrUpdate(grainId, (1, 0), (_, n) => (n.Reads + 1, n.Writes));
             var row = storage._rows.GetValueOrDefault((grainId, stateName));
             (grainState.ETag, grainState.RecordExists) = (row?.Tag, row is not null);

@@ -105,6 +105,19 @@ internal sealed class EnlistedState
         Add(pending, now);
     }
 
+    /// <summary>Notes that Orleans waits for an outcome. An earlier activation may have voted Yes.</summary>
+    public void Adopt(Guid id, string record, DateTime time, long now) =>
+        _branches.TryAdd(id, new(id, record) { Stage = GrainBranchStage.Prepared, Time = time, AskAt = now });
+
+    /// <summary>
+    /// Whether a write would prepare a version behind a cancelled one that stays stored. It must fail, because plain
+    /// transactions would vote Yes despite the rule of <see cref="Vote"/>.
+    /// </summary>
+    public bool KeepsCancelledVersion(List<PendingVersion> prepared, long? commitUpTo, long? abortAfter) =>
+        _pending.Exists(old => old.Record is not null && !_branches.ContainsKey(old.Id)
+            && !(old.Sequence > abortAfter || old.Sequence <= commitUpTo)
+            && prepared.Count > 0 && prepared.TrueForAll(p => p.Sequence > old.Sequence));
+
     /// <summary>Notes a successful write. The storage first aborts, then prepares, and then commits.</summary>
     public void Stored(IEnumerable<PendingVersion> prepared, long? commitUpTo, long? abortAfter, long now)
     {
@@ -128,11 +141,9 @@ internal sealed class EnlistedState
         {
             _pending.RemoveAll(p => p.Sequence == version.Sequence);
             _pending.Add(version);
-            if (version.Record is { } record && !_branches.ContainsKey(version.Id))
+            if (version.Record is { } record)
             {
-                // An earlier activation may have voted Yes.
-                _branches[version.Id] =
-                    new(version.Id, record) { Stage = GrainBranchStage.Prepared, Time = version.Time, AskAt = now };
+                Adopt(version.Id, record, version.Time, now);
             }
         }
     }

@@ -78,6 +78,11 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     public async Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken)
     {
         RequireUsable(Volatile.Read(ref _running));
+        if (transaction.Enlisted is { DetectsRollbacks: false } all && all.Resources.Any(r => r.DatabaseId != Name))
+        {
+            throw new NotSupportedException(
+                "a database could abort alone after a rollback of the servers: set the client option DetectRollbacks");
+        }
 
         // Without participants, the agent only assigns the timestamp.
         var stamped = new TransactionInfo(_info!);
@@ -119,9 +124,8 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     {
         try
         {
-            EnlistmentFilter.Mark(info, _record);
             using var joined = new JoinedCalls(grains, calls);
-            await joined.RunAsync(info);
+            await EnlistmentFilter.RunMarkedAsync(info, _record, () => joined.RunAsync(info));
         }
         finally
         {

@@ -22,6 +22,7 @@ internal sealed class EnlistedStateDriver(
 {
     // Prepared states store it, so it must never change.
     private const string ManagerPrefix = "grainkeeper-record:";
+    private const string HasAbortedVersion = "must first remove an aborted transaction from its storage: try again";
     private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(250);
 
     private readonly EnlistedState _core = new();
@@ -46,7 +47,7 @@ internal sealed class EnlistedStateDriver(
         if (access.Writes == 0)
         {
             _core.Release(id);
-            RequireYes(id, await Resource.CommitReadOnly(name, id, access, time).WaitAsync(Timeout));
+            RequireYes(id, await WaitForVoteAsync(Resource.CommitReadOnly(name, id, access, time)));
             return 0;
         }
 
@@ -57,17 +58,14 @@ internal sealed class EnlistedStateDriver(
         {
             ParticipantId manager = new(ManagerPrefix + record, grain.GrainReference, ParticipantId.Role.Manager);
             await Resource.Prepare(name, id, access, time, manager);
-            await ((Task)vote.Task).WaitAsync(Timeout).ConfigureAwait(
-                ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
-            vote.TrySetResult(TransactionalStatus.PrepareTimeout);
-            RequireYes(id, await vote.Task);
+            RequireYes(id, await WaitForVoteAsync(vote.Task));
             if (_core.Vote(branch) is { } sequence)
             {
                 return sequence;
             }
 
             Deactivate();
-            throw No(id, "must first remove an aborted transaction from its storage: try again");
+            throw No(id, HasAbortedVersion);
         }
         finally
         {
@@ -91,13 +89,13 @@ internal sealed class EnlistedStateDriver(
         }
 
         return stored.HasReached(sequence, time) ? null
-            : $"the storage of {grain.GrainId} lacks it, or another service has the same ServiceId";
+            : $"the storage of {grain.GrainId} lacks it. If another service has the same ServiceId, keep the record";
     }
 
     /// <inheritdoc cref="IEnlistedGrain.AbortAsync"/>
     public Task AbortAsync(Guid id)
     {
-        OnVote(id, TransactionalStatus.CommitFailure);
+        OnVote(id, TransactionalStatus.BrokenLock);
         return _core.Release(id) is { } branch
             ? Resource.Cancel(name, id, branch.Time, TransactionalStatus.CommitFailure)
             : Resource.Abort(name, id);
@@ -105,6 +103,13 @@ internal sealed class EnlistedStateDriver(
 
     /// <summary>Receives Orleans' vote. Thread-safe, because other call filters may leave the scheduler.</summary>
     public void OnVote(Guid id, TransactionalStatus vote) => _votes.GetValueOrDefault(id)?.TrySetResult(vote);
+
+    /// <summary>Receives Orleans' ping, which usually concerns a known branch. Thread-safe.</summary>
+    public void OnPing(Guid id, string record, DateTime time) => grain.Scheduler.QueueAction(() =>
+    {
+        _core.Adopt(id, record, time, Now);
+        Watch();
+    });
 
     /// <inheritdoc cref="EnlistedState.Lock"/>
     public void OnLocked(Guid id, string record, long since)
@@ -129,6 +134,15 @@ internal sealed class EnlistedStateDriver(
     {
         _core.Loaded(stored.Pending, Now);
         Watch();
+    }
+
+    /// <summary>Throws if a write must not run. Orleans then loads the state again.</summary>
+    public void OnStoring(List<PendingVersion> prepared, long? commitUpTo, long? abortAfter)
+    {
+        if (_core.KeepsCancelledVersion(prepared, commitUpTo, abortAfter))
+        {
+            throw No(Guid.Empty, HasAbortedVersion);
+        }
     }
 
     /// <inheritdoc cref="EnlistedState.Stored"/>
@@ -160,6 +174,18 @@ internal sealed class EnlistedStateDriver(
         {
             // Orleans cannot send this exception.
             throw No(id, $"cannot read the records of transactions: {e.Message}");
+        }
+    }
+
+    private async Task<TransactionalStatus> WaitForVoteAsync(Task<TransactionalStatus> vote)
+    {
+        try
+        {
+            return await vote.WaitAsync(Timeout);
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            return vote.IsFaulted ? TransactionalStatus.UnknownException : TransactionalStatus.PrepareTimeout;
         }
     }
 

@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using Orleans.Serialization.Invocation;
 using Orleans.Transactions;
 using Orleans.Transactions.Abstractions;
@@ -12,9 +13,23 @@ internal sealed class EnlistmentFilter : IIncomingGrainCallFilter, IOutgoingGrai
 {
     private const string Key = "grainkeeper.transaction";
 
-    /// <summary>Sends the name of the record with all calls of the current async method.</summary>
-    public static void Mark(TransactionInfo transaction, string record) =>
+    // Unlike the request context, it does not reach the called grains.
+    private static readonly AsyncLocal<StrongBox<Guid?>> Running = new();
+
+    /// <summary>Runs an enlisted transaction's calls, and sends the name of its record with them.</summary>
+    public static async Task RunMarkedAsync(TransactionInfo transaction, string record, Func<Task> calls)
+    {
         RequestContext.Set(Key, transaction.Id + record);
+        var running = Running.Value = new(transaction.TransactionId);
+        try
+        {
+            await calls();
+        }
+        finally
+        {
+            running.Value = null;
+        }
+    }
 
     public Task Invoke(IIncomingGrainCallContext context) =>
         context.Request is TransactionRequestBase { TransactionInfo: { } info } && FindRecord(info) is { } record
@@ -37,18 +52,30 @@ internal sealed class EnlistmentFilter : IIncomingGrainCallFilter, IOutgoingGrai
                 + "separately: use CreateOrJoin, or call it outside of EnlistAsync");
         }
 
+        if (request.TransactionOption != TransactionOption.Suppress && Running.Value?.Value is { } enlisted
+            && TransactionContext.GetTransactionInfo() is { } ambient && ambient.TransactionId != enlisted)
+        {
+            throw new NotSupportedException(
+                "RunTransaction with TransactionOption.Create would commit separately: use CreateOrJoin, or call it "
+                + "outside of EnlistAsync");
+        }
+
         if (request.GetInterfaceType() != typeof(ITransactionManagerExtension)
-            || EnlistedStateDriver.FindRecord(request.GetArgument(0) as string) is null)
+            || EnlistedStateDriver.FindRecord(request.GetArgument(0) as string) is not { } record)
         {
             return context.Invoke();
         }
 
-        // The manager exists only as a name. Pings need no answer, because the state reads its record itself.
+        // The manager exists only as a name, and the state reads its record itself.
+        var (id, sender) = ((Guid)request.GetArgument(1)!, (ParticipantId)request.GetArgument(3)!);
+        var state = context.SourceContext?.GetComponent<StateDrivers>()?[sender.Name];
         if (context.MethodName == nameof(ITransactionManagerExtension.Prepared))
         {
-            var voter = (ParticipantId)request.GetArgument(3)!;
-            context.SourceContext?.GetComponent<StateDrivers>()?[voter.Name]
-                .OnVote((Guid)request.GetArgument(1)!, (TransactionalStatus)request.GetArgument(4)!);
+            state?.OnVote(id, (TransactionalStatus)request.GetArgument(4)!);
+        }
+        else
+        {
+            state?.OnPing(id, record, (DateTime)request.GetArgument(2)!);
         }
 
         context.Response = Response.Completed;

@@ -1,5 +1,6 @@
 using GrainKeeper.Core.AtomicCommit.Grains;
 using Microsoft.Extensions.DependencyInjection;
+using Orleans.Transactions;
 using Orleans.Transactions.Abstractions;
 
 namespace GrainKeeper.Orleans.Enlistment;
@@ -62,10 +63,19 @@ internal sealed class ObservedStorageFactory(
         : ITransactionalStateStorage<TState>
         where TState : class, new()
     {
+        private int _loads;
+
         public async Task<TransactionalStorageLoadResponse<TState>> Load()
         {
             driver.OnLoading();
+            var number = ++_loads;
             var stored = await storage.Load();
+            if (number != _loads)
+            {
+                // After a failed load, each waiting call starts another. Orleans would queue the versions of all.
+                throw new OrleansTransactionTransientFailureException(string.Empty, "the state is loading: try again");
+            }
+
             if (Describe(stored).FindOrphans() is { Count: > 0 } orphans)
             {
                 var others = stored.PendingStates.Where(p => !orphans.Contains(p.SequenceId)).ToList();
@@ -84,6 +94,7 @@ internal sealed class ObservedStorageFactory(
             long? abortAfter)
         {
             var prepared = statesToPrepare?.ConvertAll(Describe) ?? [];
+            driver.OnStoring(prepared, commitUpTo, abortAfter);
             var tag = await storage.Store(expectedETag, metadata, statesToPrepare, commitUpTo, abortAfter);
             driver.OnStored(prepared, commitUpTo, abortAfter);
             return tag;
