@@ -242,6 +242,24 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
         Assert.InRange(blocked.Elapsed.TotalSeconds, 0, 5);
     }
 
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Abort_reaches_a_grain_whose_deactivation_waits_for_the_next_vote()
+    {
+        await using var first = await _bank.AddAsync(1, [_alice]);
+        await _bank.PrepareAsync(first, _alice);
+        await using var second = await _bank.AddAsync(2, [_alice]);
+        var commit = second.CommitOrThrowAsync();
+        await Eventually.Is(() => _bank.Storage.Of(_alice).Pending == 2, "the second version");
+        await _alice.Leave();
+
+        await first.DisposeAsync();
+
+        var aborted = await Assert.ThrowsAsync<CommitAbortedException>(() => commit);
+        Assert.IsType<OrleansCascadingAbortException>(aborted.InnerException);
+        await _bank.SettlesAsync(_alice, 0);
+    }
+
     private async Task AssertRefusedAsync<T>(string reason, Func<Task> calls)
         where T : Exception
     {

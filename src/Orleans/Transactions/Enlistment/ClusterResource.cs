@@ -10,6 +10,9 @@ namespace GrainKeeper.Orleans.Enlistment;
 /// <summary>The caller's side: one transaction of Orleans as a resource of a GrainKeeper transaction.</summary>
 internal sealed class ClusterResource(TransactionBuilder transaction, GrainTransactions grains) : IConflictingResource
 {
+    // A deactivating grain receives no calls. After this time the coordinator ends the record, which the grain reads.
+    private static readonly TimeSpan RollbackTimeout = TimeSpan.FromSeconds(2);
+
     private TransactionInfo? _info;
     private string _record = string.Empty;
     private volatile KeyValuePair<ParticipantId, AccessCounter>[] _participants = [];
@@ -102,7 +105,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     }
 
     public Task RollbackAsync(string? branch, CancellationToken cancellationToken) =>
-        Task.WhenAll(_participants.Select(p => AbortAsync(p.Key))).WaitAsync(cancellationToken);
+        Task.WhenAll(_participants.Select(p => AbortAsync(p.Key))).WaitAsync(RollbackTimeout, cancellationToken);
 
     public bool IsConflict(Exception failure) => (_failure ?? failure) is OrleansCascadingAbortException
         or OrleansBrokenTransactionLockException or OrleansTransactionLockUpgradeException;
