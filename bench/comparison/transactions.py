@@ -88,6 +88,9 @@ class RatiosBlock(Block):
     def _measure(setting, group, ratios, recorders):
         loads = list(dict.fromkeys(load for ratio in ratios for load in (ratio.base, ratio.load)))
         warmup, seconds = warmup_of(setting, loads), setting.scale(2.5, 1)
+        if group == CLUSTER:
+            # These silos compile their code in the same process as the callers, which takes longer.
+            warmup *= 2
         with servers_of(setting, group) as (ensemble, postgres):
             found, command = run_loads(setting, ensemble, loads, len(recorders), seconds, warmup, postgres)
         for number, recorder in enumerate(recorders):
