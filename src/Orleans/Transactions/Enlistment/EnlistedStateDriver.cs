@@ -28,6 +28,7 @@ internal sealed class EnlistedStateDriver(
     private readonly EnlistedState _core = new();
     private readonly ConcurrentDictionary<Guid, TaskCompletionSource<TransactionalStatus>> _votes = new(1, 1);
     private HashSet<(Guid Id, LogLevel Level)>? _logged;
+    private bool _isLoading;
     private bool _isWatching;
 
     private static long Now => Environment.TickCount64;
@@ -123,6 +124,7 @@ internal sealed class EnlistedStateDriver(
     /// <summary>Orleans sends no votes for the transactions that it drops after a failed write.</summary>
     public void OnLoading()
     {
+        _isLoading = true;
         foreach (var (_, vote) in _votes)
         {
             vote.TrySetResult(TransactionalStatus.StorageConflict);
@@ -132,6 +134,7 @@ internal sealed class EnlistedStateDriver(
     /// <inheritdoc cref="EnlistedState.Loaded"/>
     public void OnLoaded(StoredVersions stored)
     {
+        _isLoading = false;
         _core.Loaded(stored.Pending, Now);
         Watch();
     }
@@ -205,8 +208,12 @@ internal sealed class EnlistedStateDriver(
     /// <summary>Returns whether a write of this activation proves the commit. Orleans' answer does not.</summary>
     private async Task<bool> ConfirmAsync(Guid id)
     {
-        // A prepared transaction holds no lock. This only waits for a running load, which replaces the branch.
-        await Resource.Abort(name, id).WaitAsync(Timeout);
+        if (_isLoading)
+        {
+            // A prepared transaction holds no lock. This only waits for the load, which replaces the branch.
+            await Resource.Abort(name, id).WaitAsync(Timeout);
+        }
+
         if (_core.Commit(id) is not { } branch)
         {
             return false;
@@ -236,7 +243,7 @@ internal sealed class EnlistedStateDriver(
     // A grain's timer would stop when the deactivation begins, although a vote may still wait for this outcome.
     private async Task WatchAsync()
     {
-        await Task.Yield();
+        await Task.Delay(Tick);
         while (!_core.IsIdle && !grain.Deactivated.IsCompleted && !silo.Host.ApplicationStopped.IsCancellationRequested)
         {
             AskDue();

@@ -1,0 +1,83 @@
+using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Grains;
+
+namespace GrainKeeper.Core.Tests.AtomicCommit;
+
+public sealed class EnlistedStateTests
+{
+    private static readonly PendingVersion Own = new(5, new DateTime(50, DateTimeKind.Utc), Guid.AllBitsSet, "record");
+    private readonly EnlistedState _state = new();
+
+    [Theory]
+    [InlineData(4, 40, null)]
+    [InlineData(6, 60, 5L)]
+    public void Only_the_first_stored_version_votes_Yes(long sequence, long time, long? vote)
+    {
+        var branch = _state.Prepare(Own.Id, "record", Own.Time, 0)!;
+        Assert.Null(_state.Vote(branch));
+
+        _state.Stored([Own, new(sequence, new DateTime(time, DateTimeKind.Utc), Guid.Empty, null)], null, null, 0);
+
+        Assert.Equal(vote, _state.Vote(branch));
+    }
+
+    [Theory]
+    [InlineData(6, null, null, true)]
+    [InlineData(5, null, null, false)]
+    [InlineData(6, 6L, null, false)]
+    [InlineData(6, null, 4L, false)]
+    public void No_version_is_stored_behind_a_cancelled_one(long sequence, long? commit, long? abort, bool isRefused)
+    {
+        List<PendingVersion> plain = [new(sequence, DateTime.MaxValue, Guid.Empty, null)];
+        _state.Loaded([Own], 0);
+        Assert.False(_state.KeepsCancelledVersion(plain, commit, abort));
+
+        _state.Release(Own.Id);
+
+        Assert.Equal(isRefused, _state.KeepsCancelledVersion(plain, commit, abort));
+    }
+
+    [Fact]
+    public void Branch_is_still_cancelled_after_a_write_has_removed_its_version()
+    {
+        _state.Loaded([Own], 0);
+
+        _state.Stored([], null, abortAfter: 0, 0);
+
+        Assert.Same(Assert.Single(_state.TakeDue(0)), _state.Release(Own.Id));
+    }
+
+    [Fact]
+    public void Commit_is_not_cancelled_when_its_record_disappears_during_the_write()
+    {
+        _state.Loaded([Own], 0);
+        var branch = _state.Commit(Own.Id)!;
+
+        Assert.Equal((Decision.Commit, null), (branch.Follow(RecordedOutcome.Abort), _state.Release(Own.Id)));
+
+        _state.Stored([], Own.Sequence, null, 0);
+        Assert.Equal((GrainBranchStage.Committed, true), (branch.Stage, _state.IsIdle));
+    }
+
+    [Fact]
+    public void Lock_in_doubt_is_released_without_a_cancellation()
+    {
+        var branch = _state.Lock(Own.Id, "record", 0);
+        Assert.Empty(_state.TakeDue(EnlistedState.InquiryInterval - 1));
+        Assert.Equal([branch], _state.TakeDue(EnlistedState.InquiryInterval));
+
+        Assert.Null(branch.Follow(RecordedOutcome.Open));
+        Assert.Equal(Decision.Abort, branch.Follow(RecordedOutcome.InDoubt));
+        Assert.Equal((null, true), (_state.Release(Own.Id), _state.IsIdle));
+    }
+
+    [Fact]
+    public void Loaded_version_stays_prepared_in_doubt_and_after_a_repeated_request()
+    {
+        _state.Loaded([Own], 0);
+        var branch = Assert.Single(_state.TakeDue(0));
+
+        Assert.Null(_state.Prepare(Own.Id, "record", Own.Time, 0));
+        Assert.Equal((null, GrainBranchStage.Prepared), (branch.Follow(RecordedOutcome.InDoubt), branch.Stage));
+    }
+}
