@@ -28,7 +28,8 @@ public sealed class ContextGuardTests(GuardDatabases databases) : RecipeTest
         db => db.Database.ExecuteSqlRawAsync(Increment),
         db => Task.FromResult(db.Database.ExecuteSqlRaw(Increment)),
         db => InTransactionAsync(db, () => Change(db).SaveChangesAsync()),
-        db => InTransactionAsync(db, () => db.Counters.FromSqlRaw(Insert).ToListAsync()),
+        db => InTransactionAsync(
+            db, () => db.Counters.FromSqlRaw(Increment + "; SELECT * FROM counters").ToListAsync()),
         async db =>
         {
             await using var transaction = await db.Database.BeginTransactionAsync();
@@ -286,6 +287,17 @@ public sealed class ContextGuardTests(GuardDatabases databases) : RecipeTest
         CounterContext Create(string settings) => new(new DbContextOptionsBuilder<CounterContext>().UseNpgsql(
             database.With(settings).Text,
             retries == 0 ? null : o => o.EnableRetryOnFailure(retries, TimeSpan.Zero, null)).UseLockGuard().Options);
+    }
+
+    [Fact]
+    public async Task Entities_from_between_a_cancelled_claim_and_its_repetition_are_refused()
+    {
+        var (database, client) = (await databases.ResetAsync("sqlite"), await ConnectAsync());
+        await using var db = new CounterContext(database.Options());
+        await using var held = await client.GetLock("/l").AcquireAsync();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => db.GuardAsync(held, new(canceled: true)));
+
+        await RefusedAsync("older than", () => Change(db).GuardAsync(held));
     }
 
     private static CounterContext Change(CounterContext db)

@@ -363,7 +363,10 @@ public sealed class DatabaseGuardTests(GuardDatabases databases) : RecipeTest
         await using DbConnection api = database.With("Username=api").Connect(),
             jobs = database.With("Username=jobs").Connect(), alone = database.With("Username=alone").Connect();
         await api.CreateLockTableAsync();
+        await database.RunAsync("CREATE SCHEMA admin; CREATE TABLE admin.grainkeeper_locks (n int)");
+        await alone.ExecuteAsync("CREATE TABLE own (n int)");
         await alone.CreateLockTableAsync();
+        await database.RunAsync("DROP SCHEMA admin CASCADE");
 
         await RefusedAsync("in the schema api", () => jobs.CreateLockTableAsync());
 
@@ -473,6 +476,68 @@ public sealed class DatabaseGuardTests(GuardDatabases databases) : RecipeTest
             new TSql130Parser(initialQuotedIdentifiers: true).Parse(new StringReader(text), out var errors);
             return errors.Select(error => error.Message);
         }
+    }
+
+    [Fact]
+    public async Task Locks_in_a_named_schema_are_checked_after_a_change_of_the_database()
+    {
+        var (database, client) = (await databases.ResetAsync("mariadb"), await ConnectAsync());
+        await using var connection = await database.OpenAsync();
+        await using Holding a = await client.GetLock("/a").AcquireAsync(),
+            b = await client.GetLock("/b").AcquireAsync();
+        await a.ClaimAsync(connection, "stock");
+        await b.ClaimAsync(connection, "stock");
+        await connection.ChangeDatabaseAsync("depot");
+        await database.DisplaceAsync("/b");
+
+        await Assert.ThrowsAsync<LockLostException>(() => a.BeginTransactionAsync(connection));
+    }
+
+    [Fact]
+    public async Task Locks_of_another_search_path_or_of_a_closed_client_do_not_prevent_a_commit()
+    {
+        var (database, clients) = (await databases.ResetAsync("postgres"), await ConnectAsync(2));
+        await using var connection = await database.OpenAsync();
+        await using var first = await clients[0].GetLock("/a").AcquireAsync(connection);
+        await connection.ExecuteAsync("CREATE SCHEMA second; SET search_path = second");
+        await connection.CreateLockTableAsync();
+        await clients[1].GetLock("/closed").AcquireAsync(connection);
+        await clients[1].DisposeAsync();
+        await using var second = await clients[0].GetLock("/b").AcquireAsync(connection);
+
+        await using var transaction = await connection.BeginTransactionAsync();
+        await second.CommitAsync(transaction);
+
+        Assert.False(first.HasEnded);
+    }
+
+    [Fact]
+    public async Task Connection_with_an_implicit_snapshot_from_before_the_claim_is_refused()
+    {
+        var (database, client) = (await databases.ResetAsync("mariadb"), await ConnectAsync());
+        await using DbConnection old = await database.OpenAsync(), other = database.Connect();
+        await old.ExecuteAsync("SET autocommit = 0; SELECT n FROM counters");
+        await using var held = await client.GetLock("/l").AcquireAsync(other);
+
+        var error = await Record.ExceptionAsync(() => held.ClaimAsync(old));
+
+        await old.ExecuteAsync("ROLLBACK");
+        Assert.IsType<LockLostException>(error);
+    }
+
+    [Fact]
+    public async Task Old_snapshot_of_the_lock_table_does_not_guard_an_attached_file()
+    {
+        var (database, client) = (await databases.ResetAsync("sqlite"), await ConnectAsync());
+        await using var connection =
+            (Microsoft.Data.Sqlite.SqliteConnection)await database.With("Default Timeout=1").OpenAsync();
+        await connection.ExecuteAsync($"PRAGMA journal_mode = WAL; ATTACH '{connection.DataSource}2' AS other");
+        await using var held = await client.GetLock("/l").AcquireAsync(connection);
+        await using var transaction = connection.BeginTransaction(deferred: true);
+        await connection.ExecuteAsync("CREATE TABLE other.copy AS SELECT * FROM counters", null, transaction);
+        await database.DisplaceAsync();
+
+        await Assert.ThrowsAsync<LockLostException>(() => held.CommitAsync(transaction));
     }
 
     internal static async Task RefusedAsync(string remedy, Func<Task> call) => Assert.Contains(

@@ -14,8 +14,8 @@ public sealed class EntityGraphTests : RecipeTest
     {
         using var directory = new TemporaryDirectory();
         var client = await ConnectAsync();
-        await using var db = new Blog(
-            new DbContextOptionsBuilder().UseSqlite($"Data Source={directory.Below("db")}").UseLockGuard().Options);
+        var options = new DbContextOptionsBuilder().UseSqlite($"Data Source={directory.Below("db")}").UseLockGuard();
+        await using var db = new Blog(options.Options);
         await db.Database.EnsureCreatedAsync();
         await db.CreateLockTableAsync();
         await client.RunAsync(["/l"], db, _ => Task.FromResult(db.Add(new Post { Tags = { new() } })));
@@ -29,20 +29,28 @@ public sealed class EntityGraphTests : RecipeTest
 
         foreach (var change in changes)
         {
-            var old = await ReadAsync();
-            await RefusedAsync("read it again", () => ChangeAsync(() => Task.FromResult(old)));
-            await ChangeAsync(ReadAsync);
-
-            Task ChangeAsync(Func<Task<Post>> read) => client.RunAsync(["/l"], db, async _ => change(await read()));
+            await using var other = new Blog(options.Options);
+            var old = await ReadAsync(other);
+            await RefusedAsync("read it again", () => client.RunAsync(["/l"], other, async _ =>
+            {
+                await ReadAsync(other);
+                change(old);
+            }));
+            await client.RunAsync(["/l"], db, async _ => change(await ReadAsync(db)));
         }
 
+        // A new entity can refer to one that a call has detached.
+        var earlier = await db.Set<Tag>().SingleAsync(tag => tag.Id == 1);
+        await client.RunAsync(["/l"], db, _ => Task.CompletedTask);
+        db.Add(new Post { Tags = { earlier } });
+        Assert.Equal((true, 2), (await db.SaveChangesAsync() > 0, await db.Set<Tag>().CountAsync()));
         db.ChangeTracker.Clear();
-        var saved = await ReadAsync();
+        var saved = await ReadAsync(db);
         Assert.Equal(
             (2, 1, "ab", 2, 1),
             (saved.Tags.Single().Id, saved.Votes.Count, saved.Note.Text, saved.Size!.Words, saved.Parts[0].Words));
 
-        Task<Post> ReadAsync() => db.Set<Post>().Include(post => post.Tags).SingleAsync();
+        static Task<Post> ReadAsync(Blog blog) => blog.Set<Post>().Include(p => p.Tags).SingleAsync(p => p.Id == 1);
     }
 
     private sealed class Blog(DbContextOptions options) : DbContext(options)

@@ -97,7 +97,8 @@ public sealed class GuardedWorkTests(GuardDatabases databases) : RecipeTest
     public async Task Own_errors_cancellations_busy_locks_and_unknown_commits_are_not_repeated(bool usesEf)
     {
         var (database, client) = (await databases.ResetAsync("postgres"), await ConnectAsync());
-        await using var db = new CounterContext(database.Options());
+        await using var db = new CounterContext(new DbContextOptionsBuilder<CounterContext>()
+            .UseNpgsql(database.Text).AddInterceptors(new FailingPublisher()).UseLockGuard().Options);
         using var stop = new CancellationTokenSource();
         var attempts = 0;
 
@@ -181,7 +182,6 @@ public sealed class GuardedWorkTests(GuardDatabases databases) : RecipeTest
         var old = await db.Counters.ToListAsync();
         var untracked = await db.Counters.AsNoTracking().OrderBy(c => c.Id).FirstAsync();
 
-        await RefusedAsync("read it again", () => DoAsync(() => old[0].N++));
         await RefusedAsync("instead of attaching", () => DoAsync(() => db.Update(old[1]).Entity.N++));
         await RefusedAsync("instead of attaching", () => DoAsync(() => db.Attach(untracked).Entity.N++));
         await DoAsync(() => db.Counters.Find(old[2].Id)!.N++);
@@ -190,6 +190,8 @@ public sealed class GuardedWorkTests(GuardDatabases databases) : RecipeTest
         (await db.Counters.FindAsync(old[3].Id))!.N += 100;
         await RefusedAsync("save them first", () => DoAsync(() => 0));
         await db.SaveChangesAsync();
+        await RefusedAsync("read it again", () => DoAsync(() => old[0].N = 1));
+        await RefusedAsync("read it again", () => DoAsync(() => old[0].N = 1));
 
         await AssertEndedAsync(client, database, 101);
 
@@ -268,6 +270,56 @@ public sealed class GuardedWorkTests(GuardDatabases databases) : RecipeTest
         Assert.InRange(await database.RunAsync(Next) - before, (2 * Requests) + 3, (2 * Requests) + 30);
     }
 
+    [Fact]
+    public async Task Entity_that_the_program_keeps_from_a_failed_attempt_is_refused()
+    {
+        var (database, client) = (await databases.ResetAsync("postgres"), await ConnectAsync());
+        await using var db = new CounterContext(database.Options());
+        CounterRow? cached = null;
+
+        await RefusedAsync("read it again", () => client.RunAsync(Locks, db, async end =>
+        {
+            await (cached is null ? database.DisplaceAsync() : Task.CompletedTask);
+            (cached ??= await db.Counters.SingleAsync(end)).N = 1;
+        }));
+
+        await AssertEndedAsync(client, database, 0);
+    }
+
+    [Fact]
+    public async Task Context_is_always_saved_and_no_change_is_saved_twice()
+    {
+        var (database, client) = (await databases.ResetAsync("sqlite"), await ConnectAsync());
+        await using var db = new CounterContext(database.Options());
+
+        await client.RunAsync(Locks, db, end => db.Add(new CounterRow { Id = 2, N = 1 }).Context
+            .SaveChangesAsync(acceptAllChangesOnSuccess: false, end));
+        db.SavingChanges += (_, _) => db.Add(new CounterRow { Id = 3, N = 10 });
+        await client.RunAsync(Locks, db, _ => Task.CompletedTask);
+
+        await AssertEndedAsync(client, database, 11);
+    }
+
+    [Fact]
+    public async Task Work_cannot_continue_on_a_reopened_connection_or_in_another_transaction()
+    {
+        var (database, client) = (await databases.ResetAsync("postgres"), await ConnectAsync());
+        await using var connection = database.Connect();
+        var attempts = 0;
+
+        await client.RunAsync(Locks, connection, async (_, _) =>
+        {
+            await Record.ExceptionAsync(
+                () => connection.ExecuteAsync($"SELECT {(++attempts == 1 ? Disconnect : "1")}"));
+            await connection.ExecuteAsync(Increment);
+        });
+        await Assert.ThrowsAsync<CommitUnknownException>(
+            () => client.RunAsync(Locks, connection, (_, _) => connection.ExecuteAsync($"COMMIT; BEGIN; {Increment}")));
+
+        Assert.Equal(2, attempts);
+        await AssertEndedAsync(client, database, 1);
+    }
+
     /// <summary>Increments the counter and then runs more work, in at most two attempts.</summary>
     private static Task RunAsync(
         GrainKeeperClient client,
@@ -313,6 +365,11 @@ public sealed class GuardedWorkTests(GuardDatabases databases) : RecipeTest
 
     private sealed class FailingPublisher : DbTransactionInterceptor
     {
+        public override Task TransactionFailedAsync(
+            DbTransaction transaction,
+            TransactionErrorEventData eventData,
+            CancellationToken cancellationToken = default) => throw new OperationCanceledException();
+
         public override Task TransactionCommittedAsync(
             DbTransaction transaction, TransactionEndEventData eventData, CancellationToken cancellationToken = default)
             => throw new Npgsql.NpgsqlException("the broker is down", new TimeoutException());

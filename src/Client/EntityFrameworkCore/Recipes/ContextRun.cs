@@ -10,6 +10,7 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
     : GuardedRun(new ContextTarget(context, options.Schema), options)
 {
     private readonly GuardedContext _guard = GuardedContext.For(context);
+    private readonly List<(EntityEntry Entry, object?[] Values)> _read = [];
     private Guid _transaction;
     private string? _unreadType;
 
@@ -36,7 +37,10 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
         {
             await work(end).ConfigureAwait(true);
             IsSaving = true;
-            if (HasChanges() && _unreadType is null)
+
+            // Without changes too, because an override may add some.
+            context.ChangeTracker.DetectChanges();
+            if (_unreadType is null)
             {
                 await context.SaveChangesAsync(end).ConfigureAwait(false);
             }
@@ -45,7 +49,7 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
             if (_unreadType is not null)
             {
                 throw new InvalidOperationException($"an entity of type {_unreadType} may be older than the lock, so "
-                    + "nothing was written: read it in the work with tracking, instead of attaching it");
+                    + "nothing was written: query it in the work with tracking, instead of attaching or reloading it");
             }
         }
     }
@@ -56,11 +60,12 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
     {
         // The program may have changed an entity while the call waited for its locks.
         RequireIdle();
-        Detached.Take(context);
+        Detached.Take(context, context.ChangeTracker.Entries());
         var behavior = context.Database.AutoTransactionBehavior;
         Holdings.ForEach(_guard.Add);
         (_guard.Run, IsSaving, IsCommitting, _unreadType) = (this, false, false, null);
         context.ChangeTracker.Tracked += NoteTracked;
+        context.SavedChanges += AcceptChanges;
         IDbContextTransaction? transaction = null;
         try
         {
@@ -75,11 +80,12 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
         {
             await (transaction is null ? Task.CompletedTask : EndAsync(transaction)).ConfigureAwait(false);
             context.ChangeTracker.Tracked -= NoteTracked;
+            context.SavedChanges -= AcceptChanges;
             _guard.Holdings.RemoveAll(Holdings.Contains);
             (_guard.Run, context.Database.AutoTransactionBehavior) = (null, behavior);
             if (!HasCommitted)
             {
-                context.ChangeTracker.Clear();
+                RevertEntities();
             }
         }
     }
@@ -92,6 +98,34 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
         {
             await context.Database.UseTransactionAsync(null).ConfigureAwait(false);
             await context.Database.CloseConnectionAsync().ConfigureAwait(false);
+        }
+    }
+
+    // The program may keep an entity for the next attempt. With its old values, the same change is noticed again.
+    private void RevertEntities()
+    {
+        foreach (var (entry, values) in _read)
+        {
+            foreach (var (property, old) in entry.Properties.Zip(values))
+            {
+                if (!property.Metadata.IsKey() && !property.Metadata.IsForeignKey()
+                    && !Equals(property.CurrentValue, old))
+                {
+                    property.CurrentValue = old;
+                }
+            }
+        }
+
+        Detached.Take(context, _read.Select(each => each.Entry));
+        _read.Clear();
+    }
+
+    // The last save would repeat changes that the work has saved without accepting them.
+    private void AcceptChanges(object? sender, SavedChangesEventArgs e)
+    {
+        if (!e.AcceptAllChangesOnSuccess)
+        {
+            context.ChangeTracker.AcceptAllChanges();
         }
     }
 
@@ -111,7 +145,11 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
 
     private void NoteTracked(object? sender, EntityTrackedEventArgs e)
     {
-        if (!e.FromQuery && !e.Entry.Metadata.IsOwned()
+        if (e.FromQuery)
+        {
+            _read.Add((e.Entry, [.. e.Entry.Properties.Select(property => property.CurrentValue)]));
+        }
+        else if (!e.Entry.Metadata.IsOwned()
             && (e.Entry.State != EntityState.Added || Detached.Contains(e.Entry.Entity)))
         {
             _unreadType = e.Entry.Metadata.DisplayName();

@@ -1,3 +1,4 @@
+using System.Data;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.Diagnostics;
 using Microsoft.EntityFrameworkCore.Infrastructure;
@@ -8,6 +9,8 @@ namespace GrainKeeper.Client.Recipes;
 internal sealed class ContextTarget(DbContext context, string? schema = null) : GuardTarget(
     context.Database.GetDbConnection(), schema ?? Last<SchemaOption>(context)?.Schema)
 {
+    // Ours, and those that EF Core still counts after a transaction has failed to begin or to end.
+    private const int MaxOpenings = 3;
     private readonly DbContextId _lease = context.ContextId;
 
     protected override bool IsCurrent => context.ContextId == _lease;
@@ -38,6 +41,7 @@ internal sealed class ContextTarget(DbContext context, string? schema = null) : 
 
     private async Task UseAsync(Func<Task> work, CancellationToken token)
     {
+        var closings = Connection.State == ConnectionState.Closed ? MaxOpenings : 1;
         await context.Database.OpenConnectionAsync(token).ConfigureAwait(false);
         try
         {
@@ -45,7 +49,10 @@ internal sealed class ContextTarget(DbContext context, string? schema = null) : 
         }
         finally
         {
-            await context.Database.CloseConnectionAsync().ConfigureAwait(false);
+            for (; closings > 0; closings--)
+            {
+                await context.Database.CloseConnectionAsync().ConfigureAwait(false);
+            }
         }
     }
 

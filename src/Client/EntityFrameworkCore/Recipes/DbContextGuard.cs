@@ -70,16 +70,18 @@ public static class DbContextGuard
     {
         ArgumentNullException.ThrowIfNull(held);
         var (target, guard) = (new ContextTarget(context), GuardedContext.For(context));
-        if (!guard.Holdings.Contains(held) || guard.Holdings.Exists(other => other != held && other.IsReleased))
+        if (!guard.Holdings.Contains(held) || guard.Unclaimed == held
+            || guard.Holdings.Exists(other => other != held && other.IsReleased))
         {
             target.RequireIdle(context.ChangeTracker.Entries().Any()
                 ? "its entities are older than the lock. Call ChangeTracker.Clear() first, or use a new context"
                 : null);
 
             // Precedes the claim, so that the context refuses writes after a failure too.
-            guard.Add(held);
+            guard.Add(guard.Unclaimed = held);
         }
 
         await new ClaimWriter([held], target, cancellationToken).RunAsync().ConfigureAwait(false);
+        guard.Unclaimed = guard.Unclaimed == held ? null : guard.Unclaimed;
     }
 }

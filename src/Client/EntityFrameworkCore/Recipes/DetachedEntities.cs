@@ -1,6 +1,7 @@
 using System.Collections;
 using System.Runtime.CompilerServices;
 using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.ChangeTracking;
 using Microsoft.EntityFrameworkCore.Metadata;
 
 namespace GrainKeeper.Client.Recipes;
@@ -13,32 +14,61 @@ internal sealed class DetachedEntities
 {
     private readonly ConditionalWeakTable<object, Snapshot> _entities = [];
 
+    // It stays, because a second assignment of the same value cannot be noticed.
+    private IEntityType? _changedType;
+
     internal bool Contains(object entity) => _entities.TryGetValue(entity, out _);
 
     /// <summary>Detaches all entities, because queries would return them with their old values.</summary>
-    internal void Take(DbContext context)
+    internal void Take(DbContext context, IEnumerable<EntityEntry> watched)
     {
-        var entries = context.ChangeTracker.Entries().Select(entry => (entry.Entity, entry.Metadata)).ToList();
+        var entries = watched.Select(entry => (entry.Entity, entry.Metadata)).ToList();
         context.ChangeTracker.Clear();
         entries.ForEach(entry => _entities.AddOrUpdate(entry.Entity, new(entry.Metadata, entry.Entity)));
     }
 
-    /// <summary>Reports each change once, unless the program has attached the entity again.</summary>
-    internal void RequireUnchanged(DbContext context)
+    /// <summary>Refuses this call of RunAsync, and all later ones, if a detached entity has changed.</summary>
+    internal void RequireUnchanged(DbContext context) => Refuse(FindChange(context) ?? _changedType);
+
+    /// <summary>Precedes a save outside of RunAsync. It reports only new changes.</summary>
+    internal void PrepareSave(DbContext context)
+    {
+        // EF Core would insert a detached entity to which a new one refers.
+        foreach (var entry in context.ChangeTracker.Entries().Where(e => e.State == EntityState.Added).ToList())
+        {
+            if (_entities.TryGetValue(entry.Entity, out var old))
+            {
+                Refuse(old.HasValuesOf(entry.Entity) ? null : old.Type);
+                entry.State = EntityState.Unchanged;
+            }
+        }
+
+        Refuse(FindChange(context));
+    }
+
+    private static void Refuse(IEntityType? type)
+    {
+        if (type is not null)
+        {
+            throw new InvalidOperationException($"a changed entity of type {type.DisplayName()} is older than the lock "
+                + "of RunAsync, so nothing was written: read it again before you change it, in a new context");
+        }
+    }
+
+    // The program may have attached an entity again.
+    private IEntityType? FindChange(DbContext context)
     {
         if (_entities.Where(each => !each.Value.Matches(each.Key)).ToList() is not [_, ..] changed)
         {
-            return;
+            return null;
         }
 
-        changed.ForEach(each => _entities.Remove(each.Key));
+        changed.ForEach(each => _entities.AddOrUpdate(each.Key, new(each.Value.Type, each.Key)));
         var tracked = context.ChangeTracker.Entries().Select(e => e.Entity)
             .ToHashSet(ReferenceEqualityComparer.Instance);
-        if (changed.Find(each => !tracked.Contains(each.Key)).Value is { } stale)
-        {
-            throw new InvalidOperationException($"a changed entity of type {stale.Type.DisplayName()} is older than "
-                + "the lock of RunAsync, so nothing was written: read it again before you change it");
-        }
+        var type = changed.Find(each => !tracked.Contains(each.Key)).Value?.Type;
+        _changedType ??= type;
+        return type;
     }
 
     private sealed class Snapshot(IEntityType type, object entity)
@@ -51,10 +81,12 @@ internal sealed class DetachedEntities
         public IEntityType Type => type;
 
         public bool Matches(object current) =>
+            HasValuesOf(current) && Related(type, current).SequenceEqual(_related, ReferenceEqualityComparer.Instance);
+
+        public bool HasValuesOf(object current) =>
             Values(type, current).ToList() is var values && values.Count == _values.Length
             && values.Zip(_values).All(pair => pair.First.Property == pair.Second.Property
-                && pair.First.Property.GetValueComparer().Equals(pair.First.Value, pair.Second.Value))
-            && Related(type, current).SequenceEqual(_related, ReferenceEqualityComparer.Instance);
+                && pair.First.Property.GetValueComparer().Equals(pair.First.Value, pair.Second.Value));
 
         private static IEnumerable<(IProperty Property, object? Value)> Values(ITypeBase type, object owner) =>
             type.GetProperties().Where(property => !property.IsShadowProperty())

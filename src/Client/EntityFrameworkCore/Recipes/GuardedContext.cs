@@ -24,6 +24,9 @@ internal sealed class GuardedContext(DbContext context)
     /// <summary>The call that owns the present transaction, or null.</summary>
     internal ContextRun? Run { get; set; }
 
+    /// <summary>The newest holding, until its claim through this context has succeeded.</summary>
+    internal Holding? Unclaimed { get; set; }
+
     internal DetachedEntities? Detached { get; set; }
 
     /// <summary>The last transaction that the guard has ended without a commit.</summary>
@@ -57,7 +60,7 @@ internal sealed class GuardedContext(DbContext context)
         _savesAlone = context.Database.CurrentTransaction is null;
         if (Run is null)
         {
-            Detached?.RequireUnchanged(context);
+            Detached?.PrepareSave(context);
         }
     }
 

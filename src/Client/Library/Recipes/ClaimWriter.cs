@@ -13,6 +13,7 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
     private readonly DbConnection _connection = target.Connection;
     private readonly LockTable _table = target.Table;
     private readonly Holding _first = holdings[0];
+    private bool _lacksAutocommit;
 
     internal static void RefuseScope()
     {
@@ -72,6 +73,12 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
             await _first.Guard.InTurnAsync(() => StoreAsync(location), token).OnPool();
         }
 
+        // The connection may have an implicit transaction, whose old snapshot the check of a later one cannot see.
+        if (_lacksAutocommit && await ReadOwnRowAsync().OnPool() is null)
+        {
+            throw Lose("the connection has autocommit=0, and reads from before the claim: roll back first", null);
+        }
+
         holdings.ForEach(target.Bind);
 
         // A claim that arrives after the lock has passed on must not permit commits.
@@ -85,7 +92,8 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
         try
         {
             var rows = _table.Identify is { } query ? await _calls.QueryAsync(_connection, null, query).OnPool() : [];
-            return new(address, _table, string.Join(' ', rows.SelectMany(row => row)));
+            _lacksAutocommit = rows is [[_, "0"]];
+            return new(address, _table, rows.FirstOrDefault()?[0]);
         }
         catch (InvalidOperationException e)
         {
@@ -102,8 +110,7 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
         }
 
         // The table may be a claimed one, under another address.
-        if (claim.IsStored && await _calls.QueryAsync(_connection, null, _table.Read(claim.Id)).OnPool() is [[var name]]
-            && claim.FindRow(name) is { } known)
+        if (claim.IsStored && await ReadOwnRowAsync().OnPool() is { } known)
         {
             claim.Add(location, known);
             return;
@@ -124,7 +131,16 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
         }
 
         await LockTableCleaner.Of(_first.Client, location).CleanAsync(_connection).OnPool();
+        if (!_connection.State.HasFlag(ConnectionState.Open))
+        {
+            throw Lose("the connection has broken", null);
+        }
     }
+
+    private async Task<LockRow?> ReadOwnRowAsync() =>
+        await _calls.QueryAsync(_connection, null, _table.Read(_first.Guard.Id)).OnPool() is [[var holder]]
+            ? _first.Guard.FindRow(holder)
+            : null;
 
     private async Task<List<LockRow>> WriteWithRetriesAsync()
     {

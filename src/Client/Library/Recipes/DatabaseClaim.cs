@@ -113,7 +113,8 @@ internal sealed class DatabaseClaim(Holding held)
         if (held.HasEnded)
         {
             throw new LockLostException(
-                $"the lock {LockPath} was lost or released, and nothing was written: acquire it again, and read again",
+                $"the lock {LockPath} was lost or released, and nothing was written: "
+                    + "release it, acquire it again, and read again",
                 cause);
         }
     }
@@ -129,4 +130,4 @@ internal sealed record DatabaseAddress(string DataSource, string Database)
 }
 
 /// <summary>A lock table as a connection sees it, with the result of <see cref="LockTable.Identify"/>.</summary>
-internal sealed record TableLocation(DatabaseAddress Address, LockTable Table, string Identity);
+internal sealed record TableLocation(DatabaseAddress Address, LockTable Table, string? Identity);

@@ -45,7 +45,11 @@ internal class GuardTarget(DbConnection connection, string? schema)
         public bool IsActive => !Held.IsReleased && Target.IsCurrent;
 
         // A failover can change the data source. In SQLite only that names the database.
-        public bool IsAt(DatabaseAddress other) =>
-            Target.Table.Dialect == SqlDialect.Sqlite ? Address == other : Address.Database == other.Database;
+        public bool IsAt(DatabaseAddress other) => Target.Table switch
+        {
+            { Dialect: SqlDialect.Sqlite } => Address == other,
+            { Dialect: SqlDialect.MySql, Schema: not null } => true,
+            _ => Address.Database == other.Database,
+        };
     }
 }

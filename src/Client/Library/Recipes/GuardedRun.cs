@@ -16,6 +16,8 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
     private static readonly ConditionalWeakTable<DbConnection, GuardedRun> _running = [];
     private readonly CallerScheduler _caller = CallerScheduler.Capture();
     private bool _mayRepeat;
+    private volatile bool _hasBroken;
+    private CommitUnknownException? _unknown;
 
     /// <summary>Those of the present attempt.</summary>
     protected List<Holding> Holdings { get; } = [];
@@ -27,10 +29,16 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
     /// <summary>Whether the guard itself has rolled the transaction back during the work.</summary>
     protected virtual bool IsRolledBack => false;
 
-    private bool IsOpen => target.Connection.State.HasFlag(ConnectionState.Open);
+    private bool IsOpen => !_hasBroken && target.Connection.State.HasFlag(ConnectionState.Open);
 
-    // These drivers do not notice that a statement has ended the transaction.
-    private bool NeedsSavepoint => target.Table.Dialect is SqlDialect.MySql or SqlDialect.Sqlite;
+    // These drivers do not notice that the work has ended the transaction, or replaced it. The check then fails, or
+    // returns an empty text.
+    private (string Set, string Check)? Marker => target.Table.Dialect switch
+    {
+        SqlDialect.MySql or SqlDialect.Sqlite => (Savepoint, $"RELEASE {Savepoint}"),
+        SqlDialect.Postgres => ("SET LOCAL grainkeeper.work = 1", "SELECT current_setting('grainkeeper.work', true)"),
+        _ => null,
+    };
 
     internal async Task RunAsync(
         IGrainKeeperClient client,
@@ -57,8 +65,16 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
 
     internal async Task CommitAsync(GuardedTransaction transaction)
     {
-        await transaction.CommitAsync().OnPool();
-        HasCommitted = true;
+        try
+        {
+            await transaction.CommitAsync().OnPool();
+            HasCommitted = true;
+        }
+        catch (CommitUnknownException e)
+        {
+            _unknown = e;
+            throw;
+        }
     }
 
     /// <summary>Begins a transaction, runs the work, and calls <see cref="CommitAsync"/>.</summary>
@@ -107,10 +123,15 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
         {
             try
             {
-                _mayRepeat = false;
+                (_mayRepeat, _hasBroken) = (false, false);
                 await AcquireAsync(client, paths, token).OnPool();
                 await AttemptAsync(work, token).OnPool();
                 return;
+            }
+            catch (Exception e) when (_unknown is not null && e != _unknown)
+            {
+                // The program's interceptors can replace the exception of a commit.
+                throw _unknown;
             }
             catch (Exception e) when (HasCommitted)
             {
@@ -127,7 +148,7 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
             {
                 var message = $"the work under {paths[0]} was rolled back in attempt {attempt} of "
                     + $"{options.MaxAttempts} ({(DatabaseErrors.CauseOf(e) ?? e).Message}): try again later"
-                    + (mayOpen || IsOpen ? string.Empty : ", or pass a closed connection");
+                    + (mayOpen || IsOpen ? string.Empty : ", after you have opened and set up the connection");
                 throw new GrainKeeperException(ErrorCode.OperationTimeout, message, paths[0], e)
                 {
                     IsNotApplied = true,
@@ -201,6 +222,7 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
 
             try
             {
+                target.Connection.StateChange += RefuseReopening;
                 await TransactAsync(t => WorkAsync(t, () => work(t, end.Token)), end.Token).OnPool();
             }
             catch (Exception e)
@@ -208,12 +230,26 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
                 _mayRepeat = IsTemporary(e);
                 throw;
             }
+            finally
+            {
+                target.Connection.StateChange -= RefuseReopening;
+            }
+        }
+    }
+
+    // Dapper and EF Core reopen a broken connection, on which each statement would commit by itself.
+    private void RefuseReopening(object sender, StateChangeEventArgs e)
+    {
+        _hasBroken |= e.CurrentState is ConnectionState.Closed or ConnectionState.Broken;
+        if (_hasBroken && e.CurrentState == ConnectionState.Open)
+        {
+            throw new InvalidOperationException("the connection was closed during the work, with its transaction");
         }
     }
 
     private async Task WorkAsync(DbTransaction transaction, Func<Task> work)
     {
-        await (NeedsSavepoint ? ExecuteAsync(transaction, Savepoint) : Task.CompletedTask).OnPool();
+        await (Marker is { } marker ? QueryAsync(transaction, marker.Set) : Task.CompletedTask).OnPool();
         try
         {
             await _caller.RunAsync(work).OnPool();
@@ -241,8 +277,14 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
         try
         {
             _ = GuardedTransaction.ConnectionOf(transaction);
-            await (NeedsSavepoint && !mayBeAborted ? ExecuteAsync(transaction, $"RELEASE {Savepoint}")
-                : Task.CompletedTask).OnPool();
+            if (!mayBeAborted && Marker is { } marker && await QueryAsync(transaction, marker.Check).OnPool() is [[""]])
+            {
+                throw new InvalidOperationException("another transaction has begun");
+            }
+        }
+        catch (DbException e) when (e.SqlState == "25P02")
+        {
+            // A statement has failed or was cancelled, so PostgreSQL refuses the check of the locks too.
         }
         catch (Exception e)
             when (IsOpen && (e is InvalidOperationException || (e is DbException d && !d.IsTemporary())))
@@ -254,13 +296,14 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
         }
     }
 
-    private Task<int> ExecuteAsync(DbTransaction transaction, string text) =>
-        new DatabaseCalls(CancellationToken.None).RunAsync(target.Connection, transaction, text);
+    private Task<List<string[]>> QueryAsync(DbTransaction transaction, string text) =>
+        new DatabaseCalls(CancellationToken.None).QueryAsync(target.Connection, transaction, text);
 
     private bool IsLoss(Exception error) =>
         error is LockLostException or OperationCanceledException && Holdings.Exists(held => held.HasEnded);
 
     private bool IsTemporary(Exception error) => DatabaseErrors.CauseOf(error) is { } cause
         ? cause.IsTemporary() || !IsOpen
-        : DatabaseErrors.IsNetworkFailure(error) && !IsOpen;
+        : !IsOpen && error is not GrainKeeperException
+            && (DatabaseErrors.IsNetworkFailure(error) || error.GetBaseException() is InvalidOperationException);
 }

@@ -35,7 +35,8 @@ internal sealed class GuardedTransaction(DbTransaction transaction, IReadOnlyLis
             foreach (var (held, table) in _locks)
             {
                 current = (held, table);
-                if (!await LockRowAsync(held.Guard, table).OnPool())
+                if (!await LockRowAsync(held.Guard, table).OnPool()
+                    && !await GuardsOtherSchemaAsync(held, table).OnPool())
                 {
                     throw Displaced(held, null);
                 }
@@ -125,7 +126,8 @@ internal sealed class GuardedTransaction(DbTransaction transaction, IReadOnlyLis
             return false;
         }
 
-        return table.Dialect != SqlDialect.Standard
+        var hasAttachedFiles = rows[0] is [_, not "0"];
+        return (table.Dialect != SqlDialect.Standard && !hasAttachedFiles)
             || await calls.RunAsync(_connection, transaction, table.Touch(claim.Id, rows[0][0])).OnPool() switch
             {
                 0 => false,
@@ -134,6 +136,12 @@ internal sealed class GuardedTransaction(DbTransaction transaction, IReadOnlyLis
                     $"the database does not count the changed rows of {table.FullName}: set NOCOUNT OFF"),
             };
     }
+
+    // A connection can change its search_path, as it can change its database.
+    private async Task<bool> GuardsOtherSchemaAsync(Holding held, LockTable table) =>
+        table.Dialect == SqlDialect.Postgres && !named.Contains(held) && held.Guard.Covers(_address, table)
+        && await calls.QueryAsync(_connection, transaction, table.Identify!).OnPool() is [[var identity]]
+        && !held.Guard.Covers(new(_address, table, identity));
 
     private void ThrowIfLost(Exception? cause) => _locks.ForEach(each => each.Held.Guard.ThrowIfLost(cause));
 }

@@ -104,8 +104,9 @@ public sealed class Holding : IAsyncDisposable
         await Session.WaitWhileAnsweredAsync(_entry.RemoveAsync());
     }));
 
-    /// <summary>Whether it replaces an ended holding of the same lock.</summary>
-    internal bool Succeeds(Holding other) => other != this && other.Guard.Id == Guard.Id && other.HasEnded;
+    /// <summary>Whether it replaces an ended holding of the same lock, or of a closed client.</summary>
+    internal bool Succeeds(Holding other) =>
+        other != this && (other.Guard.Id == Guard.Id || other.Session.Closing) && other.HasEnded;
 
     /// <summary>Cancels <see cref="Lost"/>. The node remains until the release. Thread-safe.</summary>
     internal void Revoke() => Session.Scheduler.Run(Lose);

@@ -27,7 +27,8 @@ internal sealed record LockTable(SqlDialect Dialect, string? Schema)
     private const string Definition = "(lock_id VARCHAR(64) NOT NULL PRIMARY KEY, "
         + "holder VARCHAR(32) NOT NULL, checks BIGINT NOT NULL, used_at BIGINT NOT NULL)";
 
-    // Roles that write the same data must not get a table each. The advisory lock orders concurrent creations.
+    // Roles that write the same data must not get a table each. An administrator's right to write a tenant's data
+    // does not count. The advisory lock orders concurrent creations.
     private const string RefuseSecondTable = $"""
         DO $guard$ DECLARE other text; BEGIN
         PERFORM pg_advisory_xact_lock(hashtext('{Name}'));
@@ -36,8 +37,11 @@ internal sealed record LockTable(SqlDialect Dialect, string? Schema)
           AND l.relname = '{Name}' AND pg_get_userbyid(l.relowner) <> current_user
           AND t.relkind IN ('r', 'p') AND t.relname <> l.relname
           AND t.relnamespace::regnamespace::text !~ '^(pg_|information_schema$)'
-          AND has_table_privilege(t.oid, 'INSERT, UPDATE, DELETE')
-          AND has_table_privilege(l.relowner, t.oid, 'INSERT, UPDATE, DELETE') LIMIT 1;
+          AND has_table_privilege(t.oid, 'UPDATE')
+          AND has_table_privilege(l.relowner, t.oid, 'UPDATE')
+          AND NOT (pg_has_role(l.relowner, 'MEMBER') AND t.relnamespace = l.relnamespace)
+          AND NOT (pg_has_role(l.relowner, current_user, 'MEMBER')
+            AND t.relnamespace::regnamespace::text = quote_ident(current_schema())) LIMIT 1;
         IF FOUND THEN RAISE 'another role that writes the same data has its {Name} in the schema %: '
           'name the schema of the table, and use the same one for the same data', other
           USING ERRCODE = '{SecondTableState}'; END IF;
@@ -69,11 +73,11 @@ internal sealed record LockTable(SqlDialect Dialect, string? Schema)
         ? $"SELECT COUNT(to_regclass('{FullName}'))"
         : $"SELECT COUNT(*) + 1 FROM {FullName} WHERE 1 = 0";
 
-    /// <summary>A query that distinguishes the tables of connections with one data source and database.</summary>
+    /// <summary>A query whose first value distinguishes the tables of one data source and database.</summary>
     internal string? Identify => Dialect switch
     {
         SqlDialect.Postgres => $"SELECT to_regclass('{FullName}')::oid::text",
-        SqlDialect.MySql => "SELECT @@hostname, @@port, DATABASE()",
+        SqlDialect.MySql => "SELECT CONCAT_WS(' ', @@hostname, @@port, DATABASE()), @@autocommit + 0",
         SqlDialect.SqlServer => $"SELECT OBJECT_ID(N'{FullName}')",
         _ => null,
     };
@@ -146,11 +150,13 @@ internal sealed record LockTable(SqlDialect Dialect, string? Schema)
         SqlDialect.SqlServer =>
             ($"SELECT holder FROM {FullName} WITH (REPEATABLEREAD, ROWLOCK) {Key(id)}; {Read(id)}", 2),
 
-        // SQLite has one writer at a time, whose snapshot is the newest. Standard SQL also needs Touch.
+        // A file has one writer at a time, whose snapshot is the newest. With attached files it also needs Touch.
+        SqlDialect.Sqlite =>
+            ($"SELECT holder, (SELECT COUNT(*) FROM pragma_database_list WHERE seq > 1) FROM {FullName} {Key(id)}", 1),
         _ => (Read(id), 1),
     };
 
-    /// <summary>Locks a holder's row in standard SQL, which has no shared lock. It changes one row, or none.</summary>
+    /// <summary>Locks a holder's row where there is no shared lock. It changes one row, or none.</summary>
     internal string Touch(string id, string holder) =>
         $"UPDATE {FullName} SET used_at = used_at + 1 {Key(id)} AND holder = '{holder}'";
 
