@@ -307,17 +307,36 @@ public sealed class GuardedWorkTests(GuardDatabases databases) : RecipeTest
         await using var connection = database.Connect();
         var attempts = 0;
 
-        await client.RunAsync(Locks, connection, async (_, _) =>
+        await Assert.ThrowsAsync<CommitUnknownException>(() => client.RunAsync(Locks, connection, async (_, _) =>
         {
-            await Record.ExceptionAsync(
-                () => connection.ExecuteAsync($"SELECT {(++attempts == 1 ? Disconnect : "1")}"));
+            attempts++;
+            await Record.ExceptionAsync(() => connection.ExecuteAsync($"SELECT {Disconnect}"));
             await connection.ExecuteAsync(Increment);
-        });
+        }));
+        await Assert.ThrowsAsync<CommitUnknownException>(() => client.RunAsync(Locks, connection, async (_, _) =>
+        {
+            attempts++;
+            await connection.ExecuteAsync($"{Increment}; COMMIT");
+            await connection.CloseAsync();
+        }));
         await Assert.ThrowsAsync<CommitUnknownException>(
             () => client.RunAsync(Locks, connection, (_, _) => connection.ExecuteAsync($"COMMIT; BEGIN; {Increment}")));
 
         Assert.Equal(2, attempts);
         await AssertEndedAsync(client, database, 1);
+    }
+
+    [Fact]
+    public async Task Detached_entity_whose_row_the_work_has_deleted_can_be_added_again()
+    {
+        var (database, client) = (await databases.ResetAsync("sqlite"), await ConnectAsync());
+        await using var db = new CounterContext(database.Options());
+        var old = await db.Counters.SingleAsync();
+        await client.RunAsync(Locks, db, end => db.Counters.ExecuteDeleteAsync(end));
+
+        db.Add(old);
+
+        Assert.Equal((1, 1), (await db.SaveChangesAsync(), await db.Counters.CountAsync()));
     }
 
     /// <summary>Increments the counter and then runs more work, in at most two attempts.</summary>

@@ -21,6 +21,8 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
 
     protected override bool IsRolledBack => _guard.Failed == _transaction;
 
+    protected override bool CanWorkCommit => false;
+
     private DetachedEntities Detached => _guard.Detached ??= new();
 
     internal async Task RunAsync(

@@ -34,7 +34,11 @@ internal sealed class DetachedEntities
     internal void PrepareSave(DbContext context)
     {
         // EF Core would insert a detached entity to which a new one refers.
-        foreach (var entry in context.ChangeTracker.Entries().Where(e => e.State == EntityState.Added).ToList())
+        var entries = context.ChangeTracker.Entries().ToList();
+        var referenced = entries.Where(e => !Contains(e.Entity))
+            .SelectMany(e => Snapshot.Related(e.Metadata, e.Entity, onlyPrincipals: true))
+            .ToHashSet(ReferenceEqualityComparer.Instance);
+        foreach (var entry in entries.Where(e => e.State == EntityState.Added && referenced.Contains(e.Entity)))
         {
             if (_entities.TryGetValue(entry.Entity, out var old))
             {
@@ -94,8 +98,9 @@ internal sealed class DetachedEntities
                 .Concat(type.GetComplexProperties().SelectMany(
                     complex => Items(complex, owner).SelectMany(item => Values(complex.ComplexType, item))));
 
-        private static IEnumerable<object> Related(IEntityType type, object owner) => type.GetNavigations()
-            .Concat<INavigationBase>(type.GetSkipNavigations()).SelectMany(navigation => Items(navigation, owner));
+        public static IEnumerable<object> Related(IEntityType type, object owner, bool onlyPrincipals = false) =>
+            type.GetNavigations().Where(navigation => !onlyPrincipals || navigation.IsOnDependent)
+                .Concat<INavigationBase>(type.GetSkipNavigations()).SelectMany(navigation => Items(navigation, owner));
 
         private static IEnumerable<object> Items(IPropertyBase member, object owner) =>
             member.IsShadowProperty() || member.GetGetter().GetClrValue(owner) is not { } value ? []

@@ -29,6 +29,9 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
     /// <summary>Whether the guard itself has rolled the transaction back during the work.</summary>
     protected virtual bool IsRolledBack => false;
 
+    /// <summary>Whether nothing prevents the work from committing the transaction.</summary>
+    protected virtual bool CanWorkCommit => true;
+
     private bool IsOpen => !_hasBroken && target.Connection.State.HasFlag(ConnectionState.Open);
 
     // These drivers do not notice that the work has ended the transaction, or replaced it. The check then fails, or
@@ -268,6 +271,13 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
     {
         // A database may have rolled back because of its own error. Some drivers then end the transaction too.
         var mayBeAborted = DatabaseErrors.CauseOf(failure) is not null;
+        if (!IsOpen && CanWorkCommit && !mayBeAborted && failure is null or InvalidOperationException)
+        {
+            // Without an error of the database, the work itself may have committed and closed the connection.
+            throw new CommitUnknownException(Holdings[0].Guard.LockPath, new InvalidOperationException(
+                "the connection has broken unnoticed, or the work has closed it, which it must not do", failure));
+        }
+
         if (!IsOpen || IsRolledBack
             || (mayBeAborted && target.Table.Dialect is SqlDialect.SqlServer or SqlDialect.Standard))
         {
