@@ -90,7 +90,11 @@ public sealed class DashboardTests
         await using var port = await AdminServerHarness.OpenAsync();
         port.Server.Up.Remove(3);
         const string Expected =
-            """{"transactions":[{"id":"root:1:1","protocol":"2PC","state":"in doubt","condition":"weakened","since":1000,"participants":["tree.root"],"parties":[{"name":"coordinator","server":1,"state":"Asking","locked":0,"locks":[]},{"name":"tree.root","server":2,"state":"InDoubt","locked":1,"locks":[]}]}],"leaderless":[],"isCut":false,"silent":[3]}""";
+            """{"transactions":[{"id":"root:1:1","protocol":"2PC","state":"in doubt","condition":"weakened","""
+            + "\"since\":1000,\"participants\":[\"tree.root\"],\"parties\":"
+            + """[{"name":"coordinator","server":1,"state":"Asking","locked":0,"locks":[]},"""
+            + """{"name":"tree.root","server":2,"state":"InDoubt","locked":1,"locks":[]}"""
+            + """],"isOlder":false}],"leaderless":[],"isCut":false,"silent":[3]}""";
         Assert.Equal((200, Expected), await port.GetAsync("api/transactions"));
         Assert.Equal(
             (200, """{"id":"root:1:1","lines":[{"at":1000,"server":1,"party":"coordinator","what":"\u2192 tree.root: Prepare"},{"at":990,"server":2,"party":"tree.root","what":"\u2190 coordinator: Prepare"}],"silent":[3]}"""),

@@ -242,7 +242,7 @@ internal sealed class ExistingNodeResolver(GrainKeeperClient client, ExistingNod
         try
         {
             await call.RetryAsync(() => client.CreateRequest(node.Path, default, CreateMode.Persistent, node.Acl)
-                .Unless(int.MaxValue, string.Empty));
+                .Unless(int.MaxValue, string.Empty)).ConfigureAwait(true);
         }
         catch (GrainKeeperException e) when (e is NoAuthException or InvalidAclException or BadArgumentsException)
         {
