@@ -39,6 +39,20 @@ public sealed class EntityGraphTests : RecipeTest
             await client.RunAsync(["/l"], db, async _ => change(await ReadAsync(db)));
         }
 
+        // The same change of an entity that the program has kept from a failed call is noticed too.
+        foreach (var change in (Action<Post>[])[post => post.Size!.Words = 7, post => post.PinnedId = 1])
+        {
+            await using var other = new Blog(options.Options);
+            Post? kept = null;
+            await Assert.ThrowsAsync<FormatException>(() => client.RunAsync(["/l"], other, async _ =>
+            {
+                change(kept = await ReadAsync(other));
+                throw new FormatException();
+            }));
+            await RefusedAsync(
+                "read it again", () => client.RunAsync(["/l"], other, end => Task.Run(() => change(kept!), end)));
+        }
+
         // A new entity can refer to one that a call has detached.
         var earlier = await db.Set<Tag>().SingleAsync(tag => tag.Id == 1);
         await client.RunAsync(["/l"], db, _ => Task.CompletedTask);
@@ -59,6 +73,7 @@ public sealed class EntityGraphTests : RecipeTest
         {
             var post = modelBuilder.Entity<Post>();
             post.HasMany(p => p.Tags).WithMany();
+            post.HasOne<Tag>().WithMany().HasForeignKey(p => p.PinnedId);
             post.OwnsOne(p => p.Note);
             post.ComplexProperty(p => p.Size);
             post.ComplexCollection(p => p.Parts, parts => parts.ToJson());
@@ -68,6 +83,8 @@ public sealed class EntityGraphTests : RecipeTest
     private sealed class Post
     {
         public int Id { get; set; }
+
+        public int? PinnedId { get; set; }
 
         public List<Tag> Tags { get; } = [];
 

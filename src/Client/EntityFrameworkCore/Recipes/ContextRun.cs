@@ -1,6 +1,8 @@
 using System.Data.Common;
+using System.Reflection;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.ChangeTracking;
+using Microsoft.EntityFrameworkCore.Metadata;
 using Microsoft.EntityFrameworkCore.Storage;
 
 namespace GrainKeeper.Client.Recipes;
@@ -11,6 +13,7 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
 {
     private readonly GuardedContext _guard = GuardedContext.For(context);
     private readonly List<(EntityEntry Entry, object?[] Values)> _read = [];
+    private readonly List<(object Owner, FieldInfo Field, object? Value)> _fields = [];
     private Guid _transaction;
     private string? _unreadType;
 
@@ -118,6 +121,8 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
             }
         }
 
+        _fields.ForEach(each => each.Field.SetValue(each.Owner, each.Value));
+        _fields.Clear();
         Detached.Take(context, _read.Select(each => each.Entry));
         _read.Clear();
     }
@@ -145,11 +150,29 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
         return context.ChangeTracker.HasChanges();
     }
 
+    // Foreign keys and complex values are reverted without EF Core, which would also change related entities.
+    private void NoteFields(ITypeBase type, object owner)
+    {
+        var members = type.GetProperties().Where(property => type is IComplexType || property.IsForeignKey());
+        foreach (var member in members.Concat<IPropertyBase>(type.GetComplexProperties()))
+        {
+            if (member.FieldInfo is { } field && field.GetValue(owner) is var value)
+            {
+                _fields.Add((owner, field, value));
+                if (member is IComplexProperty { IsCollection: false } complex && value is not null)
+                {
+                    NoteFields(complex.ComplexType, value);
+                }
+            }
+        }
+    }
+
     private void NoteTracked(object? sender, EntityTrackedEventArgs e)
     {
         if (e.FromQuery)
         {
             _read.Add((e.Entry, [.. e.Entry.Properties.Select(property => property.CurrentValue)]));
+            NoteFields(e.Entry.Metadata, e.Entry.Entity);
         }
         else if (!e.Entry.Metadata.IsOwned()
             && (e.Entry.State != EntityState.Added || Detached.Contains(e.Entry.Entity)))
