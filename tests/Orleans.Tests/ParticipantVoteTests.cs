@@ -150,6 +150,9 @@ public sealed class Till
 
     [Id(1)]
     public Tip? Tip { get; set; }
+
+    [Id(2)]
+    public string Owner { get => field ?? "unknown"; set; }
 }
 
 [GenerateSerializer]
@@ -167,6 +170,10 @@ public sealed class Cash : Tip
 public sealed record Sale(int Amount)
 {
     public Tip? Tip { get; init; }
+
+    public string Buyer { get => field ?? "unknown"; init; }
+
+    public object Tag { get; init; } = 1;
 
     [JsonIgnore]
     public string? Remark { get; init; }

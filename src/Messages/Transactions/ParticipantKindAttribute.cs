@@ -75,9 +75,14 @@ internal sealed record OperationFormat(string Kind, Type Type)
 
         // Getters may have filled caches of the original, so they run on the copy too.
         JsonSerializer.Serialize(Stream.Null, received, Type, Json);
-        _sentFields ??= ValueShape.ByFields(field => (ValueShape.PropertyOf(field) ?? (MemberInfo)field)
-            .GetCustomAttribute<JsonIgnoreAttribute>()?.Condition != JsonIgnoreCondition.Always);
-        return ValueComparison.FindLoss(operation, received, _sentFields) is not { } loss
+        var shapes = _sentFields ??= ParticipantShapes.Create(
+            member => member.GetCustomAttribute<JsonIgnoreAttribute>()?.Condition == JsonIgnoreCondition.Always,
+            type => type.IsDefined(typeof(JsonConverterAttribute)));
+
+        // A member of the type object arrives as a JsonElement.
+        var loss = ValueComparison.FindLoss(
+            operation, received, type => type == typeof(JsonElement) ? ValueShape.Ignored : shapes(type));
+        return loss is null
             ? sent
             : throw new ArgumentException(
                 $"{operation.GetType().Name} loses values in JSON: {loss}. Give each member a public setter, a "

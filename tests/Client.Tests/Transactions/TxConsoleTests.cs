@@ -37,6 +37,7 @@ public sealed class TxConsoleTests : IAsyncLifetime
         {
             Assert.Equal("aborted", reported.RootElement.GetProperty("outcome").GetString());
             Assert.Contains("BadVersion", reported.RootElement.GetProperty("votes")[0].GetProperty("reason").GetString(), StringComparison.Ordinal);
+            Assert.Equal("Refusal", reported.RootElement.GetProperty("votes")[0].GetProperty("cause").GetString());
             var id = reported.RootElement.GetProperty("id").GetString()!;
 
             // The observer of this ensemble is never started, so its information is missing.

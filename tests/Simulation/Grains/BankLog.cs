@@ -98,7 +98,18 @@ internal sealed class BankLeader : VirtualRoleEnvironment
         {
             IsWithdrawal = role.IsWithdrawing,
         };
-        Call(role, 0, caller => call with { Caller = caller }, answer => done(answer is { Problem: null }));
+        Call(role, 0, caller => call with { Caller = caller }, answer =>
+        {
+            // Others vote, and the grain claims again, while the log still has a withdrawn vote.
+            if (call.IsWithdrawal && _bank.IsUntimely(1))
+            {
+                _bank.After(_bank.Random.Below(20), () => _bank.Reactivate(AccountOf(role)));
+                After(_bank.Random.Below(100), () => done(answer is { Problem: null }));
+                return;
+            }
+
+            done(answer is { Problem: null });
+        });
     }
 
     protected override void Write(KeyedTransactionRecord entry, Action<bool> done) => UseLog(done, () =>

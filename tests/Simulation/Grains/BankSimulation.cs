@@ -119,6 +119,12 @@ internal sealed class BankSimulation
         Array.ForEach(_logs, other => other.Leader.Roles.OnLeaderAvailable(static (_, _) => true));
     }
 
+    public void Reactivate(BankAccount account)
+    {
+        account.Activate(Root.Leader.Silo).IsGone = true;
+        Read(account);
+    }
+
     private void Carry(bool isDisturbed, Action arrive)
     {
         if (!isDisturbed || Random.Chance(0.95))

@@ -78,9 +78,25 @@ public sealed class ParticipantActivationTests
     }
 
     [Fact]
-    public void Each_vote_of_a_transaction_is_undone_once()
+    public void Withdrawn_vote_that_a_claim_has_listed_is_not_repeated_beside_another_holder()
     {
-        _grain.MayCompact = true;
+        HeldVote[] votes = [new(First, default, new byte[1]), new(Second, default, new byte[1])];
+        _grain.Step(new ActivationInput.Read(this));
+        _grain.Grant(prepared: votes);
+        _grain.Step(new ActivationInput.StorageAnswered(null));
+
+        Assert.IsType<ActivationEffect.SendClaim>(Assert.Single(_grain.Prepare(First)));
+        _grain.Grant(prepared: votes[1..]);
+        Assert.Empty(_grain.Step(new ActivationInput.StorageAnswered(null)));
+        Assert.Equal($"{First} waits for {Second}, which has locked account.a", VoteIn(_grain.Wait(100)).Reason);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Each_vote_of_a_transaction_is_undone_once(bool mayCompact)
+    {
+        _grain.MayCompact = mayCompact;
         LockByFirst();
         var undo = new ActivationInput.Finish(this, First, 1, Decision.Abort, new byte[1]);
         var stored = new ActivationInput.StorageAnswered(null);

@@ -78,7 +78,8 @@ internal static class TxOutput
             TransactionOutcome.InDoubt d => d.Reason,
             _ => null,
         },
-        votes = (outcome as TransactionOutcome.Aborted)?.Votes.Select(v => new { participant = v.Participant, reason = v.Reason }),
+        votes = (outcome as TransactionOutcome.Aborted)?.Votes
+            .Select(v => new { participant = v.Participant, reason = v.Reason, cause = v.Cause.ToString() }),
         ticket = ticket?.ToString(),
         until = ticket?.Until,
     };

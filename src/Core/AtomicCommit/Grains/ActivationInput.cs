@@ -124,4 +124,8 @@ internal sealed record ClaimAnswer(ClaimStatus Status, string Reason = "", long 
 }
 
 /// <summary>A Yes vote that locks a grain.</summary>
-internal sealed record HeldVote(string Id, ReadOnlyMemory<byte> Redo, ReadOnlyMemory<byte> Undo);
+internal sealed record HeldVote(string Id, ReadOnlyMemory<byte> Redo, ReadOnlyMemory<byte> Undo)
+{
+    /// <summary>Whether the activation has taken the lock from the answer to its claim.</summary>
+    public bool IsInherited { get; init; }
+}

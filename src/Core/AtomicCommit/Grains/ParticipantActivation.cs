@@ -52,6 +52,7 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
     // Claims and renewals are numbered. An answer is up to date for the calls that arrived before its request.
     private long _lastAsked;
     private long _lastGranted;
+    private long _lastClaimed;
     private long _asksFrom = long.MinValue;
     private long _renewsAt = Never;
     private long _storageDeadline = Never;
@@ -219,7 +220,7 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
         else if (isNew)
         {
             // Other activations may have changed the state until the leader granted this claim.
-            (_grant, _lastGranted, _phase) = (answer, _lastAsked, Phase.Loading);
+            (_grant, _lastGranted, _lastClaimed, _phase) = (answer, _lastAsked, _lastAsked, Phase.Loading);
             UseStorage(new ActivationEffect.Load());
         }
         else if (answer.Status != ClaimStatus.Granted || answer.Epoch != _grant.Epoch)
@@ -267,7 +268,8 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
         {
             _phase = Phase.Valid;
             _held.AddRange(_grant.Prepared.Where(
-                p => !IsReadOnly(p.Redo) && !Finished.Covers(p.Id) && !_aborted.Contains((p.Id, _grant.Epoch))));
+                p => !IsReadOnly(p.Redo) && !Finished.Covers(p.Id) && !_aborted.Contains((p.Id, _grant.Epoch)))
+                .Select(p => p with { IsInherited = true }));
         }
         else if (stored.Change is { } change)
         {
@@ -333,7 +335,7 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
     private void Store(ActivationInput.Finish call, bool holdsOnlyLock)
     {
         var mayCompact = state.MayCompact;
-        if (call.Decision == Decision.Abort && mayCompact)
+        if (call.Decision == Decision.Abort && (mayCompact || call.IsWithdrawal))
         {
             Finished.AddUndone(call.Id);
         }
@@ -352,6 +354,17 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
 
     private void Vote()
     {
+        // A request for a vote that the claim has listed shows that it was withdrawn, and others may have voted since.
+        if (IsReady && _held.Exists(held => held.IsInherited) && _prepares.Any(IsAskedAgain))
+        {
+            if (_asking is null)
+            {
+                DropClaim();
+            }
+
+            return;
+        }
+
         while (IsReady && _prepares.First?.Value is { Call: ActivationInput.Prepare call } first && MayVote(first))
         {
             if (call.Epoch != _grant.Epoch)
@@ -490,6 +503,9 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
         $"{name} was called by the leader of epoch {epoch}, but knows that of epoch {_grant.Epoch}: try again";
 
     private HeldVote? FindHeld(string id) => _held.Find(held => held.Id == id);
+
+    private bool IsAskedAgain(Waiting waiting) => waiting.AskedBefore >= _lastClaimed
+        && FindHeld(((ActivationInput.Prepare)waiting.Call).Id) is { IsInherited: true };
 
     private bool IsConfirmed(Waiting waiting) => _lastGranted > waiting.AskedBefore;
 

@@ -20,6 +20,9 @@ internal sealed class TreeResourceManager
     private const int MaxWaiting = 1_024;
     private const int MaxPrepared = 10_000;
     private const int TentativeLimit = 60_000;
+
+    // A holder that is older than this many ms may be in doubt. Its waiters must not block transactions on other paths.
+    private const int StallTime = 1_000;
     private readonly ReplicaState _state;
     private readonly ITxnProposer _leader;
     private readonly RequestPreparer _validatingPreparer;
@@ -36,6 +39,7 @@ internal sealed class TreeResourceManager
     private readonly List<Effect> _effects;
     private List<WaitingPrepare> _waiting = [];
     private long _numbers;
+    private long _stallsAt = long.MaxValue;
     private readonly Queue<AclList> _inherited = [];
     private bool _freed;
 
@@ -89,7 +93,7 @@ internal sealed class TreeResourceManager
                 due = Math.Min(due, waitingPrepare.Until);
             }
 
-            return due;
+            return Math.Min(due, _stallsAt);
         }
     }
 
@@ -267,6 +271,7 @@ internal sealed class TreeResourceManager
     public void Retry()
     {
         _wanted.Clear();
+        _stallsAt = long.MaxValue;
         var all = _waiting;
         _waiting = [];
         foreach (var waitingPrepare in all)
@@ -289,7 +294,7 @@ internal sealed class TreeResourceManager
             }
         }
 
-        if (!_leader.IsPaused && _waiting.Exists(w => w.Until <= now))
+        if (!_leader.IsPaused && (now >= _stallsAt || _waiting.Exists(w => w.Until <= now)))
         {
             Retry();
         }
@@ -390,7 +395,7 @@ internal sealed class TreeResourceManager
                 return;
             }
 
-            Wait(waitingPrepare);
+            Wait(waitingPrepare, _parts[conflict.Holder].StallsAt);
             return;
         }
 
@@ -431,6 +436,7 @@ internal sealed class TreeResourceManager
         _locks.Lock(waitingPrepare.Id, waitingPrepare.PreparedOperations.Needs);
         _parts.Add(waitingPrepare.Id, waitingPrepare.PreparedOperations);
         waitingPrepare.PreparedOperations.Number = ++_numbers;
+        waitingPrepare.PreparedOperations.StallsAt = _leader.Now.Monotonic + StallTime;
         _tentative.Enqueue((_leader.Now.Monotonic + TentativeLimit, waitingPrepare.Id, _numbers));
         Report(new TransactionLogEvent.Prepared(waitingPrepare.Ticket, TransactionVote.Yes, waitingPrepare.PreparedOperations.Payload));
     }
@@ -457,10 +463,14 @@ internal sealed class TreeResourceManager
         Try(waiting with { PreparedOperations = named });
     }
 
-    private void Wait(in WaitingPrepare waiting)
+    private void Wait(in WaitingPrepare waiting, long stallsAt = long.MaxValue)
     {
         _waiting.Add(waiting);
-        _wanted.Lock(true, waiting.PreparedOperations.Needs);
+        if (_leader.Now.Monotonic < stallsAt)
+        {
+            _wanted.Lock(true, waiting.PreparedOperations.Needs);
+            _stallsAt = Math.Min(_stallsAt, stallsAt);
+        }
     }
 
     private string? GiveUpWaiting(TransactionId id)
@@ -507,6 +517,9 @@ internal sealed class TreeResourceManager
         public ReadOnlyMemory<byte> Payload { get; } = payload;
 
         public bool IsRecorded { get; set; }
+
+        /// <summary>When it will have held its locks for <see cref="StallTime"/>.</summary>
+        public long StallsAt { get; set; } = long.MinValue;
 
         /// <summary>The number of this preparation, in order; 0 for one that was restored from the log.</summary>
         public long Number { get; set; }

@@ -73,7 +73,7 @@ public abstract class ParticipantGrain<TState, TOperation>
         }
 
         var next = Encode(state);
-        if (ValueComparison.FindLoss(state, Decode(next)) is { } loss)
+        if (ValueComparison.FindLoss(state, Decode(next), StateMembers.Shapes) is { } loss)
         {
             throw new InvalidOperationException($"{loss}: give the member an [Id], or mark it [field: NonSerialized]");
         }

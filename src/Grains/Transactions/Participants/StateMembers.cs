@@ -1,5 +1,7 @@
 using System.Reflection;
 using System.Runtime.CompilerServices;
+using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Contracts.Values;
 
 namespace GrainKeeper.Grains.Transactions.Participants;
 
@@ -8,6 +10,10 @@ internal static class StateMembers
 {
     private const BindingFlags Declared =
         BindingFlags.Instance | BindingFlags.Public | BindingFlags.NonPublic | BindingFlags.DeclaredOnly;
+
+    /// <summary>The parts that each vote compares. That also finds losses in subclasses of declared types.</summary>
+    public static Func<Type, ValueShape> Shapes { get; } = ParticipantShapes.Create(
+        isExempt: _ => false, isConverted: type => !type.IsDefined(typeof(GenerateSerializerAttribute), false));
 
     /// <summary>Returns the first such member of a type or of its parts, with the remedy; otherwise null.</summary>
     public static string? FindLoss(Type type, HashSet<Type> seen)

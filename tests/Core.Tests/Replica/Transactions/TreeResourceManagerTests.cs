@@ -219,6 +219,17 @@ public class TreeResourceManagerTests
     }
 
     [Fact]
+    public void Transaction_that_waits_for_a_stalled_holder_does_not_block_its_other_paths()
+    {
+        var (a, b) = ((OpCode.SetData, Frames.SetData("/a", "x")), (OpCode.SetData, Frames.SetData("/b", "x")));
+        Leader.MustPrepare(1, a);
+        var both = Leader.Prepare(2, TransactionLogProbe.Operations(a, b));
+        var later = Leader.Prepare(3, TransactionLogProbe.Operations(b));
+        _ensemble.Advance(1_010);
+        Assert.Equal((null, "Yes"), (Leader.VoteOf(both), Leader.VoteOf(later)));
+    }
+
+    [Fact]
     public void Prepared_operation_blocks_only_conflicting_transactions()
     {
         foreach (var (prepared, other, waits) in Conflicts.Select(c => ((string)c[0], (string)c[1], (bool)c[2])))

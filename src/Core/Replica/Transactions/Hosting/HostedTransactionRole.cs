@@ -32,6 +32,9 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
     /// <summary>On a host with more roles, a Paxos Commit coordinator does not wait for a silent acceptor.</summary>
     private const int ManyRoles = 256;
 
+    /// <summary>More participants are first asked all at once, so that their grains activate in parallel.</summary>
+    private const int FewGrains = 3;
+
     private readonly List<TransactionDelivery> _pendingMessages = [];
     private readonly List<ITransactionCaller> _callers = [];
     private readonly long _createdAt = incarnation.Environment.Time;
@@ -383,7 +386,7 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
 
         for (var i = 1; i < participants.Count; i++)
         {
-            if (MustKeepVote(participants[i]) || HasRival(participants[i - 1]))
+            if (MustKeepVote(participants[i]) || (participants.Count <= FewGrains && HasRival(participants[i - 1])))
             {
                 return LockPlan.InOrder;
             }
