@@ -78,6 +78,19 @@ public sealed class ParticipantActivationTests
     }
 
     [Fact]
+    public void Inherited_vote_is_committed_only_under_a_confirmed_claim()
+    {
+        HeldVote[] votes = [new(First, default, new byte[1])];
+        _grain.Prepare(Second);
+        _grain.Grant(prepared: votes);
+        _grain.Step(new ActivationInput.StorageAnswered(null));
+
+        var commit = new ActivationInput.Finish(this, First, 1, Decision.Commit, default);
+        Assert.IsType<ActivationEffect.SendClaim>(Assert.Single(_grain.Step(commit)));
+        Assert.Equal([new ActivationEffect.Store(commit, votes[0].Undo)], _grain.Grant(prepared: votes));
+    }
+
+    [Fact]
     public void Withdrawn_vote_that_a_claim_has_listed_is_not_repeated_beside_another_holder()
     {
         HeldVote[] votes = [new(First, default, new byte[1]), new(Second, default, new byte[1])];

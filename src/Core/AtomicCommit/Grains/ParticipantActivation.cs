@@ -309,6 +309,12 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
                 continue;
             }
 
+            // Another activation may have replaced an inherited vote, so that its next state is outdated.
+            if (isCommit && FindHeld(call.Id) is { IsInherited: true } && !IsConfirmed(current.Value))
+            {
+                continue;
+            }
+
             if (!isKnown && call.Epoch != _grant.Epoch)
             {
                 Fail(call, DescribeOtherLeader(call.Epoch));
