@@ -55,9 +55,10 @@ public sealed class ParticipantVoteTests(TillSilo silo) : IClassFixture<TillSilo
     public async Task Values_that_a_serializer_loses_are_refused()
     {
         var state = await NoAsync(TillGrain.Lossy, 30);
-        var operation = await Assert.ThrowsAsync<ArgumentException>(() => SellAsync("a", new(1) { Tip = new Cash() }));
+        var operation = await Assert.ThrowsAsync<ArgumentException>(
+            () => SellAsync("a", new(1) { Tip = new Cash(1) }));
 
-        Assert.Contains("Till.Tip.Coins is read back with another value", state.Reason, StringComparison.Ordinal);
+        Assert.Contains("Till.Tip.coins is read back with another value", state.Reason, StringComparison.Ordinal);
         Assert.Contains("Sale.Tip is Cash, but is read back as Tip", operation.Message, StringComparison.Ordinal);
         Assert.Equal(0, await TotalAsync(TillGrain.Lossy));
         Assert.IsType<TransactionOutcome.Committed>(await SellAsync("a", new(1) { Remark = "is not sent" }));
@@ -153,19 +154,26 @@ public sealed class Till
 
     [Id(2)]
     public string Owner { get => field ?? "unknown"; set; }
+
+    /// <summary>Its decoded copy has another order.</summary>
+    [Id(3)]
+    public ConcurrentDictionary<Article, int> Sold { get; } = new();
 }
 
 [GenerateSerializer]
 public class Tip;
 
 [GenerateSerializer]
-public sealed class Cash : Tip
+public sealed class Cash(int coins) : Tip
 {
     [Id(0)]
     public int Notes { get; set; }
 
-    public int Coins { get; set; }
+    public int Count() => coins;
 }
+
+[GenerateSerializer]
+public sealed record Article(int Number);
 
 public sealed record Sale(int Amount)
 {
@@ -205,7 +213,8 @@ public sealed class TillGrain(TillSilo silo) : ParticipantGrain<Till, Sale>, IIn
     {
         silo.Runs.AddOrUpdate(Key, 1, (_, runs) => runs + 1);
         ArgumentOutOfRangeException.ThrowIfZero(operation.Amount);
-        state.Tip = Key == Lossy ? new Cash { Coins = 1 } : null;
+        state.Tip = Key == Lossy ? new Cash(1) : null;
+        Enumerable.Range(0, 200).ToList().ForEach(i => state.Sold[new(i * i)] = i);
         return (state.Total += operation.Amount) >= 0 ? OperationVote.Yes : OperationVote.No("the till is empty");
     }
 }

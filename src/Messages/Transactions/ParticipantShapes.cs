@@ -1,5 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Reflection;
+using System.Runtime.CompilerServices;
 using GrainKeeper.Contracts.Values;
 
 namespace GrainKeeper.Contracts.Transactions;
@@ -36,14 +37,14 @@ internal static class ParticipantShapes
                     continue;
                 }
 
-                if (property is { CanRead: true })
+                if (property?.GetMethod?.IsDefined(typeof(CompilerGeneratedAttribute)) == false)
                 {
                     // A getter may replace the value of its field, such as null by an empty list.
-                    members.Add(new(property.Name, property.GetValue, (original, copy) =>
-                        field.GetValue(original) is var value && field.GetValue(copy) is var other
-                        && value != other && !(field.FieldType.IsPrimitive && value!.Equals(other))));
+                    members.Add(new(property.Name, property.GetValue, (original, copy) => original == copy
+                        || (field.GetValue(original) is var value && field.GetValue(copy) is var other
+                            && value != other && !(field.FieldType.IsPrimitive && value!.Equals(other)))));
                 }
-                else if (field.IsPublic || !isConverted(type))
+                else if (field.IsPublic || property is not null || !isConverted(type))
                 {
                     members.Add(ValueShape.MemberOf(field));
                 }
