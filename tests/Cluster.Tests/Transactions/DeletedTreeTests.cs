@@ -69,7 +69,9 @@ public sealed class DeletedTreeTests
             lines);
         Assert.Contains("done: all that still exist have acknowledged", lines);
         Assert.Contains(
-            bank.Cluster.Running, s => s.Log.ToString()!.Contains($"Transaction {id.Transaction} is decided Commit, but tree.right was deleted", StringComparison.Ordinal));
+            bank.Cluster.Running, s => s.Log.ToString()!.Contains(
+                $"Transaction {id.Transaction} is decided Commit, but tree.right does not exist",
+                StringComparison.Ordinal));
         Assert.Equal(99, Assert.Single(await bank.BalancesAsync(TreeBankCluster.Left, [account])));
         await Eventually.Is(
             () => bank.Cluster.Running.All(s => s.Services.GetRequiredService<TreeHosts>() is { Use.TreesInUse.Count: 0 } trees && trees.Find(TreeBankCluster.Right) is null), () => bank.Cluster.Describe(), Ensemble.TimeoutMilliseconds);
