@@ -16,6 +16,8 @@ API = 'https://127.0.0.1:6443'
 IMAGES = pathlib.Path('/var/lib/images')
 # DNS returns the previous address of a pod for this many seconds.
 LAG = 5
+# Only a pod with this value among its variables may fail to start.
+INVALID = 'invalid-value'
 
 
 def run(*command, **more):
@@ -109,7 +111,8 @@ class Pod:
         if self.spec['restartPolicy'] == 'Never':
             self.report('Failed' if code else 'Succeeded')
         else:
-            assert self.is_killed or (self.is_deleted and code == 0), f'{self.name} has exited with {code}'
+            is_expected = self.is_killed or (self.is_deleted and code == 0) or INVALID in str(self.container)
+            assert is_expected, f'{self.name} has exited with {code}'
             wait(f'{self.name} is deleted', lambda: self.is_deleted)
             time.sleep(1)
         self.network.close()
@@ -156,7 +159,8 @@ class Pod:
         for source in self.container.get('envFrom', []):
             variables.update(self.cluster.call('GET', f"configmaps/{source['configMapRef']['name']}")['data'])
         for entry in self.container['env']:
-            variables[entry['name']] = entry.get('value') or fields[entry['valueFrom']['fieldRef']['fieldPath']]
+            field = 'valueFrom' in entry and entry['valueFrom']['fieldRef']['fieldPath']
+            variables[entry['name']] = fields[field] if field else entry.get('value', '').replace('$$', '$')
         return variables
 
     def start(self, volumes):

@@ -3,24 +3,27 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: "grainkeeper"
-  labels: { app.kubernetes.io/name: "grainkeeper" }
+  labels: { app.kubernetes.io/name: "grainkeeper", grainkeeper/ensemble: "grainkeeper" }
 spec:
   maxUnavailable: 1
   # A server that is not ready serves no clients, so it must not prevent the draining of its node.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: { app.kubernetes.io/name: "grainkeeper" }
+    matchExpressions: [{ key: statefulset.kubernetes.io/pod-name, operator: Exists }]
 ---
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: "grainkeeper"
-  labels: { app.kubernetes.io/name: "grainkeeper" }
+  labels: { app.kubernetes.io/name: "grainkeeper", grainkeeper/ensemble: "grainkeeper" }
   # Like the volumes, this object outlasts "helm uninstall", so that a new installation keeps a port closed.
   annotations:
     helm.sh/resource-policy: keep
     grainkeeper/servers: "3"
     grainkeeper/storage: "{\"className\":null,\"size\":\"10Gi\"}"
+    grainkeeper/ownLabel: "false"
+    grainkeeper/settingsInPods: "false"
 data:
   # The configuration keys of docs/use/configuration.md in upper case, with _ instead of dots.
   GRAINKEEPER_ADMIN_SERVERADDRESS: 0.0.0.0
@@ -50,34 +53,34 @@ apiVersion: v1
 kind: Service
 metadata:
   name: grainkeeper-servers
-  labels: { app.kubernetes.io/name: "grainkeeper" }
+  labels: { app.kubernetes.io/name: "grainkeeper", grainkeeper/ensemble: "grainkeeper" }
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: "grainkeeper" }
   ports:
-    - { name: silo, port: 2888 }
-    - { name: gateway, port: 3888 }
-    - { name: admin, port: 8080 }
+    - { name: silo, port: 2888, targetPort: silo }
+    - { name: gateway, port: 3888, targetPort: gateway }
+    - { name: admin, port: 8080, targetPort: admin }
 ---
-# For clients.
+# For clients. Ports are selected by name, which excludes other programs' pods with the same label.
 apiVersion: v1
 kind: Service
 metadata:
   name: "grainkeeper"
-  labels: { app.kubernetes.io/name: "grainkeeper" }
+  labels: { app.kubernetes.io/name: "grainkeeper", grainkeeper/ensemble: "grainkeeper" }
 spec:
   selector: { app.kubernetes.io/name: "grainkeeper" }
   ports:
-    - { name: zookeeper, port: 2181 }
-    - { name: zookeeper-tls, port: 2281 }
-    - { name: gateway, port: 3888 }
+    - { name: zookeeper, port: 2181, targetPort: zookeeper }
+    - { name: zookeeper-tls, port: 2281, targetPort: zookeeper-tls }
+    - { name: gateway, port: 3888, targetPort: gateway }
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: "grainkeeper"
-  labels: { app.kubernetes.io/name: "grainkeeper" }
+  labels: { app.kubernetes.io/name: "grainkeeper", grainkeeper/ensemble: "grainkeeper" }
 spec:
   serviceName: grainkeeper-servers
   replicas: 3
@@ -85,13 +88,16 @@ spec:
   podManagementPolicy: Parallel
   updateStrategy: { type: RollingUpdate }
   minReadySeconds: 5
+  # This selector cannot change. A StatefulSet manages only pods that also have its name.
   selector:
     matchLabels: { app.kubernetes.io/name: "grainkeeper" }
   template:
     metadata:
       labels:
         app.kubernetes.io/name: grainkeeper
+        grainkeeper/ensemble: grainkeeper
       annotations:
+        checksum/pod: 3674bd321ef6e082c982e2a4001e08825eebdf7c5338005755dd923a82e8551a
         checksum/settings: 01b5365abeae558224b8168c786a0fea7110e53169dc1f4a6505a28c484476c8
     spec:
       enableServiceLinks: false
@@ -111,13 +117,14 @@ spec:
           - labelSelector:
               matchLabels:
                 app.kubernetes.io/name: grainkeeper
+                grainkeeper/ensemble: grainkeeper
             topologyKey: kubernetes.io/hostname
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: { app.kubernetes.io/name: "grainkeeper" }
+            matchLabels: { app.kubernetes.io/name: "grainkeeper", grainkeeper/ensemble: "grainkeeper" }
       containers:
         - name: grainkeeper
           image: grainkeeper:0.7.0

@@ -71,9 +71,12 @@ public sealed class KubernetesTests
         Assert.Equal(("None", true), (services[Set.Spec.ServiceName].Spec.ClusterIP, services[Set.Spec.ServiceName].Spec.PublishNotReadyAddresses));
         Assert.Equal(("Parallel", "RollingUpdate"), (Set.Spec.PodManagementPolicy, Set.Spec.UpdateStrategy.Type));
         Assert.Equal("1", Objects.OfType<V1PodDisruptionBudget>().Single().Spec.MaxUnavailable.Value);
+        Assert.All(services.Values.SelectMany(s => s.Spec.Ports), port => Assert.Contains(
+            (port.TargetPort.Value, port.Port),
+            Set.Spec.Template.Spec.Containers[0].Ports.Select(p => (p.Name, p.ContainerPort))));
         var labels = Set.Spec.Template.Metadata.Labels;
         Assert.All(
             [.. services.Values.Select(s => s.Spec.Selector), Objects.OfType<V1PodDisruptionBudget>().Single().Spec.Selector.MatchLabels, Set.Spec.Selector.MatchLabels],
-            selector => Assert.Equal(labels, selector));
+            selector => Assert.Contains(Assert.Single(selector), labels));
     }
 }

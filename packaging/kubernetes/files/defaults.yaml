@@ -14,6 +14,14 @@ servers: null
 founders: null
 # Whether port 2181 admits clients without TLS; true in a new ensemble.
 plaintext: null
+# Whether the Services also require the label grainkeeper/ensemble, which pods of the chart of 0.6.0 lack.
+# True in a new ensemble, but false from "helm template".
+ownLabel: null
+# Whether each pod has its own copy of the settings, so that an invalid one stops only one server. Edits of the
+# ConfigMap NAME then have no effect. True, except from "helm template" or while that ConfigMap has edits.
+settingsInPods: null
+# The number of the one revision that may stop a server while another is down. The refusal states it.
+forceRevision: 0
 
 # Keys of docs/use/configuration.md, such as "jute.maxbuffer: 4194304". A change restarts one pod after another.
 settings: {}
@@ -51,6 +59,16 @@ podSecurityContext:
   fsGroup: 1654
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
+
+# A NetworkPolicy that admits only the ensemble's own pods and these sources, each in the form of its list "from".
+networkPolicy:
+  enabled: false
+  # To the ports 2181, 2281 and 3888; by default all pods of the namespace.
+  clients: [{ podSelector: {} }]
+  # To port 8080, for Prometheus and the dashboard.
+  monitoring: []
+  # To the ports 2888 and 3888, for a standby or other servers outside of this release.
+  servers: []
 
 # A ServiceMonitor for the Prometheus Operator.
 serviceMonitor:

@@ -1,13 +1,19 @@
 {{/* The parts that the pods of servers and jobs share. Each takes the result of grainkeeper.values. */}}
 
-{{/* A StatefulSet cannot change its selector, so this one label also separates the releases. */}}
+{{/* An application may have the first label too. Objects up to 0.6.0 lack the second. */}}
 {{- define "grainkeeper.label" -}}
-{ app.kubernetes.io/name: {{ quote .name }} }
+{ app.kubernetes.io/name: {{ quote .name }}, grainkeeper/ensemble: {{ quote .name }} }
 {{- end -}}
 
-{{/* The Services and the disruption budget must not select the pods of jobs. */}}
+{{/* The labels that all servers have. */}}
+{{- define "grainkeeper.selector" -}}
+{{ if .ownLabel }}{{ include "grainkeeper.label" . }}{{ else }}{ app.kubernetes.io/name: {{ quote .name }} }{{ end }}
+{{- end -}}
+
+{{/* The Services and the disruption budget must not select the pods of jobs. The NetworkPolicy admits them. */}}
 {{- define "grainkeeper.jobMetadata" -}}
-{{ dict "labels" (omit .podLabels "app.kubernetes.io/name") "annotations" .podAnnotations | toJson }}
+{{- $labels := omit .podLabels "app.kubernetes.io/name" "grainkeeper/ensemble" -}}
+{{ dict "labels" (set $labels "grainkeeper/job" .name) "annotations" .podAnnotations | toJson }}
 {{- end -}}
 
 {{- define "grainkeeper.pod" -}}

@@ -33,7 +33,43 @@
   {{- if kindIs "invalid" $v.storage.className -}}
     {{- $_ = set $v.storage "className" (dig "spec" "storageClassName" $last.className $claim) -}}
   {{- end -}}
+  {{- $_ = include "grainkeeper.transition" (list $v $map $set .Release.Namespace) -}}
   {{- toJson $v -}}
+{{- end -}}
+
+{{/*
+Sets ownLabel and settingsInPods, which pods and overlays of 0.6.0 do not expect. Also sets shared: the installed
+settings, if pods still read them from the ConfigMap.
+*/}}
+{{- define "grainkeeper.transition" -}}
+  {{- $v := index . 0 }}{{ $map := index . 1 }}{{ $set := index . 2 }}{{ $namespace := index . 3 -}}
+  {{- $isNew := and $v.isConnected (not $map) (not $set) -}}
+  {{- $last := dig "metadata" "annotations" dict $map -}}
+  {{- $installed := dict -}}
+  {{- range $key, $value := $map.data -}}
+    {{- if not (regexMatch "^GRAINKEEPER_SERVER_[0-9]+$" $key) }}{{ $_ := set $installed $key $value }}{{ end -}}
+  {{- end -}}
+  {{- $isLabelled := true -}}
+  {{- $pods := list (dig "spec" "template" dict $set) -}}
+  {{- range until (int $v.installed) -}}
+    {{- $pods = lookup "v1" "Pod" $namespace (printf "%s-%d" $v.name .) | append $pods -}}
+  {{- end -}}
+  {{- range compact $pods -}}
+    {{- if not (dig "metadata" "labels" "grainkeeper/ensemble" "" .) }}{{ $isLabelled = false }}{{ end -}}
+    {{- if dig "metadata" "annotations" "checksum/settings" "" . }}{{ $_ := set $v "shared" $installed }}{{ end -}}
+  {{- end -}}
+
+  {{- if kindIs "invalid" $v.ownLabel -}}
+    {{- $_ := set $v "ownLabel" (and $isLabelled (or $isNew (eq (get $last "grainkeeper/ownLabel") "true"))) -}}
+  {{- else if and $v.ownLabel (not $isLabelled) -}}
+    {{- fail "ownLabel would hide the present pods: first upgrade without it, and wait for the rollout" -}}
+  {{- end -}}
+  {{- if kindIs "invalid" $v.settingsInPods -}}
+    {{- /* The pods would lose keys that a user or a post-renderer has written into the ConfigMap. */ -}}
+    {{- $checksum := dig "spec" "template" "metadata" "annotations" "checksum/settings" "" $set -}}
+    {{- $isUnedited := eq $checksum (toYaml $installed | sha256sum) -}}
+    {{- $_ := set $v "settingsInPods" (or $isNew $isUnedited (eq (get $last "grainkeeper/settingsInPods") "true")) -}}
+  {{- end -}}
 {{- end -}}
 
 {{/* Adds the missing keys of a map. Unlike merge, it keeps false and 0. */}}
@@ -58,7 +94,8 @@ connection to a cluster, which an empty result of lookup shows, the release may 
   {{- $maps := lookup "v1" "ConfigMap" $namespace "" -}}
   {{- range $maps.items -}}
     {{- $owner := dig "metadata" "annotations" "meta.helm.sh/release-name" "" . -}}
-    {{- if and (eq $owner $.Release.Name) (dig "data" "GRAINKEEPER_SERVER_0" "" .) -}}
+    {{- $isList := eq .metadata.name (print (dig "metadata" "labels" "grainkeeper/ensemble" "" .) "-servers") -}}
+    {{- if and (eq $owner $.Release.Name) (dig "data" "GRAINKEEPER_SERVER_0" "" .) (not $isList) -}}
       {{- if or (not $installed) (eq .metadata.name ($.Values.name | default $.Release.Name)) -}}
         {{- $installed = .metadata.name -}}
       {{- end -}}
@@ -71,6 +108,15 @@ connection to a cluster, which an empty result of lookup shows, the release may 
   {{- if not (or .Values.name $installed .Values.secretName (lookup "v1" "Secret" $namespace $name)) -}}
     {{- $isTaken := lookup "v1" "ConfigMap" $namespace "grainkeeper" -}}
     {{- if and (lookup "v1" "Secret" $namespace "grainkeeper") (not $isTaken) }}{{ $name = "grainkeeper" }}{{ end -}}
+  {{- end -}}
+  {{- /* Charts from "helm create" then use the release's name too, and Helm lets one Service replace the other. */ -}}
+  {{- if and $maps (eq $name .Release.Name) (not (or .Values.name $installed)) -}}
+    {{- range splitList "/charts/" .Template.BasePath | initial -}}
+      {{- if contains . $name -}}
+        {{- $remedy := printf "set %s.name to another name, or to %s if it has none" $.Chart.Name $name -}}
+        {{- fail (printf "the chart %s probably has its own Service %s: %s" . $name $remedy) -}}
+      {{- end -}}
+    {{- end -}}
   {{- end -}}
   {{- if not (regexMatch "^[a-z]([-a-z0-9]{0,43}[a-z0-9])?$" $name) -}}
     {{- fail (printf "%q needs at most 45 of a-z, 0-9 and -, with a letter first: use --set name=NAME" $name) -}}
@@ -93,8 +139,14 @@ if restarts changed the voters, the old and the new list could each have a major
   {{- end -}}
   {{- /* The result is empty only without a connection to a cluster. */ -}}
   {{- $claims := lookup "v1" "PersistentVolumeClaim" $namespace "" -}}
+  {{- $_ := set $v "isConnected" (not (empty $claims)) -}}
   {{- range $claims.items -}}
     {{- if regexMatch (printf "^data-%s-[0-9]+$" $v.name) .metadata.name -}}
+      {{- $owner := dig "metadata" "labels" "app.kubernetes.io/name" $v.name . -}}
+      {{- if and (ne $owner $v.name) (not (or $map $set)) -}}
+        {{- $remedy := "use --set name=NAME, or remove its label app.kubernetes.io/name" -}}
+        {{- fail (printf "the claim %s belongs to %s: %s" .metadata.name $owner $remedy) -}}
+      {{- end -}}
       {{- $volumes = splitList "-" .metadata.name | last | atoi | add1 | max $volumes -}}
     {{- end -}}
   {{- end -}}
@@ -112,9 +164,18 @@ if restarts changed the voters, the old and the new list could each have a major
   {{- if and (eq $founders 1) (gt $servers 1) -}}
     {{- fail "a single server cannot grow: restore its backup into a new release" -}}
   {{- end -}}
-  {{- $_ := set $v "installed" $installed -}}
+  {{- $_ = set $v "installed" $installed -}}
   {{- $_ = set $v "servers" $servers -}}
   {{- $_ = set $v "founders" $founders -}}
+{{- end -}}
+
+{{/* Returns the server lines as YAML. */}}
+{{- define "grainkeeper.lines" -}}
+# These lines have no client port, because Curator would use it instead of the Service.
+{{- range until (int .servers) }}
+{{- $role := lt . (int $.founders) | ternary "participant" "observer" }}
+GRAINKEEPER_SERVER_{{ . }}: {{ $.name }}-{{ . }}.{{ $.name }}-servers:2888:3888:{{ $role }}
+{{- end }}
 {{- end -}}
 
 {{/* Returns the servers' variables as YAML, without the server lines. */}}

@@ -9,23 +9,23 @@ metadata:
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{ $label }}
+  selector: {{ include "grainkeeper.selector" $v }}
   ports:
-    - { name: silo, port: 2888 }
-    - { name: gateway, port: 3888 }
-    - { name: admin, port: 8080 }
+    - { name: silo, port: 2888, targetPort: silo }
+    - { name: gateway, port: 3888, targetPort: gateway }
+    - { name: admin, port: 8080, targetPort: admin }
 ---
-# For clients.
+# For clients. Ports are selected by name, which excludes other programs' pods with the same label.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ quote $v.name }}
   labels: {{ $label }}
 spec:
-  selector: {{ $label }}
+  selector: {{ include "grainkeeper.selector" $v }}
   ports:
     {{- if $v.plaintext }}
-    - { name: zookeeper, port: 2181 }
+    - { name: zookeeper, port: 2181, targetPort: zookeeper }
     {{- end }}
-    - { name: zookeeper-tls, port: 2281 }
-    - { name: gateway, port: 3888 }
+    - { name: zookeeper-tls, port: 2281, targetPort: zookeeper-tls }
+    - { name: gateway, port: 3888, targetPort: gateway }

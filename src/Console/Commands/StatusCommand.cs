@@ -34,6 +34,16 @@ internal static class StatusCommand
         };
         command.SetAction(async (parsed, token) =>
         {
+            if (parsed.GetValue(retired) is [_, ..] && TlsOptions.Variable(RollbackCheck.Variable) is not null)
+            {
+                var obstacle = await RollbackCheck.FindObstacleAsync(
+                    TlsOptions.Variable,
+                    async () => (await EnsembleStatusPoller.ReadAsync(context, parsed, allTrees: true, token))
+                        .Servers.ToLookup(s => s.Tree, s => s.Status?.Summary));
+                await context.Terminal.Error.WriteLineAsync($"gk: {obstacle ?? "the rollback removes no voter"}");
+                return obstacle is null ? ExitCode.Ok : ExitCode.Failed;
+            }
+
             var standby = await context.SelectActiveAsync(parsed, token, asksSingleServer: true);
             var report = await EnsembleStatusPoller.ReadAsync(context, parsed, parsed.GetValue(all), token);
             if (parsed.GetValue(json) || OutputFormat.IsJson(parsed, output))

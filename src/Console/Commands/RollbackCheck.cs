@@ -1,0 +1,58 @@
+using System.Globalization;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Console.Commands;
+
+/// <summary>
+/// Decides whether <c>helm rollback</c> would delete the pod of a voter. A rollback repairs broken ensembles, so the
+/// check needs no leader, and no server at all if every pod stays.
+/// </summary>
+internal static class RollbackCheck
+{
+    /// <summary>
+    /// The number of pods after the rollback. It is not an option, because the chart also runs older images, which
+    /// would refuse an unknown option.
+    /// </summary>
+    internal const string Variable = "GK_ROLLBACK_SERVERS";
+
+    /// <summary>Returns why the rollback must not run, or null.</summary>
+    /// <param name="environment">Has <see cref="Variable"/>, and the server lines of the present pods.</param>
+    /// <param name="read">Returns the servers' answers for each tree; null for a silent server.</param>
+    internal static async Task<string?> FindObstacleAsync(
+        Func<string, string?> environment, Func<Task<ILookup<string, ReplicaSummary?>>> read)
+    {
+        if (!byte.TryParse(environment(Variable), CultureInfo.InvariantCulture, out var kept))
+        {
+            throw new UsageException($"{Variable} must be a number of servers up to 255: correct or unset it");
+        }
+
+        // Without any line, the ConfigMap is lost, and any pod may exist.
+        var all = Enumerable.Range(0, QuorumConfiguration.MaxServers).ToList();
+        var pods = all.FindAll(id => environment($"GRAINKEEPER_SERVER_{id}") is not null);
+        var dropped = (pods is [] ? all : pods).FindAll(id => id >= kept);
+        if (dropped is [])
+        {
+            return null;
+        }
+
+        return (await read())
+            .Select(tree => FindObstacle(tree.Key, [.. tree.OfType<ReplicaSummary>()], dropped))
+            .FirstOrDefault(obstacle => obstacle is not null);
+    }
+
+    private static string? FindObstacle(string tree, List<ReplicaSummary> answers, List<int> dropped)
+    {
+        var lists = answers.SelectMany(a => new[] { a.Configuration, a.Proposed })
+            .OfType<QuorumConfiguration>().ToList();
+        if (dropped.FindAll(id => lists.Any(list => list.IsParticipant(new(id)))) is [.., var voter])
+        {
+            return $"server {voter} still votes: first run 'gk reconfig --remove {voter}'";
+        }
+
+        // A committed change is in the log of a member of each quorum, unless that member has lost data.
+        var intact = answers.Where(a => a.Condition == ReplicaCondition.Complete).Select(a => a.Server).ToList();
+        return lists.Count > 0 && lists.All(list => list.IsQuorum(intact)) ? null
+            : $"the voters of tree {tree} are unknown, because no majority with data answers: start more servers";
+    }
+}

@@ -1,0 +1,52 @@
+using GrainKeeper.Console.Commands;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
+
+namespace GrainKeeper.Console.Tests;
+
+/// <summary>The target revision has three servers. No server in these tests has a leader.</summary>
+public sealed class RollbackCheckTests
+{
+    private const string Votes = "server 3 still votes: first run 'gk reconfig --remove 3'";
+
+    [Theory]
+    [InlineData(1)]
+    [InlineData(3)]
+    public async Task Rollback_that_keeps_all_pods_needs_no_server(int pods) => Assert.Null(await CheckAsync(pods));
+
+    [Fact]
+    public async Task Rollback_may_drop_observers() => Assert.Null(await CheckAsync(5, Answer(0, 3), Answer(1, 3)));
+
+    [Theory]
+    [InlineData(5)]
+    [InlineData(0)]
+    public async Task Voter_in_any_list_prevents_the_rollback(int lines)
+    {
+        Assert.Equal(Votes, await CheckAsync(lines, Answer(0, 3), Answer(1, 4)));
+        Assert.Equal(Votes, await CheckAsync(lines, Answer(0, 3), Answer(1, 3) with { Proposed = Voters(4) }));
+    }
+
+    [Fact]
+    public async Task Minority_with_data_does_not_prove_that_a_server_has_no_vote() => Assert.Equal(
+        "the voters of tree root are unknown, because no majority with data answers: start more servers",
+        await CheckAsync(5, Answer(0, 3), Answer(1, 3) with { Condition = ReplicaCondition.Empty }, Answer(4, 3)));
+
+    private static QuorumConfiguration Voters(int count) => new(
+        Zxid.Zero,
+        Enumerable.Range(0, 5)
+            .Select(n => new Member(new(n), n < count ? MemberRole.Participant : MemberRole.Observer)));
+
+    private static ReplicaSummary Answer(int server, int voters) =>
+        new(new(server), ReplicaCondition.Complete) { Configuration = Voters(voters) };
+
+    private static Task<string?> CheckAsync(int lines, params ReplicaSummary?[] answers)
+    {
+        var variables = Enumerable.Range(0, lines).ToDictionary(n => $"GRAINKEEPER_SERVER_{n}", _ => "host:1:2");
+        variables[RollbackCheck.Variable] = "3";
+        return RollbackCheck.FindObstacleAsync(variables.GetValueOrDefault, () =>
+        {
+            Assert.NotEmpty(answers);
+            return Task.FromResult(answers.Append(null).ToLookup(_ => "root"));
+        });
+    }
+}
