@@ -110,15 +110,20 @@ long_regions() {
 
 # The released artifacts, each in its own root file system. Needs root and mmdebstrap.
 long_packages() {
-  ./release 0.0.0 packages linux-x64 || return
-  step packaging/try artifacts/0.0.0
-  step packaging/guide artifacts/0.0.0/grainkeeper_0.0.0_amd64.deb
+  local version=9.9.9
+  earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
+  git archive bc5ffb78 | tar -x -C "$earlier" || refuse "bc5ffb78 is missing: run git fetch --unshallow"
+  ./release $version packages linux-x64 || return
+  step packaging/try artifacts/$version
+  step packaging/guide artifacts/$version/grainkeeper_${version}_amd64.deb
+  "$earlier/release" 0.6.0 linux-x64 || return
+  EARLIER=$earlier/artifacts/0.6.0/grainkeeper_0.6.0_amd64.deb step packaging/try artifacts/$version upgrade
 }
 
-# The commands of the manual against a real API server, also for an installed chart of 0.5.0. Needs root.
+# The commands of the manual against a real API server, also for an installed chart of the last release. Needs root.
 long_kubernetes() {
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  git archive a8e6667b | tar -x -C "$earlier" || refuse "a8e6667b is missing: run git fetch --unshallow"
+  git archive bc5ffb78 | tar -x -C "$earlier" || refuse "bc5ffb78 is missing: run git fetch --unshallow"
   for project in src/Silo src/Console; do
     built $project
     CI=true built "$earlier/$project"
