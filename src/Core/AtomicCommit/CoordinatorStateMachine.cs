@@ -49,6 +49,10 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
 
     private protected override bool HasFinalState => Decision is not null;
 
+    /// <summary>Whether a Yes of a participant would count now.</summary>
+    internal bool CountsYesOf(ParticipantId participant) =>
+        State == CoordinatorState.Preparing && !_order!.MayWithdraw(Descriptor!.IndexOf(participant));
+
     internal override void Recall(FinishedRole state)
     {
         base.Recall(state);

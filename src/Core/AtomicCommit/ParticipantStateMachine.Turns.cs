@@ -31,6 +31,9 @@ public abstract partial class ParticipantStateMachine
     /// <summary>Whether it holds no locks, and waits for the coordinator's next request.</summary>
     internal bool AwaitsTurn => State == ParticipantState.Preparing && _stage is TurnStage.Busy or TurnStage.Withdrawn;
 
+    /// <summary>Whether its next Yes does not wait for its record, because the decision follows in that log.</summary>
+    internal bool VotesEarly { get; set; }
+
     /// <summary>Whether another role has sent it Commit. The record of that may not be durable yet.</summary>
     internal bool HasReceivedCommit { get; private set; }
 
@@ -154,6 +157,11 @@ public abstract partial class ParticipantStateMachine
         else
         {
             Force(new TransactionRecord.Prepared(Descriptor!, Redo, Undo));
+            if (VotesEarly)
+            {
+                Note("votes at once: the decision will follow its record in the same log");
+                ResendYesVote();
+            }
         }
     }
 

@@ -75,4 +75,11 @@ public abstract record TransactionRecord
 /// <param name="Id">The transaction.</param>
 /// <param name="Role">The role that owns the record.</param>
 /// <param name="Record">The record.</param>
-public sealed record KeyedTransactionRecord(TransactionId Id, TransactionRole Role, TransactionRecord Record);
+public sealed record KeyedTransactionRecord(TransactionId Id, TransactionRole Role, TransactionRecord Record)
+{
+    /// <summary>Whether another record will soon begin a round, which this one can share. Not stored.</summary>
+    internal bool MayWait { get; init; }
+
+    /// <summary>For a decision: the roles whose prepared records must precede it in the log. Not stored.</summary>
+    internal IReadOnlyList<TransactionRoleKey>? EarlyVoters { get; init; }
+}

@@ -61,6 +61,9 @@ public sealed class PeerFeatures
     /// <summary>Whether a single feature may be used.</summary>
     public bool Allows(PeerFeature feature) => _lacking[IndexOf(feature)].Length == 0;
 
+    /// <summary>Whether all servers with trees have announced a feature, also those that are down.</summary>
+    internal bool HaveAll(PeerFeature feature) => _peers.All(p => !p.HasTrees || (p.Announced & feature) == feature);
+
     /// <summary>Whether a server has announced its features since this server started.</summary>
     public bool IsKnown(ServerId server) => Array.Exists(_peers, p => p.Id == server && p.Announced is not null);
 

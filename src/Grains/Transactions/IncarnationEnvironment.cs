@@ -3,6 +3,7 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica.Transactions.Hosting;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Limits;
+using GrainKeeper.Grains.Replicas;
 using GrainKeeper.Grains.Transactions.Participants;
 using Microsoft.Extensions.Logging;
 
@@ -36,6 +37,9 @@ internal sealed class IncarnationEnvironment(TransactionHost host, ITransactionR
 
     /// <inheritdoc/>
     public bool OrdersLocks => Context.OrdersLocks?.Invoke() != false;
+
+    /// <inheritdoc/>
+    public bool ChecksEarlyVotes => log is TransactionLogClient;
 
     /// <inheritdoc/>
     public bool IsPaired => Context.NeedsTwoPhase?.Invoke() == true;

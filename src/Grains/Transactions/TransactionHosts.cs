@@ -53,7 +53,7 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         (_options, _trees, ParticipantRegistry, _ensemble, _liveness, _failures, _logger) = (options, trees, kinds, ensemble, liveness, failures, logger);
         _grains = grains;
         Router = new TransactionMessageRouter(
-            options, LeaderOf, kinds, ensemble, liveness, grains, trees.Capacity.Transactions, logger);
+            options, LeaderOf, HostOf, kinds, ensemble, liveness, grains, trees.Capacity.Transactions, logger);
         Existence = new TreeExistenceChecker(options.Self, trees, grains, liveness, CallTimeout, logger);
         trees.ReplicaStarted = OnReplicaStarted;
         trees.TreeDeleted = RemoveAsync;
@@ -84,6 +84,9 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
 
     /// <summary>Whether all servers have <see cref="PeerFeature.GrainWatermarks"/>. Thread-safe.</summary>
     public bool AllowsWatermarks => Features.Allows(PeerFeature.GrainWatermarks);
+
+    /// <summary>Whether all servers, also stopped ones, apply a grain's votes in their order. Thread-safe.</summary>
+    public bool OrdersVotes => Features.HaveAll(PeerFeature.LockOrder);
 
     private PeerFeatures Features
     {

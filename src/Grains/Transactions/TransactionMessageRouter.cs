@@ -22,6 +22,7 @@ namespace GrainKeeper.Grains.Transactions;
 /// </summary>
 /// <param name="options">The server.</param>
 /// <param name="leaderOf">Returns the server that leads a tree, as far as this one knows.</param>
+/// <param name="hostOf">Returns the host of a tree on this server, or null.</param>
 /// <param name="participants">The participants.</param>
 /// <param name="ensemble">The servers of the ensemble.</param>
 /// <param name="liveness">Which servers are up.</param>
@@ -31,6 +32,7 @@ namespace GrainKeeper.Grains.Transactions;
 internal sealed class TransactionMessageRouter(
     GrainKeeperServerOptions options,
     Func<string, ServerId?> leaderOf,
+    Func<string, TransactionHost?> hostOf,
     ParticipantRegistry participants,
     EnsembleDirectory ensemble,
     IPeerLiveness liveness,
@@ -39,6 +41,9 @@ internal sealed class TransactionMessageRouter(
     ILogger logger) : ITransactionMessageRouter
 {
     private const string Kind = "commit";
+
+    /// <summary>The estimated memory of a queued message without its operations.</summary>
+    private const int MessageBytes = 128;
     private readonly ConcurrentDictionary<(string? Tree, ServerId Server), Link> _links = new();
     private readonly CommitBatchAuthenticator _authenticator = new(options.Self, new PeerLinkSigner(options.Replica.Secret, options.ClusterId, TreeName.Root, Kind));
     private readonly GrainKeeperServerOptions _options = options;
@@ -53,7 +58,14 @@ internal sealed class TransactionMessageRouter(
         var tree = delivery.FindTree(_logTreeOf);
         var server = tree is not null ? leaderOf(tree)
             : delivery.FindSite(terms) is { } site ? new ServerId(site) : null;
-        if (server is { } known)
+        if (server == _options.Self && tree is not null && hostOf(tree) is { } host)
+        {
+            var message = delivery.Envelope.Message;
+            var operations = (message as TransactionMessage.Prepare)?.Payload
+                ?? (message as TransactionMessage.CanCommit)?.Payload;
+            host.TryDeliver([delivery], MessageBytes + (operations?.Length ?? 0));
+        }
+        else if (server is { } known)
         {
             _links.GetOrAdd((tree, known), static (key, router) => router.LinkTo(key.Tree, key.Server), this).Send(delivery);
         }

@@ -76,6 +76,10 @@ internal sealed class AccountActivation : IParticipantState
 
     public bool MustProveKey => _account.IsTyped && State.ETag == 0;
 
+    public bool IsTyped => _account.IsTyped;
+
+    public bool OrdersVotes => true;
+
     public Guid CreateClaim() => new(0, 0, 1, BitConverter.GetBytes(_bank.Random.NextBits()));
 
     public TransactionInput.ResourcePrepared Validate(string id, ReadOnlyMemory<byte> operations) =>
@@ -101,6 +105,11 @@ internal sealed class AccountActivation : IParticipantState
         _core.Step(input, _bank.Clock.Now.Monotonic, effects);
         _bank.Trace?.Invoke($"{_account.Id} on {_silo}: {input} => {string.Join(", ", effects)}");
         effects.ForEach(Execute);
+        if (effects.Exists(e => e is ActivationEffect.Store { Change: not null }))
+        {
+            Step(new ActivationInput.Changed());
+        }
+
         if (_core.NextDeadline is var deadline && deadline < _wakesAt)
         {
             _wakesAt = deadline;

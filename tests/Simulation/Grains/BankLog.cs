@@ -64,6 +64,8 @@ internal sealed class BankLeader : VirtualRoleEnvironment
 
     public int Silo { get; }
 
+    public override bool ChecksEarlyVotes => true;
+
     public void End()
     {
         Roles.End();
@@ -97,6 +99,7 @@ internal sealed class BankLeader : VirtualRoleEnvironment
         var call = new ActivationInput.Finish(this, $"{role.Key.Id}", _epoch, decision, isIgnored ? default : data)
         {
             IsWithdrawal = role.IsWithdrawing,
+            Claim = Roles.Claims.GetValueOrDefault(role.Key.Role.Participant),
         };
         Call(role, 0, caller => call with { Caller = caller }, answer =>
         {
@@ -114,6 +117,13 @@ internal sealed class BankLeader : VirtualRoleEnvironment
 
     protected override void Write(KeyedTransactionRecord entry, Action<bool> done) => UseLog(done, () =>
     {
+        if ((entry.Record is TransactionRecord.Prepared && _bank.IsUntimely(0.05))
+            || entry.EarlyVoters?.Any(v => _log.Records.Find(v)?.Records() is not [TransactionRecord.Prepared, ..])
+                == true)
+        {
+            return false;
+        }
+
         var bytes = new ArrayBufferWriter<byte>();
         TransactionRecordCodec.Encode(bytes, entry);
         _log.Records.Append(new(entry.Id, entry.Role), bytes.WrittenMemory);

@@ -138,6 +138,7 @@ internal sealed class BankSimulation
     {
         _faultRate = Random.Pick<double>([0.1, 0.4, 1]);
         var (pause, copyAt) = (Random.Pick<int>([20, 150, 600]), Random.Below(Rounds));
+        var burst = Random.Pick<double>([0.2, 0.2, 0.7]);
         TransactionRecordTable[] copy = [];
         for (var round = 0; round < Rounds; round++)
         {
@@ -146,7 +147,7 @@ internal sealed class BankSimulation
                 var transfer = Begin(_ => Random.Between(0, 110));
                 After(Random.Chance(0.15) ? Random.Below(pause * Rounds / 2) : 0, () => Submit(transfer));
             }
-            while (Random.Chance(0.2));
+            while (Random.Chance(burst));
             After(Random.Below(pause), () => Read(Random.Pick(Accounts)));
             Pass(Random.Below(10 + StorageLatency));
             copy = round == copyAt ? [_logs[0].Records.Copy(), _logs[1].Records.Copy()] : copy;

@@ -42,6 +42,9 @@ public abstract class VirtualRoleEnvironment : IRoleEnvironment
     /// <inheritdoc/>
     public virtual bool IsPaired => false;
 
+    /// <inheritdoc/>
+    public virtual bool ChecksEarlyVotes => false;
+
     /// <summary>Runs an action in the server, unless the incarnation has ended.</summary>
     public void Deliver(Action action) => _deliver(() =>
     {

@@ -122,6 +122,45 @@ public sealed class ParticipantActivationTests
         Assert.Equal([new ActivationEffect.Store(undo)], _grain.Step(undo));
     }
 
+    [Theory]
+    [InlineData(true, true, true)]
+    [InlineData(false, true, false)]
+    [InlineData(true, false, false)]
+    public void Typed_grain_votes_during_a_write_unless_a_server_is_older(bool orders, bool compacts, bool isEarly)
+    {
+        (_grain.IsTyped, _grain.OrdersVotes, _grain.MayCompact) = (true, orders, compacts);
+        LockByFirst();
+        _grain.Prepare(Second);
+        Assert.IsType<ActivationEffect.Store>(Assert.Single(_grain.Commit(First)));
+
+        var votes = _grain.Step(new ActivationInput.Changed()).Cast<ActivationEffect.Answer>();
+        Assert.Equal(isEarly ? [First] : [], votes.Select(v => StateChange.FindPredecessor(v.Vote!.Undo.Span)));
+    }
+
+    [Fact]
+    public void Next_activation_stores_a_commit_only_after_its_predecessor()
+    {
+        _grain.IsTyped = true;
+        HeldVote[] votes = [new(Second, default, StateChange.After(First, [])), new(First, default, default)];
+        _grain.Commit(Second);
+        _grain.Grant(prepared: votes);
+        Assert.Empty(_grain.Step(new ActivationInput.StorageAnswered(null)));
+
+        _grain.Commit(First);
+        ActivationEffect[] effects =
+            [.. _grain.Grant(prepared: votes), .. _grain.Step(new ActivationInput.StorageAnswered(null))];
+        Assert.Equal([First, Second], effects.OfType<ActivationEffect.Store>().Select(s => s.Change!.Id));
+    }
+
+    [Fact]
+    public void Typed_grain_does_not_store_its_own_vote_if_the_leader_knows_another_claim()
+    {
+        _grain.IsTyped = true;
+        LockByFirst();
+        var commit = new ActivationInput.Finish(this, First, 1, Decision.Commit, default) { Claim = Guid.NewGuid() };
+        Assert.IsType<ActivationEffect.SendClaim>(Assert.Single(_grain.Step(commit)));
+    }
+
     private static TransactionVote VoteIn(List<ActivationEffect> effects) =>
         Assert.IsType<ActivationEffect.Answer>(Assert.Single(effects)).Vote!.Vote;
 
@@ -145,10 +184,17 @@ public sealed class ParticipantActivationTests
 
         public bool MayCompact { get; set; }
 
+        public bool IsTyped { get; set; }
+
+        public bool OrdersVotes { get; set; }
+
         public Guid CreateClaim() => _claim = Guid.NewGuid();
 
         public TransactionInput.ResourcePrepared Validate(string id, ReadOnlyMemory<byte> operations) =>
-            new(TransactionVote.Yes, operations, default);
+            new(TransactionVote.Yes, operations, IsTyped ? StateChange.Encode([], [1]) : null);
+
+        public List<ActivationEffect> Commit(string id) =>
+            Step(new ActivationInput.Finish(this, id, 1, Decision.Commit, default) { Claim = _claim });
 
         public List<ActivationEffect> Prepare(string id, long epoch = 1) =>
             Step(new ActivationInput.Prepare(this, id, epoch, _claim, default, LockWait: 100));

@@ -17,6 +17,9 @@ internal abstract record ActivationInput
     {
         /// <summary>Whether an abort only withdraws the vote, so that the leader may ask for another one.</summary>
         public bool IsWithdrawal { get; init; }
+
+        /// <summary>The claim that the leader knew when it sent a commit; empty before version 0.7.0.</summary>
+        public Guid Claim { get; init; }
     }
 
     /// <summary>Is answered when the state includes all transactions that were committed before this call.</summary>
@@ -24,6 +27,9 @@ internal abstract record ActivationInput
 
     /// <summary>The result of <see cref="ActivationEffect.SendClaim"/>, also after a timeout.</summary>
     public sealed record ClaimAnswered(ClaimAnswer Answer) : ActivationInput;
+
+    /// <summary>The state in memory includes the decision that is being stored.</summary>
+    public sealed record Changed : ActivationInput;
 
     /// <summary>A read or write of the storage has ended; with a problem if it has failed.</summary>
     public sealed record StorageAnswered(string? Problem) : ActivationInput;
@@ -69,6 +75,12 @@ internal interface IParticipantState
 
     /// <summary>Whether a write must show, before a Yes, that the storage accepts the grain's key.</summary>
     bool MustProveKey => false;
+
+    /// <summary>Whether the undo data of its votes is a <see cref="StateChange"/>.</summary>
+    bool IsTyped => false;
+
+    /// <summary>Whether all servers apply a vote only after its predecessor.</summary>
+    bool OrdersVotes => false;
 
     /// <summary>Returns an id that no claim has had.</summary>
     Guid CreateClaim();

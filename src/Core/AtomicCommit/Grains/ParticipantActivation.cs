@@ -49,6 +49,10 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
     private ActivationEffect.Store? _storing;
     private string _problem = string.Empty;
 
+    // While a commit is being stored: whether any activation would store the same, and whether the memory has it.
+    private bool _isReproducible;
+    private bool _isChanged;
+
     // Claims and renewals are numbered. An answer is up to date for the calls that arrived before its request.
     private long _lastAsked;
     private long _lastGranted;
@@ -94,6 +98,9 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
             case ActivationInput.StorageAnswered answered:
                 OnStorageAnswered(answered.Problem);
                 break;
+            case ActivationInput.Changed:
+                _isChanged = true;
+                break;
             case ActivationInput.End end:
                 End(end.Reason);
                 break;
@@ -107,6 +114,7 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
             AnswerReads();
             CarryOutDecisions();
             Vote();
+            VoteDuringWrite();
             AskLeader();
         }
     }
@@ -185,7 +193,8 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
 
         var isNew = _phase == Phase.Unclaimed;
         var needsBarrier = _reads.Last is { } read && (isNew || !IsConfirmed(read.Value));
-        var isNeeded = isNew ? HasCalls : needsBarrier || (IsReady && (_finishes.Count > 0
+        var hasNewDecision = _finishes.Last is { } finish && !IsConfirmed(finish.Value);
+        var isNeeded = isNew ? HasCalls : needsBarrier || (IsReady && (hasNewDecision
             || (_prepares.First is { } first && !MayVote(first.Value))));
         var due = Math.Max(_asksFrom, isNeeded ? _now : _held.Count > 0 ? _renewsAt : Never);
         if (due > _now)
@@ -258,7 +267,7 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
     private void OnStorageAnswered(string? problem)
     {
         var stored = _storing;
-        (_storing, _storageDeadline) = (null, Never);
+        (_storing, _storageDeadline, _isReproducible, _isChanged) = (null, Never, false, false);
         if (problem is not null)
         {
             // The state in memory may differ from the stored one. The leader repeats decisions at the next activation.
@@ -315,6 +324,17 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
                 continue;
             }
 
+            // The valid vote may be that of another activation, on a state that the storage and its ETag still lack.
+            if (isHeld && state.IsTyped && call.Claim != _claim && !IsConfirmed(current.Value))
+            {
+                continue;
+            }
+
+            if (AwaitsPredecessor(call.Id))
+            {
+                continue;
+            }
+
             if (!isKnown && call.Epoch != _grant.Epoch)
             {
                 Fail(call, DescribeOtherLeader(call.Epoch));
@@ -354,7 +374,10 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
             }
         }
 
-        var vote = FindHeld(call.Id) ?? _grant.Prepared.FirstOrDefault(p => p.Id == call.Id);
+        // No other activation can then store a higher watermark with this commit, which might cover the next vote.
+        var vote = FindVote(call.Id);
+        _isReproducible = state.IsTyped && mayCompact && holdsOnlyLock && StateChange.HasState(vote!.Undo.Span)
+            && !vote.IsInherited;
         UseStorage(new ActivationEffect.Store(call, vote?.Undo ?? default));
     }
 
@@ -414,12 +437,26 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
         }
     }
 
+    /// <summary>Votes on a committed state that is being stored. If the write fails, the log has that state.</summary>
+    private void VoteDuringWrite()
+    {
+        while (_isReproducible && _isChanged && _held is [var last] && last.Id == _storing!.Change!.Id
+            && _prepares.First?.Value.Call is ActivationInput.Prepare call
+            && (call.Claim, call.Epoch) == (_claim, _grant.Epoch) && state is { OrdersVotes: true, MustProveKey: false }
+            && !Finished.Includes(call.Id, Decision.Abort) && !_aborted.Contains((call.Id, call.Epoch)))
+        {
+            Validate(call, predecessor: last.Id);
+            _prepares.RemoveFirst();
+        }
+    }
+
     /// <summary>Returns false if the vote must wait for a write.</summary>
-    private bool Validate(ActivationInput.Prepare call)
+    private bool Validate(ActivationInput.Prepare call, string? predecessor = null)
     {
         var vote = state.Validate(call.Id, call.Operations);
         if (vote.Vote.Kind == VoteKind.Yes)
         {
+            vote = predecessor is null ? vote : vote with { Undo = StateChange.After(predecessor, vote.Undo.Span) };
             _held.Add(new HeldVote(call.Id, vote.Redo, vote.Undo));
             _renewsAt = _now + RenewalInterval;
             if (state.MustProveKey)
@@ -509,6 +546,11 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
         $"{name} was called by the leader of epoch {epoch}, but knows that of epoch {_grant.Epoch}: try again";
 
     private HeldVote? FindHeld(string id) => _held.Find(held => held.Id == id);
+
+    private HeldVote? FindVote(string id) => FindHeld(id) ?? _grant.Prepared.FirstOrDefault(p => p.Id == id);
+
+    private bool AwaitsPredecessor(string id) => state.IsTyped && FindVote(id) is { } vote
+        && StateChange.FindPredecessor(vote.Undo.Span) is { } predecessor && FindHeld(predecessor) is not null;
 
     private bool IsAskedAgain(Waiting waiting) => waiting.AskedBefore >= _lastClaimed
         && FindHeld(((ActivationInput.Prepare)waiting.Call).Id) is { IsInherited: true };

@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Numerics;
 using System.Security.Cryptography;
+using System.Text;
 
 namespace GrainKeeper.Core.AtomicCommit.Grains;
 
@@ -10,11 +11,14 @@ namespace GrainKeeper.Core.AtomicCommit.Grains;
 /// </summary>
 /// <remarks>
 /// The format is a version byte, a hash of the present state, and parts. A part has three little-endian integers (the
-/// number of new bytes, then the offset and length of the old bytes that follow them), and the new bytes.
+/// number of new bytes, then the offset and length of the old bytes that follow them), and the new bytes. If the
+/// present state was not stored yet, the byte 2, the id of the transaction that has left it, and a zero byte precede.
 /// </remarks>
 internal static class StateChange
 {
     private const byte Format = 1;
+    private const byte Successor = 2;
+    private const int MaxPredecessor = 512;
     private const int HashLength = 16;
     private const int PartHeader = 3 * sizeof(int);
     private const int Block = 64;
@@ -48,8 +52,21 @@ internal static class StateChange
         }
 
         AddPart(change, next[written..], 0, 0);
-        return change.Count <= TransactionRequest.MaxPayload ? [.. change] : null;
+        return change.Count <= TransactionRequest.MaxPayload - MaxPredecessor ? [.. change] : null;
     }
+
+    /// <summary>Marks a change, which may be empty, as one that must be applied after another transaction.</summary>
+    public static byte[] After(string predecessor, ReadOnlySpan<byte> change) =>
+        [Successor, .. Encoding.UTF8.GetBytes(predecessor), 0, .. change];
+
+    /// <summary>Returns the transaction that must be applied first, or null.</summary>
+    public static string? FindPredecessor(ReadOnlySpan<byte> change) =>
+        change is [Successor, .. var rest] && rest.IndexOf((byte)0) is > 0 and var length
+            ? Encoding.UTF8.GetString(rest[..length])
+            : null;
+
+    /// <summary>Whether a vote's undo data has the next state.</summary>
+    public static bool HasState(ReadOnlySpan<byte> change) => WithoutPredecessor(change) is [Format, ..];
 
     /// <summary>
     /// Returns the next state. Returns null without a change, and if the state was replaced since the vote, because the
@@ -57,7 +74,9 @@ internal static class StateChange
     /// </summary>
     public static byte[]? Apply(ReadOnlySpan<byte> present, ReadOnlySpan<byte> change)
     {
-        if (change is not [Format, ..] || !(present.IsEmpty || change[1..].StartsWith(HashOf(present))))
+        var isDeleted = present.IsEmpty && change is [Format, ..];
+        change = WithoutPredecessor(change);
+        if (change is not [Format, ..] || !(isDeleted || change[1..].StartsWith(HashOf(present))))
         {
             return null;
         }
@@ -80,6 +99,9 @@ internal static class StateChange
 
         return [.. next];
     }
+
+    private static ReadOnlySpan<byte> WithoutPredecessor(ReadOnlySpan<byte> change) =>
+        change is [Successor, ..] ? change[(change.IndexOf((byte)0) + 1)..] : change;
 
     private static void AddPart(List<byte> change, ReadOnlySpan<byte> added, int offset, int length)
     {

@@ -16,7 +16,11 @@ public sealed class TwoPhaseParticipant(TransactionId id, ParticipantId particip
 
     private protected override void OnPrepared()
     {
-        ResendYesVote();
+        if (!VotesEarly)
+        {
+            ResendYesVote();
+        }
+
         Set(TransactionTimer.Inquiry, Options.InquiryInterval);
     }
 

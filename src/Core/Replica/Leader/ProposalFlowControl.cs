@@ -286,7 +286,7 @@ internal sealed class ProposalFlowControl(ZabPeer peer, Now now) : ITxnProposer
 
     private bool HasOnlyRecords => _records.Count == Gathered;
 
-    private long RecordsDue => HasOnlyRecords && !AreRoundsSlow ? _records.Due : 0;
+    private long RecordsDue => HasOnlyRecords && (!AreRoundsSlow || _records.AwaitsDecision) ? _records.Due : 0;
 
     private long HandoffDue => _handoffs.DueOf(Gathered);
 

@@ -32,14 +32,18 @@ internal sealed class RecordGathering
     /// <summary>Whether any of them delays a caller or holds locks.</summary>
     public bool IsUrgent { get; private set; }
 
+    /// <summary>Whether all of them are <see cref="RecordUrgency.Accompanying"/>.</summary>
+    public bool AwaitsDecision { get; private set; }
+
     /// <summary>Monotonic ms until which a round of only these records waits.</summary>
-    public long Due => _blocking >= _awaited ? 0 : _due;
+    public long Due => _blocking >= _awaited && !AwaitsDecision ? 0 : _due;
 
     /// <summary>Counts a proposed record.</summary>
     public void Add(RecordUrgency urgency, long now)
     {
         // The wait of a group begins with its own first record, not with the remains of the last group.
-        var isUrgent = urgency != RecordUrgency.Background;
+        var isUrgent = urgency is RecordUrgency.Blocking or RecordUrgency.Completing;
+        AwaitsDecision = urgency == RecordUrgency.Accompanying && (Count == 0 || AwaitsDecision);
         _due = Count++ == 0 || (isUrgent && !IsUrgent) ? now + MaxGroupWait : _due;
         _blocking += urgency == RecordUrgency.Blocking ? 1 : 0;
         IsUrgent |= isUrgent;
@@ -50,7 +54,7 @@ internal sealed class RecordGathering
     public int BeginRound()
     {
         var blocking = _blocking;
-        (Count, _blocking, IsUrgent) = (0, 0, false);
+        (Count, _blocking, IsUrgent, AwaitsDecision) = (0, 0, false, false);
         return blocking;
     }
 

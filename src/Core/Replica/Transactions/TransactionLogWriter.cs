@@ -29,6 +29,7 @@ internal sealed class TransactionLogWriter(
     private readonly Deque<TransactionLogRequest> _waiting = new();
     private readonly Deque<PendingOperation> _inFlight = new();
     private readonly List<TransactionLogRequest.Read> _behindBarrier = [];
+    private readonly HashSet<TransactionRoleKey> _earlyVotes = [];
     private readonly ByteBuffer _entry = new();
     private readonly ByteBuffer _payload = new();
     private long _bytesInFlight;
@@ -76,6 +77,11 @@ internal sealed class TransactionLogWriter(
         {
             var done = _inFlight.RemoveFirst();
             _bytesInFlight -= done.Bytes;
+            if (done.EarlyVoter is { } voter)
+            {
+                _earlyVotes.Remove(voter);
+            }
+
             if (done.Read is { } key)
             {
                 notifications.Add(new ReplicaEffect.TransactionLogNotification(new TransactionLogEvent.RecordsRead(done.Ticket, state.TransactionRecordTable.Find(key))));
@@ -166,6 +172,7 @@ internal sealed class TransactionLogWriter(
         var isOwn = write.Entry.Role == part.Self;
         var known = new TransactionRoleKey(write.Entry.Id, write.Entry.Role);
         if (((isOwn ? part.FindRecordProblem(known.Id, write.Entry.Record) : null) ?? Problem(known, _entry.Length)
+            ?? FindMissingVote(write.Entry)
             ?? votes.Admit(write.Entry, leader.NextZxid, leader.Now.Monotonic)) is { } problem)
         {
             Answer(write.Ticket, TransactionLogResult.Refused, problem);
@@ -181,7 +188,8 @@ internal sealed class TransactionLogWriter(
 
         var cost = TransactionRecordTable.Cost(_entry.Length);
         _bytesInFlight += cost;
-        _inFlight.Add(new PendingOperation(leader.LastProposed, write.Ticket, null, cost));
+        var isEarly = write.Entry is { MayWait: true, Record: TransactionRecord.Prepared } && _earlyVotes.Add(known);
+        _inFlight.Add(new PendingOperation(leader.LastProposed, write.Ticket, null, cost, isEarly ? known : null));
 
         // The operations follow the decision in the log, so no server applies them without it. They need no round of
         // their own, and the next transaction on these paths can share this one.
@@ -193,8 +201,15 @@ internal sealed class TransactionLogWriter(
         }
     }
 
+    private string? FindMissingVote(KeyedTransactionRecord decision) =>
+        decision.EarlyVoters?.All(HasVote) == false ? $"the log lacks a vote of {decision.Id}: try again" : null;
+
+    private bool HasVote(TransactionRoleKey voter) => _earlyVotes.Contains(voter)
+        || state.TransactionRecordTable.Find(voter)?.Records() is [TransactionRecord.Prepared, ..];
+
     private static RecordUrgency UrgencyOf(KeyedTransactionRecord entry, bool isOwn) => entry.Record switch
     {
+        _ when entry.MayWait => RecordUrgency.Accompanying,
         TransactionRecord.End => RecordUrgency.Background,
         TransactionRecord.Decided { Decision: Decision.Commit, Descriptor: null }
             when !isOwn && entry.Role.Kind == TransactionRoleKind.Participant => RecordUrgency.Background,
@@ -275,7 +290,8 @@ internal sealed class TransactionLogWriter(
         }
     }
 
-    private readonly record struct PendingOperation(Zxid Zxid, long Ticket, TransactionRoleKey? Read, int Bytes);
+    private readonly record struct PendingOperation(
+        Zxid Zxid, long Ticket, TransactionRoleKey? Read, int Bytes, TransactionRoleKey? EarlyVoter = null);
 }
 
 /// <summary>What waits for a record of atomic commit.</summary>
@@ -289,6 +305,9 @@ internal enum RecordUrgency
 
     /// <summary>Only the removal of the transaction's records.</summary>
     Background,
+
+    /// <summary>Nothing before the next decision, which a round for this record would delay.</summary>
+    Accompanying,
 }
 
 /// <summary>Proposes the transactions of atomic commit, while this server leads.</summary>

@@ -58,7 +58,7 @@ internal sealed class GrainResource(
 
     /// <inheritdoc/>
     public Task ApplyAsync(TransactionId id, long incarnation, ReadOnlyMemory<byte> redo) =>
-        find(redo)!.ApplyTransaction(Call(id, incarnation), redo.ToArray()).WaitAsync(callTimeout);
+        find(redo)!.ApplyTransaction(Call(id, incarnation, claimOf()), redo.ToArray()).WaitAsync(callTimeout);
 
     /// <inheritdoc/>
     public Task UndoAsync(TransactionId id, long incarnation, ReadOnlyMemory<byte> undo) =>

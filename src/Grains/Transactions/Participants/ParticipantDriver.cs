@@ -33,6 +33,7 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
     private readonly List<ActivationEffect> _effects = [];
     private long _wakesAt = long.MaxValue;
     private bool _isStored;
+    private bool _isChanged;
 
     /// <summary>Creates the driver during the activation of a grain.</summary>
     public ParticipantDriver(
@@ -62,7 +63,13 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
     public bool MayCompact => _servers.AllowsWatermarks;
 
     /// <inheritdoc/>
-    public bool MustProveKey => _code.HasAnyKey && !_isStored;
+    public bool MustProveKey => _code.IsTyped && !_isStored;
+
+    /// <inheritdoc/>
+    public bool IsTyped => _code.IsTyped;
+
+    /// <inheritdoc/>
+    public bool OrdersVotes => _servers.OrdersVotes;
 
     /// <inheritdoc/>
     public Guid CreateClaim() => Guid.NewGuid();
@@ -128,6 +135,7 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
         Step(new ActivationInput.Finish(caller, Check(call), call.Life, decision, data)
         {
             IsWithdrawal = call.IsWithdrawal,
+            Claim = call.Claimed,
         });
         return caller.Task;
     }
@@ -170,7 +178,12 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
         }
 
         _effects.Clear();
-        if (_core.NextDeadline < _wakesAt)
+        if (_isChanged)
+        {
+            _isChanged = false;
+            Step(new ActivationInput.Changed());
+        }
+        else if (_core.NextDeadline < _wakesAt)
         {
             TickAsync(_wakesAt = _core.NextDeadline).Ignore();
         }
@@ -278,6 +291,7 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
             if (store?.Change is { } change)
             {
                 _code.CarryOut(change.Id, change.Decision, change.Data, store.Undo);
+                _isChanged = IsTyped;
             }
 
             await (store is null ? _storage.ReadStateAsync() : _storage.WriteStateAsync());
@@ -325,8 +339,8 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
 /// <summary>The user's code in a participant's grain. It may throw.</summary>
 internal interface IParticipantCode
 {
-    /// <summary>Whether its key can be any string, which a storage may reject.</summary>
-    bool HasAnyKey => false;
+    /// <summary>Whether it logs its next state, and its key can be any string, which a storage may reject.</summary>
+    bool IsTyped => false;
 
     /// <summary>Votes on the present state.</summary>
     ParticipantVote Vote(string transaction, ReadOnlyMemory<byte> operations);

@@ -34,7 +34,7 @@ public abstract class ParticipantGrain<TState, TOperation>
     private (string Transaction, EncodedState Before, EncodedState After)? _unlogged;
 
     /// <inheritdoc/>
-    bool IParticipantCode.HasAnyKey => true;
+    bool IParticipantCode.IsTyped => true;
 
     private ParticipantDriver<EncodedState> Driver => _driver ??= CreateDriver();
 

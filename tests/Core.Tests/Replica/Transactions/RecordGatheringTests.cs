@@ -27,6 +27,33 @@ public class RecordGatheringTests
     }
 
     [Fact]
+    public void Early_vote_shares_the_round_of_its_decision_which_is_refused_without_it()
+    {
+        var decision = 0L;
+        Assert.Equal(0, CountProposed(() => VoteEarly("account.a")));
+        Assert.Equal(0, CountProposed(() => decision = DecideAfter("account.a", "account.b")));
+        Assert.Contains("the log lacks a vote of root:7:1", Leader.AnswerTo(decision), StringComparison.Ordinal);
+
+        Assert.Equal(1, CountProposed(() => _ensemble.Advance(RecordGathering.MaxGroupWait)));
+        Assert.Equal(0, CountProposed(() => VoteEarly("account.b")));
+        Assert.Equal(2, CountProposed(() => decision = DecideAfter("account.a", "account.b")));
+        Assert.Equal("Done", Leader.AnswerTo(decision));
+
+        void VoteEarly(string grain) => Leader.Write(TransactionLogProbe.Entry(owner: grain) with
+        {
+            Record = new TransactionRecord.Prepared(TransactionLogProbe.Descriptor, default, default),
+            MayWait = true,
+        });
+
+        long DecideAfter(params string[] grains) => Leader.Write(TransactionLogProbe.Entry() with
+        {
+            Role = TransactionRole.Coordinator,
+            Record = new TransactionRecord.Decided(Decision.Commit, TransactionLogProbe.Descriptor, string.Empty),
+            EarlyVoters = [.. grains.Select(grain => TransactionLogProbe.Key(owner: grain))],
+        });
+    }
+
+    [Fact]
     public void Round_after_a_group_begins_when_as_many_records_have_arrived()
     {
         RunGroup(RecordGathering.MinGroupSize);

@@ -41,7 +41,11 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
     private IReadOnlyList<TransactionRecord> _records = [];
     private TransactionRequest? _submitted;
     private List<(IReadOnlyList<string> Awaited, Action<string[]?> Done)>? _waits;
+    private List<TransactionRoleKey>? _earlyVoters;
     private int _payloadBytes;
+
+    /// <summary>Whether the transaction has a busy grain. Its last records then share the next one's round.</summary>
+    private bool _isContended;
     private bool _isAppending;
     private bool _isReading;
     private bool _isCheckingParticipants;
@@ -442,17 +446,16 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
                 break;
             case TransactionEffect.ForceLog force:
                 Force(machine, force);
-                ApplyEarly(machine);
                 break;
             case TransactionEffect.Erase erase:
                 Erase(machine, erase);
                 break;
             case TransactionEffect.AppendLog { Entry.Record: TransactionRecord.Decided { Descriptor: null } } append
                 when machine is ParticipantStateMachine { LogsCompletion: true, Descriptor: not null }:
-                AppendUntilDurable(append.Entry, RetryPause);
+                AppendUntilDurable(MarkIfContended(append.Entry), RetryPause);
                 break;
             case TransactionEffect.AppendLog append:
-                Environment.Append(append.Entry);
+                Environment.Append(MarkIfContended(append.Entry));
                 break;
             case TransactionEffect.Prepare prepare:
                 (_hasNoRecords, _payloadBytes) = (false, prepare.Payload.Length);
@@ -516,23 +519,54 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
         }
     });
 
-    private void Force(TransactionStateMachine machine, TransactionEffect.ForceLog force) =>
-        Environment.Write(force.Entry, incarnation.Options.LogTimeout, isDurable => Answer(machine, isDurable
+    private KeyedTransactionRecord MarkIfContended(KeyedTransactionRecord entry) =>
+        _isContended ? entry with { MayWait = true } : entry;
+
+    private bool HasBusyGrain(ParticipantStateMachine participant) =>
+        incarnation.Claims.ContainsKey(participant.Participant)
+        && participant.Descriptor!.Participants.Any(HasRival) && Environment.OrdersLocks;
+
+    private void Force(TransactionStateMachine machine, TransactionEffect.ForceLog force)
+    {
+        var (entry, participant) = (force.Entry, machine as ParticipantStateMachine);
+        var appliesEarly = participant is { HasReceivedCommit: true } && HasBusyGrain(participant);
+        if (appliesEarly || (participant is { VotesEarly: true } && entry.Record is TransactionRecord.Prepared))
+        {
+            (entry, _isContended) = (entry with { MayWait = true }, true);
+        }
+        else if (_earlyVoters is not null && entry.Record is TransactionRecord.Decided { Descriptor: { } voters })
+        {
+            // After a withdrawal, the second vote may have been ReadOnly.
+            _earlyVoters.RemoveAll(voter => voters.IndexOf(voter.Role.Participant) < 0);
+            entry = entry with { EarlyVoters = _earlyVoters };
+        }
+
+        Environment.Write(entry, incarnation.Options.LogTimeout, isDurable => Answer(machine, isDurable
             ? new TransactionInput.Logged(force.Token)
             : new TransactionInput.LogOutcomeUnknown(force.Token)));
+        if (appliesEarly)
+        {
+            // The decision is durable, the grain applies it only once, and the acknowledgement waits for the record.
+            Environment.Finish(this, Decision.Commit, participant!.Redo, static _ => { });
+        }
+    }
 
     /// <summary>
-    /// Lets a busy grain store a commit while the participant logs it. The sender has made the decision durable, the
-    /// grain applies it only once, and the acknowledgement still waits for the record.
+    /// Lets the vote of a grain share a round with the decision of 2PC, if both are in this log. The log keeps their
+    /// order, and refuses the decision if it has not accepted the vote.
     /// </summary>
-    private void ApplyEarly(TransactionStateMachine machine)
+    private bool TryVoteEarly(ParticipantStateMachine participant)
     {
-        if (machine is ParticipantStateMachine { HasReceivedCommit: true } participant
-            && incarnation.Claims.ContainsKey(participant.Participant)
-            && HasRival(participant.Participant) && Environment.OrdersLocks)
+        if (Protocol != CommitProtocol.TwoPhase || !Environment.ChecksEarlyVotes || !HasBusyGrain(participant)
+            || incarnation.Find(new(key.Id, TransactionRole.Coordinator)) is not { } coordinator
+            || (coordinator.Machine as CoordinatorStateMachine)?.CountsYesOf(participant.Participant) != true)
         {
-            Environment.Finish(this, Decision.Commit, participant.Redo, static _ => { });
+            return false;
         }
+
+        (coordinator._earlyVoters ??= []).Add(key);
+        coordinator._isContended = true;
+        return true;
     }
 
     private void Erase(TransactionStateMachine machine, TransactionEffect.Erase erase)
@@ -660,6 +694,11 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
                 var vote = TransactionVote.No("another activation of the participant's grain has claimed the role "
                     + "while this one was preparing: try again");
                 answer = new(vote, default, default);
+            }
+
+            if (!IsRemoved && Machine == machine && machine is ParticipantStateMachine participant)
+            {
+                participant.VotesEarly = answer.Vote.Kind == VoteKind.Yes && TryVoteEarly(participant);
             }
 
             Answer(machine, answer);

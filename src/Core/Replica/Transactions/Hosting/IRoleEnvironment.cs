@@ -21,6 +21,9 @@ public interface IRoleEnvironment
     /// <summary>Whether all servers understand the messages of <see cref="LockOrder"/>.</summary>
     bool OrdersLocks => true;
 
+    /// <summary>Whether the log refuses a decision unless the prepared records of its early votes precede it.</summary>
+    bool ChecksEarlyVotes => false;
+
     /// <summary>Whether the ensemble belongs to a pair now.</summary>
     bool IsPaired => false;
 
