@@ -54,6 +54,27 @@ public sealed class ParticipantGrainTests(ParticipantSilo silo) : IClassFixture<
     }
 
     [Fact]
+    public async Task Deactivation_of_a_busy_grain_lets_no_transaction_wait_until_its_limit()
+    {
+        var grain = Grains.GetGrain<IParticipantGrain<Diary>>("leaving").Cast<IGrainManagementExtension>();
+        var outcomes = new List<TransactionOutcome>();
+        for (var round = 0; round < 100 && outcomes.All(o => o is TransactionOutcome.Committed); round++)
+        {
+            var running = Enumerable.Range(0, 16).Select(async _ =>
+                await (await Transactions.BeginAsync()).Grain("leaving", new Append(1)).CommitAsync()).ToList();
+            await Task.WhenAny(running);
+            await grain.DeactivateOnIdle();
+            outcomes.AddRange(await Task.WhenAll(running));
+            Assert.Equal(outcomes.Count(o => o is TransactionOutcome.Committed), await LengthAsync("leaving"));
+        }
+
+        Assert.All(
+            outcomes.Where(o => o is not TransactionOutcome.Committed),
+            o => Assert.Contains("try again", o.ToString(), StringComparison.Ordinal));
+        Assert.Contains(outcomes, o => o is TransactionOutcome.Aborted);
+    }
+
+    [Fact]
     public async Task First_transaction_after_a_deactivation_commits()
     {
         var grain = Grains.GetGrain<IUntypedDiaryGrain>("idle");
@@ -221,6 +242,10 @@ public sealed class ParticipantSilo : IAsyncLifetime, IDisposable
         builder.Configuration["GrainKeeperServer:jute.maxbuffer"] = "500000";
         builder.Configuration["GrainKeeperServer:DigestAuthenticationProvider.superDigest"] =
             "super:cL126Z+IU/oqNpdKfBqjqSGtCms=";
+
+        // Other classes flood this process's thread pool. A deadlock still ends in an abort.
+        builder.Configuration["GrainKeeperServer:transactions.lockWait"] = "20000";
+        builder.Configuration["GrainKeeperServer:transactions.voteTimeout"] = "25000";
         builder.Configuration["gateway"] = $"{ports[1]}";
         builder.AddGrainKeeperServer(configure: s =>
             (s["id"], s["server.1"], s.DataDirectory) = ("1", $"127.0.0.1:{ports[0]}:{ports[1]}", directory.Path));

@@ -95,6 +95,7 @@ public static class GrainKeeperGrainsExtensions
         services.AddPlacementDirector<LeaderPlacement, LeaderPlacementDirector>();
         services.AddSingleton(s => s.GetServices<PostgresOptions>().Any() ? IPostgresPackage.Find()!.Open(s) : new NoDatabases());
         services.AddSingleton<ParticipantRegistry>();
+        services.AddSingleton<IActivationWorkingSetObserver, DeactivationNotice.Observer>();
         services.AddSingleton(new ParticipantCallSigner(options.Replica.Secret, options.ClusterId));
         services.AddSingleton(s =>
         {

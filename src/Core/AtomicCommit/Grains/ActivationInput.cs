@@ -37,6 +37,9 @@ internal abstract record ActivationInput
     /// <summary><see cref="ParticipantActivation.NextDeadline"/> may have passed.</summary>
     public sealed record Tick : ActivationInput;
 
+    /// <summary>No further call will arrive, so none may wait for a decision.</summary>
+    public sealed record Deactivating : ActivationInput;
+
     /// <summary>The activation must end.</summary>
     public sealed record End(string Reason) : ActivationInput;
 }

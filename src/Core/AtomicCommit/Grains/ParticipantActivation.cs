@@ -43,6 +43,7 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
     private List<ActivationEffect> _effects = [];
     private long _now;
     private Phase _phase;
+    private bool _isDeactivating;
     private Guid _claim;
     private ClaimAnswer _grant = new(ClaimStatus.Unavailable);
     private ClaimRequest? _asking;
@@ -101,6 +102,9 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
             case ActivationInput.Changed:
                 _isChanged = true;
                 break;
+            case ActivationInput.Deactivating:
+                _isDeactivating = true;
+                break;
             case ActivationInput.End end:
                 End(end.Reason);
                 break;
@@ -116,6 +120,10 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
             Vote();
             VoteDuringWrite();
             AskLeader();
+            if (_isDeactivating && IsReady && _asking is null && _held.Count > 0)
+            {
+                FailAll($"{name} is being deactivated while {Holder} has locked it: try again");
+            }
         }
     }
 

@@ -50,6 +50,7 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
         _logger = services.GetRequiredService<ILogger<TransactionHosts>>();
         _core = new ParticipantActivation(participant.Name, this, (int)_servers.CallTimeout.TotalMilliseconds);
         context.SetComponent(_check);
+        context.SetComponent(new DeactivationNotice(() => Step(new ActivationInput.Deactivating())));
         EndWithLeadershipAsync(services.GetRequiredService<LeaderLocator>().TreeOf(context.GrainId.Type)).Ignore();
     }
 
