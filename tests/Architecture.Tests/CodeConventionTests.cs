@@ -23,15 +23,6 @@ public sealed partial class CodeConventionTests
     }
 
     [Fact]
-    public void Recipes_specify_the_consistency_of_each_read()
-    {
-        // Recipes must not rely on the client's default read consistency. It may be eventual, and a recipe could then act on state that is long outdated.
-        var offences = Repository.SourceFiles("src/Client/Library/Recipes")
-            .SelectMany(f => File.ReadLines(f).Where(l => Read().IsMatch(l) && !l.Contains("ReadConsistency.", StringComparison.Ordinal)).Select(l => $"{Repository.Relative(f)}: {l.Trim()}"));
-        Assert.Empty(offences);
-    }
-
-    [Fact]
     public void Native_calls_and_special_files_are_only_in_the_folder_Platforms() => Assert.Empty(
         from file in Repository.SourceFiles("src")
         where !Repository.Relative(file).StartsWith("src/Messages/Platforms/", StringComparison.Ordinal)
@@ -138,9 +129,6 @@ public sealed partial class CodeConventionTests
 
     [GeneratedRegex(@"NotImplementedException|\bTODO\b|\bFIXME\b|\bHACK\b|Skip\s*=\s*""|#pragma warning disable|SuppressMessage")]
     private static partial Regex Unfinished();
-
-    [GeneratedRegex(@"\.(GetDataAsync|ExistsAsync|GetStatAsync|GetAclAsync|GetChildren\w*Async|GetSubtree\w*Async|GetNodeAsync|GetAllChildrenNumberAsync)\(")]
-    private static partial Regex Read();
 
     // Paths below /proc/self/fd are exempt, because users give them as names of streams.
     [GeneratedRegex(

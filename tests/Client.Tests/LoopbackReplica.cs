@@ -182,6 +182,9 @@ internal sealed class LoopbackReplica : ReplicaHarness, IServerDialer
         }
     }
 
+    /// <summary>Ends a session at once.</summary>
+    internal void EndSession(long session) => Post(new ReplicaInput.ExpireSession(session));
+
     /// <summary>Makes the replica lead again.</summary>
     internal void RegainQuorum() => Post(new ReplicaInput.Zab(new ZabInput.Elected(new ServerId(1))));
 

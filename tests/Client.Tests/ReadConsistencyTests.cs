@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using System.Text;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Hosting;
+using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
@@ -122,6 +123,37 @@ public sealed class ReadConsistencyTests
         Assert.NotEqual(0, client.SessionId);
         node = await client.GetDataAsync("/a");
         Assert.Equal(("y", false), (Encoding.UTF8.GetString(node.Data.Span), node.Source.WithoutQuorum));
+        await replica.StopAsync();
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Recipes_of_an_eventual_client_read_nothing_from_a_server_without_quorum()
+    {
+        var replica = new LoopbackReplica(readOnlyMode: true);
+        await using var client = await replica.ConnectAsync(
+            LoopbackReplica.Options("one:1") with { ReadConsistency = ReadConsistency.Eventual });
+        var (counter, election) = (new DistributedCounter(client, "/count"), new LeaderElection(client, "/leader"));
+        await counter.AddAsync(5);
+        await using var leadership = await election.CampaignAsync("old"u8.ToArray());
+        replica.LoseQuorum();
+        await Eventually.Is(() => client.State == ClientState.Connecting, "the loss of the server");
+
+        var writes = Task.WhenAll(client.DeleteAsync("/count"), client.DeleteAsync(leadership.Path));
+        var (count, leader) = (counter.GetAsync(), election.GetLeaderNameAsync());
+        var barrier = new DistributedBarrier(client, "/open").WaitAsync();
+        var instances = new ServiceDirectory(client, "/services").FindAsync("mail");
+        for (var i = 0; i < 5; i++)
+        {
+            Assert.True((await client.GetDataAsync("/count")).Source.WithoutQuorum);
+        }
+
+        Task[] calls = [writes, count, leader, barrier, instances];
+        Assert.DoesNotContain(calls, call => call.IsCompleted);
+        replica.RegainQuorum();
+        await Task.WhenAll(calls);
+        Assert.Equal((0, null), (await count, await leader));
+        await leadership.DisposeAsync();
         await replica.StopAsync();
     }
 

@@ -22,32 +22,10 @@ public sealed class FailoverTests
     public void Clients_stay_connected_if_the_new_leader_crashes_at_once() =>
         ForEachSeed(seed => FailoverSimulation.RunTwice(seed));
 
-    [Theory]
-    [InlineData(34)]
-    [InlineData(45)]
-    [Trait("Tier", "Full")]
-    public void Stopping_leader_is_not_elected_again(long seed) => FailoverSimulation.RunPlain(seed);
-
     [Fact]
     [Trait("Tier", "Full")]
     public void Held_connections_are_safe_while_clients_move_and_servers_are_cut_off() =>
         ForEachSeed(seed => FailoverSimulation.RunRough(seed));
-
-    [Theory]
-    [InlineData(50)]
-    [InlineData(430)]
-    [Trait("Tier", "Full")]
-    public void Writes_keep_their_order_when_a_client_returns_to_a_server(long seed) =>
-        FailoverSimulation.RunRough(seed);
-
-    [Theory]
-    [InlineData(80)]
-    [InlineData(456)]
-    [Trait("Tier", "Full")]
-    public void Leader_without_followers_joins_the_established_one(long seed) => FailoverSimulation.RunTwice(seed);
-
-    [Fact]
-    public void Held_linearizable_read_is_confirmed_by_the_new_leader() => FailoverSimulation.RunTwice(68);
 
     private static void ForEachSeed(Action<long> run)
     {

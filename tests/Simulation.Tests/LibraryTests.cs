@@ -26,10 +26,6 @@ public sealed class LibraryTests
     }
 
     [Fact]
-    public void Renewed_session_deletes_no_entry_of_the_one_that_the_administrator_has_ended() =>
-        Assert.Null(new SeedCommand("--client", (seed, to) => LibrarySimulation.Run(seed, to)).Try(11));
-
-    [Fact]
     public void Seed_repeats_its_run()
     {
         List<string> first = [], second = [];

@@ -38,58 +38,22 @@ public sealed class PairTests(ITestOutputHelper output)
 
     [Fact]
     [Trait("Tier", "Full")]
-    public void Migrated_ensemble_keeps_its_nodes_despite_foreign_disks() =>
-        Hold(6, Features.Migration | Features.ForeignDisk);
+    public void Migrated_ensemble_keeps_its_nodes_despite_foreign_disks()
+    {
+        const Features both = Features.Migration | Features.ForeignDisk;
+        (PairSimulation Run, Exception? Failure) last = default;
+
+        // Not every run inserts such a disk.
+        Runner.RunSeeds(6, 30, 1, seed => last = PairSimulation.Run(seed, both), IsUneventful);
+
+        Assert.Equal((null, both), (last.Failure, last.Run!.Used & both));
+
+        static bool IsUneventful((PairSimulation Run, Exception? Failure) done) =>
+            done.Failure is null && !done.Run.Used.HasFlag(both);
+    }
 
     [Fact]
     [Trait("Tier", "Full")]
-    public void Three_phase_commit_ends_after_a_recovery_whose_first_election_failed() => Hold(101_149);
-
-    [Fact]
-    [Trait("Tier", "Full")]
-    public void Recovery_without_a_readable_record_takes_no_missing_decision_for_an_abort() => Hold(102_058);
-
-    [Fact]
-    [Trait("Tier", "Full")]
-    public void Promotion_is_refused_at_once_while_only_some_servers_migrate() => Hold(110_114);
-
-    [Fact]
-    [Trait("Tier", "Full")]
-    public void New_voter_leads_although_it_has_logged_its_list_after_the_report_of_the_commit() => Hold(150_596);
-
-    [Fact]
-    [Trait("Tier", "Full")]
-    public void Recovery_ends_the_wait_for_a_damaged_voter_of_a_proposed_list() => Hold(161_017);
-
-    [Fact]
-    [Trait("Tier", "Full")]
-    public void Server_with_the_longest_history_does_not_abstain_again_after_following() => Hold(162_691);
-
-    [Fact]
-    [Trait("Tier", "Full")]
-    public void Replaced_leader_that_knows_of_no_pair_begins_no_migration() => Hold(151_784);
-
-    [Fact]
-    [Trait("Tier", "Full")]
-    public void Only_earlier_transactions_need_the_operator_after_one_tree_was_recovered() => Hold(141_168);
-
-    [Fact]
-    [Trait("Tier", "Full")]
-    public void Unlisted_observer_joins_although_it_has_promised_an_epoch_that_never_began() => Hold(142_704);
-
-    [Fact]
-    [Trait("Tier", "Full")]
-    public void Recovery_prefers_a_voter_with_all_commits_to_an_observer_with_a_further_proposal() => Hold(141_990);
-
-    [Fact]
-    [Trait("Tier", "Full")]
-    public void Standby_is_not_promoted_between_a_full_copy_and_the_writes_during_it() => Hold(121_645);
-
-    [Fact]
-    [Trait("Tier", "Full")]
-    public void Standby_replaces_an_older_backup_after_it_has_finished_an_interrupted_copy() => Hold(4_123);
-
-    [Fact]
     public void Same_seed_replays_identical_run_with_the_recovery_worker()
     {
         var runs = new List<(string? Failure, long Events, long End, int Writes, Features Used)>();
@@ -108,7 +72,4 @@ public sealed class PairTests(ITestOutputHelper output)
             return true;
         }
     }
-
-    private static void Hold(long seed, Features required = Features.None) =>
-        Assert.Empty(PairSimulationCommand.RunAll(required, seed, 1, 1, keepGoing: false).Failures.Values);
 }

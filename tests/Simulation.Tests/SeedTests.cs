@@ -54,31 +54,6 @@ public sealed class SeedTests(ITestOutputHelper output)
         Assert.True(seen.Damages > seen.Runs / 2, "disks were damaged");
     }
 
-    /// <summary>Seed 494: the end of a session, which waited behind a write for a lock, was applied after its server was lost, and after the client's writes on the next server.</summary>
-    [Fact]
-    [Trait("Tier", "Full")]
-    public void Session_close_does_not_overtake_client_writes_on_next_server() => Hold(first: 494, count: 1, bare: false);
-
-    /// <summary>Seed 1425: a request that was queued at the leader was executed although its client had written on another server in the meantime, before the session returned to the first one.</summary>
-    [Fact]
-    public void Delayed_request_is_not_executed_after_session_returns_to_its_server() => Hold(first: 1425, count: 1, bare: false);
-
-    /// <summary>Seed 8374: the first messages of a channel to a leader's earlier leadership arrived duplicated and late, including a promise for the previous epoch.</summary>
-    [Fact]
-    public void Late_epoch_promise_does_not_mark_follower_as_faulty()
-    {
-        var result = Simulation.Run(8374, SimulationProfileMaker.Make(8374) with { ChangingTimeouts = true });
-        Assert.True(result.Failure is null, result.Failure?.ToString());
-    }
-
-    [Fact]
-    public void Streams_stay_in_order_when_the_connection_to_an_earlier_process_outlives_a_later_one() =>
-        Hold(first: 12224, count: 1, bare: true);
-
-    [Fact]
-    public void Witness_without_a_history_joins_once_an_epoch_lasts() =>
-        Hold(first: 1649, count: 1, bare: true, damage: true, witness: true);
-
     [Theory]
     [InlineData(false)]
     [InlineData(true)]

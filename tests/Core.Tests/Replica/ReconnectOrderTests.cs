@@ -1,9 +1,10 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Tests.Replica.Transactions;
 
 namespace GrainKeeper.Core.Tests.Replica;
 
-/// <summary>Tests that a read does not overtake a write that its session has sent on an earlier connection.</summary>
+/// <summary>Tests the order between the requests that a session sends on an earlier and a later connection.</summary>
 public sealed class ReconnectOrderTests
 {
     private readonly TestEnsemble _ensemble = new(3);
@@ -43,6 +44,45 @@ public sealed class ReconnectOrderTests
         Assert.Equal([$"{read}:{seen}"], second.TakeReceived());
         Assert.Equal(seen, second.Exists("/lock").Error);
     }
+
+    [Fact]
+    public void Close_that_waited_behind_a_write_is_dropped_with_its_server()
+    {
+        var first = HoldLock(1);
+        first.Create("/a");
+        _ensemble.Leader.MustPrepare(1, (OpCode.SetData, Frames.SetData("/a", "prepared")));
+        first.Send(OpCode.SetData, Frames.SetData("/a", "lost"));
+        first.Send(OpCode.CloseSession, []);
+        _ensemble.Run();
+
+        _ensemble.Kill(_ensemble[1]);
+        var second = Move(first, 2);
+        second.Create("/later", flags: 1);
+        _ensemble.Leader.MustFinish(1);
+
+        Assert.Null(second.CloseReason);
+        Assert.Equal(["prepared", "a", "later", "lock", "zookeeper"], [second.Get("/a").Data, .. second.Children("/")]);
+    }
+
+    [Fact]
+    public void Late_write_in_the_queue_of_the_leader_is_not_executed_after_the_session_returns_to_its_server()
+    {
+        var first = HoldLock(1);
+        _ensemble.Hold(_ensemble[1], _ensemble.Leader);
+        first.Send(OpCode.SetData, Frames.SetData("/lock", "older"));
+        Assert.Equal(ErrorCode.Ok, Move(first, 2).Error(OpCode.SetData, Frames.SetData("/lock", "newer")));
+        _ensemble.Leader.Step(new ReplicaInput.PauseWrites(1));
+        _ensemble.Release(_ensemble[1], _ensemble.Leader);
+
+        var back = Move(first, 1);
+        _ensemble.Leader.Step(new ReplicaInput.ResumeWrites(1));
+        _ensemble.Run();
+
+        Assert.Equal("newer", back.Get("/lock").Data);
+    }
+
+    private TestClient Move(TestClient client, int server) =>
+        new TestClient(_ensemble[server]).Connect(session: client.SessionId, password: client.Password);
 
     private TestClient HoldLock(int server)
     {

@@ -1,6 +1,8 @@
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Server;
+using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Server;
@@ -82,6 +84,43 @@ public sealed class QuorumPeerTests
         Assert.Equal([NextElection, NextElection, failedToLead, failedToLead], FailLeadership(4));
         Step(Now(ReplicaRole.Following, ZabPhase.Broadcast));
         Assert.Equal([NextElection, NextElection, failedToLead], FailLeadership(3));
+    }
+
+    [Fact]
+    public void Server_that_has_abstained_competes_again_after_following_in_vain()
+    {
+        Step(new QuorumPeerInput.Loaded(Last, new Epoch(3), false));
+        Assert.Equal(new ElectionInput.StartLooking(Last, new Epoch(3), FailedToLead: true), FailLeadership(3)[^1]);
+
+        Step(Now(ReplicaRole.Following, ZabPhase.Discovery));
+
+        var effects = Step(Now(ReplicaRole.Looking, ZabPhase.Election));
+        Assert.Equal([new QuorumPeerEffect.ToElection(NextElection, 5)], effects);
+    }
+
+    [Fact]
+    public void Superseded_winner_steps_down_unless_it_serves_or_the_report_is_outdated()
+    {
+        Step(new QuorumPeerInput.Loaded(Last, new Epoch(3), false));
+        Step(Now(ReplicaRole.Leading, ZabPhase.Discovery));
+
+        Assert.Empty(Step(new QuorumPeerInput.Superseded(Other, 0)));
+        Assert.Equal(
+            [new QuorumPeerEffect.ToReplica(new ZabInput.StepDown("server 2 has a later epoch"))],
+            Step(new QuorumPeerInput.Superseded(Other, 1)));
+        Step(Now(ReplicaRole.Leading, ZabPhase.Broadcast));
+        Assert.Empty(Step(new QuorumPeerInput.Superseded(Other, 1)));
+    }
+
+    [Fact]
+    public void Stopping_leader_abstains_from_the_next_election()
+    {
+        var leader = new TestEnsemble(3).Leader;
+
+        leader.Step(new ReplicaInput.ShutDown());
+
+        var effect = Assert.Single(Step(new QuorumPeerInput.RoleChanged(leader.Roles[^1], false)));
+        Assert.True(effect is QuorumPeerEffect.ToElection { Input: ElectionInput.StartLooking { FailedToLead: true } });
     }
 
     [Fact]
