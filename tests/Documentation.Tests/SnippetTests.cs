@@ -9,6 +9,8 @@ namespace GrainKeeper.Documentation.Tests;
 [Trait("Tier", "Full")]
 public sealed class SnippetTests : IAsyncLifetime, IDisposable
 {
+    private const string Prints = "// prints ";
+
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(90);
     private static readonly Dictionary<(string Page, int Line), Type> Programs =
         typeof(SnippetTests).Assembly.GetTypes().Where(t => t.GetCustomAttribute<SnippetAttribute>() is { IsRunnable: true })
@@ -64,13 +66,19 @@ public sealed class SnippetTests : IAsyncLifetime, IDisposable
         using var hosts = program.GetCustomAttribute<SnippetAttribute>()!.RunsUntilStopped ? new StartedHostStopper() : null;
         await ((Task)program.GetMethod("RunAsync", BindingFlags.NonPublic | BindingFlags.Static)!.Invoke(null, [Array.Empty<string>()])!).WaitAsync(Timeout);
         Assert.Equal(hosts is not null, hosts?.HasStarted ?? false);
-        var expected = Repository.Read(page).Split('\n').Skip(line - 1).TakeWhile(l => l != "```")
-            .SelectMany(l => l.Split("// prints ").Skip(1)).ToList();
+        var expected = LinesOf(page, line).SelectMany(l => l.Split(Prints).Skip(1)).ToList();
         lock (Console.Out)
         {
             Assert.Equal(expected, output.ToString().Split(Environment.NewLine).Intersect(expected));
         }
     }
+
+    [Fact]
+    public void Comment_beside_an_output_states_what_it_prints() => Assert.Empty(
+        from example in Programs.Keys
+        from line in LinesOf(example.Page, example.Line)
+        where line.Contains("Console.Write") && line.Contains(" // ") && !line.Contains(Prints)
+        select $"{example.Page}: begin the comment with '{Prints}', or move it: {line}");
 
     [Fact]
     public async Task Kazoo_lock_of_the_manual_waits_for_a_holder_that_the_default_one_ignores()
@@ -93,6 +101,9 @@ public sealed class SnippetTests : IAsyncLifetime, IDisposable
 
         static bool IsKazoo(string text) => text.StartsWith("lock = ", StringComparison.Ordinal);
     }
+
+    private static IEnumerable<string> LinesOf(string page, int line) =>
+        Repository.Read(page).Split('\n').Skip(line - 1).TakeWhile(l => l != "```");
 
     /// <summary>Stops each host of this process as soon as it has started. .NET publishes a diagnostic event for each host that a program builds.</summary>
     private sealed class StartedHostStopper : IObserver<DiagnosticListener>, IObserver<KeyValuePair<string, object?>>, IDisposable
