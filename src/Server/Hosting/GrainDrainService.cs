@@ -13,6 +13,15 @@ internal sealed class GrainDrainService(SharedSilo silo, IOptions<HostOptions> h
     // Orleans has no public list of a silo's activations.
     private const string Activations = "Orleans.Runtime.ActivationDirectory, Orleans.Runtime";
 
+    /// <exception cref="NotSupportedException">This version of Orleans has no such list.</exception>
+    public static IEnumerable<KeyValuePair<GrainId, IGrainContext>> GetActivations(IServiceProvider services) =>
+        Type.GetType(Activations) is { } type
+        && services.GetService(type) is IEnumerable<KeyValuePair<GrainId, IGrainContext>> activations
+            ? activations
+            : throw new NotSupportedException(
+                "this version of Orleans lacks ActivationDirectory, so grains could not store their state before the "
+                + $"server stops: {OrleansHookCheck.Remedy}");
+
     public Task StartingAsync(CancellationToken cancellationToken) => Task.CompletedTask;
 
     public Task StartAsync(CancellationToken cancellationToken) => Task.CompletedTask;
@@ -21,15 +30,12 @@ internal sealed class GrainDrainService(SharedSilo silo, IOptions<HostOptions> h
 
     public async Task StoppingAsync(CancellationToken cancellationToken)
     {
-        if (!silo.HasProviders
-            || cancellationToken.IsCancellationRequested
-            || Type.GetType(Activations) is not { } type
-            || services.GetService(type) is not IEnumerable<KeyValuePair<GrainId, IGrainContext>> activations)
+        if (!silo.HasProviders || cancellationToken.IsCancellationRequested)
         {
             return;
         }
 
-        var grains = activations.Select(a => a.Value)
+        var grains = GetActivations(services).Select(a => a.Value)
             .Where(a => !a.GrainId.IsSystemTarget() && !ServerGrainFilter.IsServerGrain(a.GrainInstance?.GetType()))
             .ToList();
         var reason = new DeactivationReason(DeactivationReasonCode.ShuttingDown, "The silo is stopping.");

@@ -56,6 +56,7 @@ public static class GrainKeeperServerHosting
 
         services.AddSingleton(configuration);
         services.TryAddSingleton<IServerFailureHandler>(s => ActivatorUtilities.CreateInstance<HostFailureHandler>(s, onFatalError));
+        services.AddHostedService<OrleansHookCheck>();
         services.AddHostedService<ServerStartupService>();
         services.AddHostedService<LeadershipTransferService>();
 

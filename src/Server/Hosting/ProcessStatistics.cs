@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using Orleans.Configuration;
 using Orleans.Statistics;
 
 namespace GrainKeeper.Silo.Hosting;
@@ -46,6 +47,9 @@ internal sealed class ProcessStatistics(Func<(TimeSpan Used, long Now)> time, in
         }
         catch (MissingMemberException)
         {
+            services.AddOptions<SiloOptions>().Configure<ILogger<ProcessStatistics>>((_, logger) =>
+                OrleansHookCheck.LogMissing(
+                    logger, "a constructor of EnvironmentStatistics", "an idle server uses more processor time"));
             return;
         }
 

@@ -31,7 +31,10 @@ internal sealed class PeerRegistry(EnsembleMembershipTable? table, IClusterMembe
         }
     }
 
-    public void CloseConnections(SiloAddress silo) => CloseAsync(services.GetRequiredService(Type.GetType(ConnectionManager, throwOnError: true)!), silo).Ignore();
+    public void CloseConnections(SiloAddress silo) => CloseConnections(services, silo);
+
+    public static void CloseConnections(IServiceProvider services, SiloAddress silo) =>
+        CloseAsync(services.GetRequiredService(Type.GetType(ConnectionManager, throwOnError: true)!), silo).Ignore();
 
     // Orleans has no public method for this.
     [UnsafeAccessor(UnsafeAccessorKind.Method)]

@@ -1,5 +1,8 @@
 using GrainKeeper.Silo.Hosting;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Options;
+using Orleans.Configuration;
+using Orleans.Statistics;
 
 namespace GrainKeeper.Endpoint.Tests.Hosting;
 
@@ -32,7 +35,12 @@ public sealed class ProcessStatisticsTests
     {
         var services = new ServiceCollection();
         ProcessStatistics.Register(services, () => throw new MissingMethodException());
-        Assert.Empty(services);
+        using var provider = services.AddFakeLogging().BuildServiceProvider();
+        _ = provider.GetRequiredService<IOptions<SiloOptions>>().Value;
+        Assert.Null(provider.GetService<IEnvironmentStatisticsProvider>());
+        Assert.Contains("lacks a constructor", provider.GetFakeLogCollector().LatestRecord.Message);
+
+        services.Clear();
         ProcessStatistics.Register(services);
         Assert.Equal(typeof(ProcessStatistics), Assert.Single(services).ImplementationType);
     }

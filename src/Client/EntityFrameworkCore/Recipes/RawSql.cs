@@ -10,6 +10,10 @@ namespace GrainKeeper.Client.Recipes;
 internal static class RawSql
 {
     private const string Tag = "GrainKeeper: may write";
+    private const string Internals = "Microsoft.EntityFrameworkCore.Query.Internal.";
+    private const string InRelational = ", Microsoft.EntityFrameworkCore.Relational";
+    private const string FromSql = "FromSqlQueryRootExpression";
+    private const string SqlQuery = "SqlQueryRootExpression";
     private const string Gap = @"(\s|--[^\n]*\n|/\*.*?\*/)*";
     private const string Start = "(^|;)" + Gap;
 
@@ -34,8 +38,20 @@ internal static class RawSql
 
     private static readonly Regex _procedure = Pattern(@"\b(CALL|EXEC|EXECUTE|COMMIT)\b|" + Start + @"END\b");
 
+    // The constant names keep the classes in a trimmed program.
+    private static readonly Lazy<IInterceptor> _marker = new(() => CreateMarker(
+        Type.GetType(Internals + FromSql + InRelational) ?? FindMoved(FromSql),
+        Type.GetType(Internals + SqlQuery + InRelational) ?? FindMoved(SqlQuery)));
+
     /// <summary>Tags raw queries that could write. EF Core reports most of their commands as LINQ queries.</summary>
-    internal static IInterceptor QueryMarker { get; } = new Marker();
+    internal static IInterceptor QueryMarker => _marker.Value;
+
+    /// <exception cref="NotSupportedException">The marker would miss one of these classes of raw queries.</exception>
+    internal static IInterceptor CreateMarker(params Type?[] roots) => roots.All(IsRaw)
+        ? new Marker()
+        : throw new NotSupportedException(
+            "with this version of EF Core, the guard cannot notice writes in FromSql and SqlQuery: "
+            + "use EF Core 10, or upgrade GrainKeeper");
 
     internal static bool IsMarked(string command) => command.Contains(Tag, StringComparison.Ordinal);
 
@@ -49,6 +65,12 @@ internal static class RawSql
     internal static bool OnlyReads(string sql) =>
         _select.IsMatch(sql) && !_write.IsMatch(_ambiguous.IsMatch(sql) ? sql : _inert.Replace(sql, " "));
 
+    private static Type? FindMoved(string name) =>
+        Array.Find(typeof(RelationalQueryableExtensions).Assembly.GetTypes(), type => type.Name == name);
+
+    private static bool IsRaw(Type? type) => type is not null
+        && type.IsSubclassOf(typeof(QueryRootExpression)) && type.Name.Contains("SqlQuery", StringComparison.Ordinal);
+
     private static Regex Pattern(string text) => new(
         text,
         RegexOptions.IgnoreCase | RegexOptions.CultureInvariant | RegexOptions.Singleline
@@ -61,7 +83,7 @@ internal static class RawSql
 
         // The classes for FromSql and SqlQuery are not part of EF Core's public API.
         protected override Expression VisitExtension(Expression node) =>
-            node is QueryRootExpression root && root.GetType().Name.Contains("SqlQuery", StringComparison.Ordinal)
+            node is QueryRootExpression root && IsRaw(root.GetType())
             && !(root.GetType().GetProperty("Sql")?.GetValue(root) is string sql && OnlyReads(sql))
                 ? Expression.Call(
                     typeof(EntityFrameworkQueryableExtensions),

@@ -52,6 +52,7 @@ public static class MySqlTransactionExtensions
     /// <param name="isolation">The isolation level; by default REPEATABLE READ, as in MySqlConnector.</param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
     /// <returns>The connection's transaction, for <c>UseTransaction</c> of EF Core.</returns>
+    /// <exception cref="NotSupportedException">This version of the driver does not reveal a rollback.</exception>
     public static Task<MySqlTransaction> EnlistWithTransactionAsync(
         this TransactionBuilder transaction,
         MySqlConnection connection,
@@ -60,6 +61,7 @@ public static class MySqlTransactionExtensions
     {
         ArgumentNullException.ThrowIfNull(transaction);
         ArgumentNullException.ThrowIfNull(connection);
+        RollbackObserver.RequireSupport();
         return BeginAsync(transaction, connection, isolation, hasLocal: true, cancellationToken)!;
     }
 

@@ -14,14 +14,27 @@ internal sealed class RollbackObserver(ILogger original, Action beforeRollback) 
     private static readonly FieldInfo? _logger =
         typeof(MySqlTransaction).GetField("m_logger", BindingFlags.Instance | BindingFlags.NonPublic);
 
-    /// <summary>Observes an object. Has no effect with a version of the driver that lacks its logger.</summary>
-    public static void Attach(MySqlTransaction transaction, Action beforeRollback)
+    // An event has the name of the method that logs it.
+    private static readonly MethodInfo? _event = Type.GetType("MySqlConnector.Logging.Log, MySqlConnector")
+        ?.GetMethod(RollingBack, BindingFlags.Static | BindingFlags.Public | BindingFlags.NonPublic);
+
+    /// <exception cref="NotSupportedException">This version of the driver lacks the logger or the event.</exception>
+    public static void RequireSupport() => RequireSupport(_logger?.FieldType == typeof(ILogger), _event is not null);
+
+    /// <inheritdoc cref="RequireSupport()"/>
+    public static void RequireSupport(bool hasLogger, bool logsRollback)
     {
-        if (_logger?.FieldType == typeof(ILogger) && _logger.GetValue(transaction) is ILogger own)
+        if (!hasLogger || !logsRollback)
         {
-            _logger.SetValue(transaction, new RollbackObserver(own, beforeRollback));
+            throw new NotSupportedException(
+                "with this version of MySqlConnector, GrainKeeper cannot notice the rollback of a MySqlTransaction: "
+                + "use MySqlConnector 2.6, upgrade GrainKeeper, or call EnlistAsync");
         }
     }
+
+    /// <summary>Observes an object. Call <see cref="RequireSupport()"/> first.</summary>
+    public static void Attach(MySqlTransaction transaction, Action beforeRollback) =>
+        _logger!.SetValue(transaction, new RollbackObserver((ILogger)_logger.GetValue(transaction)!, beforeRollback));
 
     public IDisposable? BeginScope<TState>(TState state)
         where TState : notnull => original.BeginScope(state);

@@ -247,6 +247,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         }
 
         ScopeGuard.Add(_transaction, this);
+        ScopeGuard.WarnWithoutMetrics(_coordinator.Logger, ScopeGuard.SeesMetrics);
         _transaction.GetPromotedToken();
 
         // .NET notifies the first of these enlistments before those of Npgsql.

@@ -3,6 +3,7 @@ using System.Diagnostics.Metrics;
 using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
 using System.Transactions;
+using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -28,6 +29,7 @@ internal static class ScopeGuard
     private static readonly ConditionalWeakTable<TransactionInformation, ScopeCommitter> _scopes = [];
     private static readonly Lazy<(MeterListener, ActivityListener)> _listeners = new(Listen);
     private static readonly AsyncLocal<Transaction[]?> _entered = new();
+    private static readonly ConditionalWeakTable<ILogger, object?> _warned = [];
     private static volatile bool _seesErrors;
     private static volatile bool _seesRequests;
 
@@ -43,6 +45,17 @@ internal static class ScopeGuard
 
     /// <summary>False if the program has disabled metrics, or Npgsql has renamed its instruments.</summary>
     public static bool SeesMetrics => _seesErrors && _seesRequests;
+
+    /// <summary>Reports missing metrics, once to each logger.</summary>
+    public static void WarnWithoutMetrics(ILogger? logger, bool seesMetrics)
+    {
+        if (!seesMetrics && logger is not null && _warned.TryAdd(logger, null))
+        {
+            logger.LogWarning(
+                "Npgsql's metrics are disabled or renamed, so scopes commit more slowly, and observe only traced "
+                + "statements: enable metrics (MetricsSupport), and use Npgsql 10 or upgrade GrainKeeper");
+        }
+    }
 
     /// <summary>Begins to observe a transaction.</summary>
     public static void Add(Transaction transaction, ScopeCommitter scope)
