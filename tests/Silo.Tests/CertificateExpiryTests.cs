@@ -30,6 +30,9 @@ public sealed class CertificateExpiryTests : IDisposable
 
     [Theory]
     [InlineData(-90, 40, 400, 400, null)]
+    [InlineData(0, 14, 400, 400, null)]
+    [InlineData(-60, 29, 400, 400, null)]
+    [InlineData(-11, 3, 400, 400, "the certificate CN=own in own.pem expires on")]
     [InlineData(-90, 20, 400, 400, "the certificate CN=own in own.pem expires on")]
     [InlineData(-90, -1, 400, 400, "the certificate CN=own in own.pem expired on")]
     [InlineData(5, 90, 400, 400, "the certificate CN=own in own.pem is not valid before")]

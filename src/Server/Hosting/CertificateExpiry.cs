@@ -19,10 +19,7 @@ namespace GrainKeeper.Silo.Hosting;
 internal sealed record CertificateExpiry(
     string Source, string Kind, string Name, DateTime From, DateTime Until, TimeSpan Notice)
 {
-    private const int NoticeDays = 30;
-
-    /// <summary>Many lists are valid for only a month, so their notice is a third of that time, or this.</summary>
-    private const int MinNoticeDaysOfList = 7;
+    private const int MaxNoticeDays = 30;
 
     /// <summary>The most problems that are described. A bundle of authorities may contain many old ones.</summary>
     private const int MaxProblems = 5;
@@ -106,14 +103,17 @@ internal sealed record CertificateExpiry(
         CertificateValidator.NameOf(certificate),
         certificate.NotBefore.ToUniversalTime(),
         certificate.NotAfter.ToUniversalTime(),
-        TimeSpan.FromDays(NoticeDays));
+        NoticeOf(certificate.NotAfter.ToUniversalTime() - certificate.NotBefore.ToUniversalTime()));
 
     private static CertificateExpiry Of(string file, RevocationList list)
     {
         var until = list.ExpiresAt ?? DateTime.MaxValue;
-        var days = Math.Clamp((until - list.IssuedAt).Days / 3, MinNoticeDaysOfList, NoticeDays);
-        return OfList(file, list.Issuer, until, TimeSpan.FromDays(days));
+        return OfList(file, list.Issuer, until, NoticeOf(until - list.IssuedAt));
     }
+
+    /// <summary>Issuers such as cert-manager renew when a third is left, so a quarter shows that this failed.</summary>
+    private static TimeSpan NoticeOf(TimeSpan validity) =>
+        TimeSpan.FromDays(Math.Clamp(validity.TotalDays / 4, 0, MaxNoticeDays));
 
     private static string Text(DateTime time) => time.ToString("yyyy-MM-dd HH:mm 'UTC'", CultureInfo.InvariantCulture);
 
