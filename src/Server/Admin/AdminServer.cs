@@ -1,6 +1,8 @@
 using System.IO.Pipelines;
 using System.Net;
+using System.Net.Security;
 using System.Net.Sockets;
+using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Endpoint;
@@ -174,7 +176,7 @@ internal sealed partial class AdminServer(ServerConfiguration configuration, Adm
                     listen.Protocols = HttpProtocols.Http1;
                     if (configuration.Admin.Tls is { } tls && !adminEndpoint.IsForMetrics)
                     {
-                        AdminTls.Use(listen, tls);
+                        AdminTls.Use(listen, tls, configuration.Clients.Tls);
                     }
                 });
             }
@@ -314,7 +316,7 @@ internal static class AdminTls
 {
     private const byte Handshake = 0x16;
 
-    public static void Use(ListenOptions listen, AdminTlsOptions tls)
+    public static void Use(ListenOptions listen, AdminTlsOptions tls, ClientTlsOptions? ofClients)
     {
         ConnectionDelegate? plain = null;
         if (!tls.IsForced)
@@ -323,14 +325,35 @@ internal static class AdminTls
         }
 
         var rule = tls.TrustFile is null ? ClientCertificateRule.None : ClientCertificateRule.Need;
+        var loggers = listen.ApplicationServices.GetRequiredService<ILoggerFactory>();
+        var clients = tls.TrustFile is not null && ofClients is { ClientCertificate: not ClientCertificateRule.None }
+            ? ClientCertificates.Open(ofClients, loggers)
+            : null;
         var certificates = ClientCertificates.Open(
             new ClientTlsOptions(tls.CertificateFile, tls.CertificatePassword, tls.TrustFile, tls.TrustPassword, rule)
             {
                 Restrictions = tls.Restrictions,
             },
-            listen.ApplicationServices.GetRequiredService<ILoggerFactory>());
-        listen.UseHttps(new TlsHandshakeCallbackOptions { OnConnection = c => ValueTask.FromResult(certificates.Current.Handshake(rule, c.Connection.RemoteEndPoint)) });
+            loggers);
+        listen.UseHttps(new TlsHandshakeCallbackOptions { OnConnection = c => new(OptionsFor(c.Connection)) });
         listen.Use(next => plain = next);
+
+        SslServerAuthenticationOptions OptionsFor(ConnectionContext connection)
+        {
+            var options = certificates.Current.Handshake(rule, connection.RemoteEndPoint);
+            var admits = options.RemoteCertificateValidationCallback!;
+            options.RemoteCertificateValidationCallback = (sender, shown, sent, errors) =>
+            {
+                var isAdmitted = admits(sender, shown, sent, errors);
+                if (isAdmitted && shown is X509Certificate2 own && clients?.Current.Trusts(own, sent) == true)
+                {
+                    connection.Features.Set(new ClientSubjectFeature(DistinguishedName.Of(own.SubjectName)));
+                }
+
+                return isAdmitted;
+            };
+            return options;
+        }
     }
 
     private static async Task ChooseAsync(ConnectionContext connection, ConnectionDelegate secure, ConnectionDelegate plain)
@@ -357,6 +380,12 @@ internal static class AdminTls
         }
     }
 }
+
+/// <summary>
+/// The subject of a certificate that the client ports would accept too. The authorities of the admin port, or of a
+/// host's own site, may not issue the identities in ACLs.
+/// </summary>
+internal sealed record ClientSubjectFeature(string Subject);
 
 /// <summary>
 /// Adds a group of paths to the administration port. Implementations are services of the host, registered in <see cref="AdminExtensions"/>.

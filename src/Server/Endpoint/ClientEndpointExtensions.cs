@@ -256,6 +256,9 @@ internal sealed partial class ClientCertificates
         };
     }
 
+    /// <summary>Whether a handshake would accept a client's certificate.</summary>
+    public bool Trusts(X509Certificate2 certificate, X509Chain? sent) => _trust.Validate(certificate, sent) is null;
+
     /// <summary>Returns the TLS options for a handshake with a client. A refused certificate is logged, because the client only sees a closed connection.</summary>
     /// <param name="rule">Whether the client needs a certificate.</param>
     /// <param name="client">The client's address.</param>

@@ -7,12 +7,14 @@ namespace GrainKeeper.Silo.Admin.Dashboard;
 
 /// <summary>
 /// Authenticates requests for the dashboard's data. The same ACLs apply as for clients. A request without credentials has only the identity
-/// of its address.
+/// of its address, and that of its certificate. Browsers send a certificate by themselves, so it permits no changes.
 /// </summary>
 internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerConfiguration configuration, EnsembleDirectory ensemble)
 {
     private const string Digest = "digest ";
     private const string ContentType = "application/octet-stream";
+    private const string CertificateHint = " A certificate counts only on the admin port, with HTTPS and "
+        + "admin.needClientAuth=true, and if ssl.trustStore accepts it too.";
 
     /// <summary>
     /// Suffixes of host names that cannot be registered on the Internet. A name with such a suffix cannot belong to a web site that uses
@@ -31,12 +33,14 @@ internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerCon
             return AdminResponse.TextAsync(context, StatusCodes.Status403Forbidden, "Only the dashboard's own pages and programs may request this data.");
         }
 
-        var address = context.Connection.RemoteIpAddress ?? IPAddress.None;
+        var connection = gate.Policy.Identify(
+            context.Connection.RemoteIpAddress ?? IPAddress.None,
+            isSignIn ? null : context.Features.Get<ClientSubjectFeature>()?.Subject);
         var given = AdminAuthorization.CredentialsOf(context.Request);
         if (given.Length == 0)
         {
             return IsAuthorizedByHost(context) || IsOwnName(context.Request.Host.Host)
-                ? handler(context, Credentials.OfAddress(address))
+                ? handler(context, connection)
                 : AdminResponse.TextAsync(
                     context,
                     StatusCodes.Status401Unauthorized,
@@ -47,8 +51,8 @@ internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerCon
         var caller = gate.IsAdministrator(context.Request)
             ? Credentials.Server
             : given.StartsWith(Digest, StringComparison.OrdinalIgnoreCase)
-            ? gate.AuthenticateDigest(Credentials.OfAddress(address), given)
-            : IsAuthorizedByHost(context) && !isSignIn ? Credentials.OfAddress(address) : null;
+            ? gate.AuthenticateDigest(connection, given)
+            : IsAuthorizedByHost(context) && !isSignIn ? connection : null;
         return caller is null ? AdminResponse.TextAsync(context, StatusCodes.Status401Unauthorized, "The token differs from the one in admin.tokenFile.") : handler(context, caller);
     };
 
@@ -59,7 +63,8 @@ internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerCon
                 context,
                 StatusCodes.Status401Unauthorized,
                 "This server requires clients to authenticate with "
-                + $"{string.Join(" or ", configuration.Replica.RequiredSchemes)}: send such credentials, or the token.")
+                + $"{string.Join(" or ", configuration.Replica.RequiredSchemes)}: send such credentials, or the token."
+                + (configuration.Replica.RequiredSchemes.Contains("x509") ? CertificateHint : null))
             : IsRefusedAsRemote(context, caller)
             ? AdminResponse.TextAsync(
                 context,
