@@ -14,6 +14,9 @@ namespace GrainKeeper.Silo.Membership;
 /// <summary>Applies mutual TLS to all connections between silos, including hello connections.</summary>
 internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> files, EnsembleDirectory ensemble, PeerTracker peers, bool verifyHost, ILogger<PeerTlsMiddleware> log)
 {
+    private const string ServerUse = "1.3.6.1.5.5.7.3.1";
+    private const string AnyUse = "2.5.29.37.0";
+
     private static readonly object Expected = new();
     private static readonly object Shown = new();
     private readonly WarningRateLimiter _warnings = new();
@@ -34,7 +37,8 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
         var options = new SslServerAuthenticationOptions { ServerCertificateContext = certificates.Own.Chain, ClientCertificateRequired = true, AllowTlsResume = false, CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy() };
         options.CipherSuitesPolicy = certificates.CipherSuites;
         options.RemoteCertificateValidationCallback = (_, certificate, chain, _) =>
-            (problem = ProblemOf(certificates, certificate, chain, hosts: null)) is null;
+            (problem = ProblemOf(certificates, certificate, chain, hosts: null)
+                ?? FindWrongPurpose(certificates.Own.Certificate, (X509Certificate2)certificate!)) is null;
         await AuthenticateAsync(context, tls, (s, token) => s.AuthenticateAsServerAsync(options, token), () => problem);
         context.Items[Shown] = Fingerprint(tls.RemoteCertificate!);
         await next(context);
@@ -82,6 +86,19 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
 
             throw;
         }
+    }
+
+    /// <summary>
+    /// Refuses a client's certificate, because clients and servers often share an authority, and Orleans' connections
+    /// prove no secret over TLS. An ensemble whose servers have such certificates themselves continues to work.
+    /// </summary>
+    private static string? FindWrongPurpose(X509Certificate2 own, X509Certificate2 shown)
+    {
+        return IsForServers(shown) || !IsForServers(own) ? null : $"{shown.Subject} is not issued for a server";
+
+        static bool IsForServers(X509Certificate2 certificate) => certificate.Extensions
+            .OfType<X509EnhancedKeyUsageExtension>()
+            .All(uses => uses.EnhancedKeyUsages.Cast<Oid>().Any(use => use.Value is ServerUse or AnyUse));
     }
 
     private static string Fingerprint(X509Certificate certificate) => certificate.GetCertHashString(HashAlgorithmName.SHA256);
