@@ -15,6 +15,19 @@ internal static class AclCommands
 
     internal static IEnumerable<Command> All(CommandContext context) => [Get(context), Set(context)];
 
+    /// <summary>Warns if <c>auth</c> admits a certificate besides a password, because teams may share it.</summary>
+    internal static async Task WarnOfIdentitiesAsync(
+        Terminal terminal, GrainKeeperClient client, AclList? acl, CancellationToken token)
+    {
+        if (acl?.Any(e => e.Scheme == "auth") == true && client.Session.Options.Tls is not null
+            && await client.WhoAmIAsync(token) is var identities && identities.Any(i => i.Scheme == "digest"))
+        {
+            await terminal.WarnAsync(identities.Where(i => i.Scheme == "x509").Select(certificate =>
+                $"auth also admits every client with the certificate {certificate.User}, even without your password: "
+                + "if other teams have it, name your identity in the ACL instead"));
+        }
+    }
+
     private static Command Get(CommandContext context)
     {
         var path = context.PathArgument();
@@ -77,6 +90,7 @@ internal static class AclCommands
                 parsed,
                 async (client, limited) =>
                 {
+                    await WarnOfIdentitiesAsync(context.Terminal, client, newAcl, limited);
                     var changed = await client.SetAclAsync(node, newAcl, parsed.GetValue(version), limited);
                     if (OutputFormat.IsJson(parsed, output))
                     {
@@ -96,6 +110,8 @@ internal static class AclCommands
 
     private static async Task<int> SetBelowAsync(CommandContext context, GrainKeeperClient client, string node, AclList acl, bool isSure, bool json, CancellationToken token)
     {
+        await WarnOfIdentitiesAsync(context.Terminal, client, acl, token);
+
         // All nodes are listed before the first ACL is changed, because the new ACL may make them unreadable.
         var paths = new List<string> { node };
         await foreach (var path in client.GetSubtreeAsync(node, pageSize: 10_000, cancellationToken: token))

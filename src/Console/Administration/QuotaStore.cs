@@ -121,7 +121,7 @@ internal sealed class QuotaStore(GrainKeeperClient client)
             var node = Root + (slash < 0 ? top : top[..slash]);
             if (await client.ExistsAsync(node, cancellationToken: token) is null)
             {
-                await client.CreateAsync(node, cancellationToken: token);
+                await CreateNodeAsync(node, [], token);
             }
 
             if (slash < 0)
@@ -133,10 +133,33 @@ internal sealed class QuotaStore(GrainKeeperClient client)
         if (await client.ExistsAsync(Root + top + Stats, cancellationToken: token) is null)
         {
             // Placeholder: the servers replace it with the actual usage.
-            await client.CreateAsync(Root + top + Stats, Encoding.ASCII.GetBytes(default(QuotaUsage).ToString()), cancellationToken: token);
+            await CreateNodeAsync(Root + top + Stats, Encoding.ASCII.GetBytes(default(QuotaUsage).ToString()), token);
         }
 
-        await client.CreateAsync(Root + top + Limits, limits, cancellationToken: token);
+        await CreateNodeAsync(Root + top + Limits, limits, token);
+    }
+
+    /// <summary>Creates a node that all clients can read, and those can change that may create it.</summary>
+    private async Task CreateNodeAsync(string path, byte[] data, CancellationToken token)
+    {
+        AclList? above;
+        try
+        {
+            above = (await client.GetAclAsync(path[..path.LastIndexOf('/')], cancellationToken: token)).Acl;
+        }
+        catch (NoAuthException)
+        {
+            above = null;
+        }
+
+        // Only a client that may change an ACL gets its password hashes.
+        var writers = above?.Any(e => e is { Scheme: "digest", Id: [.., ':', 'x'] }) != false ? AclList.Creator
+            : above.Where(e => e.Permissions.HasFlag(Permissions.Create))
+                .Select(e => e with { Permissions = Permissions.All });
+        var acl = above?.AllowsAnyone(Permissions.Create) ?? !client.Session.HasCredentials
+            ? AclList.Open
+            : new AclList(writers.Concat(AclList.ReadOnly));
+        await client.CreateAsync(path, data, acl: acl, cancellationToken: token);
     }
 
     private async Task<bool> TryDeleteAsync(string path, CancellationToken token)

@@ -94,6 +94,7 @@ internal static class NodeCommands
         bool ifMissing,
         CancellationToken token)
     {
+        await AclCommands.WarnOfIdentitiesAsync(terminal, client, node.Acl, token);
         string? openParent = null;
         for (var isFirst = true; ; isFirst = false)
         {
