@@ -90,6 +90,8 @@ public sealed class CertsCommandTests : IDisposable
     [InlineData("client", "a", "--days", "0")]
     [InlineData("client", "a,O=b")]
     [InlineData("renew", "a")]
+    [InlineData("init", "--servers", "a", "b:2181")]
+    [InlineData("init", "--servers", "a", "--clients", "a")]
     public async Task Invalid_certs_arguments_create_no_files(params string[] words)
     {
         Assert.Equal(2, (await RunAsync(words)).Code);

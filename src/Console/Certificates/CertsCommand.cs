@@ -25,15 +25,42 @@ internal static class CertsCommand
     {
         var (folder, days, output) = (FolderOption(), DaysOption(AuthorityDays), OutputFormat.Make());
         var command = new Command("init", "Create an authority: ca.pem, which servers and clients use to verify each other, and ca.key, which signs certificates and must not be copied to servers") { folder, days, output };
+        var (servers, clients) = (NamesOption("--servers", "server"), NamesOption("--clients", "client"));
+        command.Add(servers);
+        command.Add(clients);
         command.SetAction(parsed =>
         {
+            var wanted = ReadNames(parsed.GetValue(servers) ?? [], parsed.GetValue(clients) ?? []);
             var files = new CertificateFolder(parsed.GetValue(folder)!);
             var now = DateTimeOffset.UtcNow;
             using var localCertificateAuthority = LocalCertificateAuthority.Create(new X500DistinguishedName($"CN=GrainKeeper authority {now:yyyy-MM-dd}"), now, parsed.GetValue(days));
+            if (wanted.Select(w => files.FileOf(w.Name)).FirstOrDefault(File.Exists) is { } existing)
+            {
+                throw new UsageException($"{existing} already exists: use --dir to create an authority elsewhere");
+            }
+
             files.WriteAuthority(localCertificateAuthority);
-            Show(context, OutputFormat.IsJson(parsed, output), [RowOf(files.AuthorityFile, localCertificateAuthority.Certificate, now)]);
+            var rows = wanted
+                .Select(w => Issue(files, localCertificateAuthority, w.Name, new($"CN={w.Name}"), w.Hosts, Days, null))
+                .Prepend(RowOf(files.AuthorityFile, localCertificateAuthority.Certificate, now));
+            Show(context, OutputFormat.IsJson(parsed, output), [.. rows]);
         });
         return command;
+    }
+
+    private static Option<string[]> NamesOption(string name, string command) => new(name)
+    {
+        Description = $"Also run 'gk certs {command}' for each of these names", AllowMultipleArgumentsPerToken = true,
+    };
+
+    private static List<(string Name, X509Extension? Hosts)> ReadNames(string[] servers, string[] clients)
+    {
+        string[] names = [.. servers, .. clients];
+        Array.ForEach(names, CertificateFolder.CheckName);
+        return names.CountBy(name => name, StringComparer.OrdinalIgnoreCase).FirstOrDefault(n => n.Value > 1).Key
+            is { } twice
+            ? throw new UsageException($"'{twice}' is named twice: each certificate needs its own name")
+            : [.. names.Select((n, i) => (n, i < servers.Length ? SubjectAlternativeNames.ExtensionOf([n]) : null))];
     }
 
     private static Command Server(CommandContext context)
