@@ -31,6 +31,7 @@
   items:
   - { name: Install, href: install.md }
   - { name: First ensemble, href: first-ensemble.md }
+  - { name: Production, href: production.md }
   - { name: Kubernetes, href: kubernetes.md }
   - { name: Start and stop, href: run.md }
   - { name: Upgrade, href: upgrade.md }

@@ -19,6 +19,7 @@ public sealed class CommandDocumentationTests
         ["recover"] = "recovery.md#gk-recover",
         ["export"] = "backup.md#export-and-import",
         ["status"] = "monitoring.md#gk-status",
+        ["check"] = "production.md",
         ["locks"] = "incidents.md#who-holds-this-lock",
         ["du"] = "incidents.md#what-uses-the-memory",
         ["sessions"] = "incidents.md#sessions",

@@ -25,7 +25,7 @@ public sealed class CheckCommandTests
             The configuration is valid: server 1 of 3 in grainkeeper, ZooKeeper clients at port 2181, data in /data.
 
             """,
-            output);
+            output[..output.IndexOf("warning: founding: ", StringComparison.Ordinal)]);
         Assert.Equal($"warning: {temporaryConfiguration.File}:9: leaderServes: without effect: the leader also serves clients; omit it from connect strings\n", errors);
     }
 

@@ -187,6 +187,15 @@ groups:
           description: "new data is refused for lack of memory or disk space"
           remedy: "delete nodes, or add capacity"
           manual: "docs/use/overload.md#capacity-for-data"
+      - alert: GrainKeeperQuota
+        expr: max by (ensemble, tree) (grainkeeper_tree_quota_used) >= 0.9
+        for: 1m
+        labels: { severity: warn }
+        annotations:
+          summary: "A subtree of tree {{ $labels.tree }} uses {{ $value | humanizePercentage }} of its quota"
+          description: "a quota is nearly full; at a hard limit writes fail"
+          remedy: "find it with `gk listquota`; delete nodes, or raise it"
+          manual: "docs/use/sharing.md#add-a-team"
       - alert: GrainKeeperFiles
         expr: open_file_descriptor_count / max_file_descriptor_count > 0.8 and on (instance) grainkeeper_tree_serves
         labels: { severity: warn }

@@ -15,7 +15,7 @@ internal static class InspectionCommands
     private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(500);
 
     internal static IEnumerable<Command> All(CommandContext context) =>
-        [Locks(context), Usage(context), Sessions(context)];
+        [ProductionCheckCommand.Make(context), Locks(context), Usage(context), Sessions(context)];
 
     internal static Option<int> MostOption(string what, int initial) => new("--most", "-n")
     {

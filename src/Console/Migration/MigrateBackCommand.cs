@@ -92,7 +92,7 @@ internal static class MigrateBackCommand
             parsed,
             async client =>
             {
-                if (!isUndone && (await EnlistedTransactionReader.ListAsync(client, limit: 1, includesFinished: false, token)).Transactions is [{ Id: var open }])
+                if (!isUndone && await FindUnfinishedAsync(context, parsed, token) is { } open)
                 {
                     throw new IOException($"nothing was changed: programs cannot finish transactions over their databases at ZooKeeper, and {open} is in progress. Stop them, and wait until 'gk tx list' is empty");
                 }
@@ -206,4 +206,13 @@ internal static class MigrateBackCommand
 
         return ExitCode.Ok;
     }
+
+    private static async Task<string?> FindUnfinishedAsync(
+        CommandContext context, ParseResult parsed, CancellationToken token) =>
+        await EnlistedTransactionReader.ListAllAsync(context, parsed, limit: 1, includesFinished: false, token) switch
+        {
+            { Transactions: [var open, ..] } => open.Id,
+            { IsRead: true } => null,
+            _ => throw new IOException("nothing was changed: transactions may be in progress. Check 'gk tx list'"),
+        };
 }

@@ -52,6 +52,12 @@ internal sealed partial class NodeStore
     /// <summary>The nodes that are named like commit barriers. Some may no longer be <see cref="IsLive"/>.</summary>
     public HashSet<int> Barriers { get; } = [];
 
+    /// <summary>The parent of the records of programs' transactions, relative to a chroot.</summary>
+    public static ReadOnlySpan<byte> RecordsPath => "/grainkeeper/transactions"u8;
+
+    /// <summary>The nodes whose paths end with <see cref="RecordsPath"/>. Some may no longer be live.</summary>
+    public HashSet<int> RecordParents { get; } = [];
+
     public ref TreeNode this[int index] => ref _nodes[index];
 
     /// <summary>The sorted children of those nodes for which they were requested.</summary>
@@ -350,6 +356,10 @@ internal sealed partial class NodeStore
         {
             Barriers.Add(child);
         }
+        else if (_paths.LengthOf(child) >= RecordsPath.Length && PathOf(child).EndsWith(RecordsPath))
+        {
+            RecordParents.Add(child);
+        }
     }
 
     /// <summary>Removes a node that has no children.</summary>
@@ -408,6 +418,7 @@ internal sealed partial class NodeStore
         Invariant.That(FirstChildOf(index) == None, $"a node with {NumChildrenOf(index)} children is removed");
         Digest?.Remove(index);
         Barriers.Remove(index);
+        RecordParents.Remove(index);
         _orders?.Forget(index);
         if (node.Parent != None)
         {

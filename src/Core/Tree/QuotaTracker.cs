@@ -11,6 +11,9 @@ namespace GrainKeeper.Core.Tree;
 /// </summary>
 internal sealed class QuotaTracker(NodeStore store)
 {
+    /// <summary>The share of a limit from which operators are warned.</summary>
+    public const double NearlyFull = 0.9;
+
     private readonly Dictionary<byte[], QuotaUsage> _usage = new(new PathComparer());
 
     private static ReadOnlySpan<byte> Root => "/zookeeper/quota"u8;
@@ -128,6 +131,24 @@ internal sealed class QuotaTracker(NodeStore store)
     {
         var index = store.Find(Entry(top, LimitsName));
         return index < 0 ? new QuotaLimits(-1, -1, -1, -1) : QuotaLimits.Parse(store.DataOf(index));
+    }
+
+    /// <summary>Returns the subtrees that have a quota, in no order.</summary>
+    public byte[][] ListTops() => [.. _usage.Keys];
+
+    /// <summary>Returns the highest used share of a subtree's soft and hard limits; 0 without a quota.</summary>
+    /// <param name="top">The subtree.</param>
+    /// <param name="parsedBytes">The size of the text of its limits, which a client chooses.</param>
+    public double UsedShareOf(ReadOnlySpan<byte> top, out int parsedBytes)
+    {
+        var text = store.Find(Entry(top, LimitsName)) is >= 0 and var node ? store.DataOf(node) : default;
+        var limits = QuotaLimits.Parse(text);
+        parsedBytes = text.Length;
+        return !TryGet(top, out var used) ? 0 : Math.Max(
+            Math.Max(Share(used.Count, limits.Count), Share(used.Count, limits.CountHard)),
+            Math.Max(Share(used.Bytes, limits.Bytes), Share(used.Bytes, limits.BytesHard)));
+
+        static double Share(long used, long limit) => limit < 0 ? 0 : used / (double)Math.Max(1, limit);
     }
 
     /// <summary>The ACL of the node with the limits of a subtree. That node must exist.</summary>

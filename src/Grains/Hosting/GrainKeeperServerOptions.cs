@@ -4,6 +4,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Sasl;
 using GrainKeeper.Grains.Ensembles;
+using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Transactions;
@@ -37,6 +38,9 @@ public sealed record GrainKeeperServerOptions
 
     /// <summary>See <see cref="ServerStatus.SecurityWarning"/>.</summary>
     internal string? SecurityWarning { get; init; }
+
+    /// <summary>The checklist for production; null if the host has not configured the server.</summary>
+    internal IProductionChecklist? Checklist { get; init; }
 
     /// <summary>Whether the ensemble's secret is configured. Otherwise any client can derive it.</summary>
     internal bool HasPrivateSecret { get; init; }

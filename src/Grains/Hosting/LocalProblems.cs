@@ -1,6 +1,8 @@
+using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Replica.Clients;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.DependencyInjection;
 
@@ -24,7 +26,9 @@ internal static class LocalProblems
                 options?.SecurityWarning,
                 options?.FindServerListWarning?.Invoke(),
                 services.GetService<TreeHosts>()?.SetAsideWarning))
-            .Concat(services.GetService<TreeHosts>() is { } trees ? OfTrees(trees) : []);
+            .Concat(services.GetService<TreeHosts>() is { } trees
+                ? OfTrees(trees).Concat(OfUse(trees, options))
+                : []);
     }
 
     /// <summary>Encodes them for the status. It names no client, because it needs no authentication.</summary>
@@ -34,6 +38,27 @@ internal static class LocalProblems
     /// <summary>Returns the problems of a machine.</summary>
     public static IEnumerable<ServerProblem> Of(ServerTrees report) =>
         report.ReadProblems().Select(p => new ServerProblem(p.Kind.ToString(), p.Text, p.Remedy));
+
+    /// <summary>Names no path, because the status needs no authentication.</summary>
+    private static IEnumerable<ServerProblem> OfUse(TreeHosts trees, GrainKeeperServerOptions? options)
+    {
+        foreach (var tree in trees.Names)
+        {
+            if (trees.GetLatestSample(tree)?.QuotaShare is >= QuotaTracker.NearlyFull and var share)
+            {
+                yield return new(
+                    "Quota",
+                    $"a quota of tree {tree} is {(share < 1 ? "nearly " : null)}full",
+                    $"Find it with 'gk listquota --tree {tree}'. Delete nodes, or raise it with 'gk setquota'");
+            }
+        }
+
+        if (trees.GetLatestSample(TreeName.Root)?.Status.Standby is { } pair
+            && options?.Checklist?.OfPair(pair.Record) is { } finding)
+        {
+            yield return new("Standby", finding.Risk, finding.Remedy);
+        }
+    }
 
     /// <summary>Names no session, because the status needs no authentication.</summary>
     private static IEnumerable<ServerProblem> OfTrees(TreeHosts trees) => trees.Names

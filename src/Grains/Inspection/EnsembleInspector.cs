@@ -72,6 +72,20 @@ internal sealed class EnsembleInspector(
         // Exact paths would lift the limit on the size of a report.
         query = query with { ExactPaths = false };
         var call = new Call(tree, caller);
+        switch (query.Topic)
+        {
+            case InspectionTopic.Settings or InspectionTopic.Protection when await RefuseCheckAsync(caller) is { } why:
+                return InspectionReport.Failed(ErrorCode.NoAuth, why);
+            case InspectionTopic.Settings:
+                return await CheckSettingsAsync(call, query);
+            case InspectionTopic.Protection or InspectionTopic.Chroots:
+                return await AskOneAsync(call, query);
+            case InspectionTopic.AllChroots:
+                return await FindAllChrootsAsync(caller, query with { Topic = InspectionTopic.Chroots });
+            default:
+                break;
+        }
+
         return WithSilent(call, query.Topic switch
         {
             InspectionTopic.Usage => await AskOneAsync(call, query),
@@ -134,7 +148,8 @@ internal sealed class EnsembleInspector(
 
     private static string? Check(InspectionQuery query) => query switch
     {
-        { Topic: < 0 or > InspectionTopic.Authors } => $"{query.Topic} is not a query",
+        { Topic: < 0 or InspectionTopic.Revoke or InspectionTopic.Disconnect or > InspectionTopic.AllChroots } =>
+            $"{query.Topic} is not a query",
         { Limit: < 1 or > InspectionQuery.MaxLimit } or { Sessions.Length: > InspectionQuery.MaxLimit } =>
             $"ask for 1 to {InspectionQuery.MaxLimit} rows",
         { Path: null or { Length: > MaxText } } or { Filter.Length: > MaxText } =>
@@ -163,6 +178,59 @@ internal sealed class EnsembleInspector(
 
     private string? CheckTree(string tree) => tree == TreeName.Root || trees.Find(tree) is not null ? null
         : $"server {options.Self} has no tree '{ClientName.Printable(tree, 64)}': see 'gk trees list'";
+
+    /// <summary>Without an administrator the check is needed most, so the owner of <c>/</c> may run it.</summary>
+    private async Task<string?> RefuseCheckAsync(Credentials caller)
+    {
+        if (await rights.IsAdministratorAsync(caller))
+        {
+            return null;
+        }
+
+        if (options.Checklist?.HasAdministrator != false)
+        {
+            return "only the administrator may check the ensemble: " + EnsembleAuthorization.Remedy;
+        }
+
+        return !options.IsWitness && trees.Find(TreeName.Root)?.Replica is { } root
+            && await root.InspectAsync(core => core.Queries.Inspect(caller)?.OwnsRoot() == true ? caller : null)
+                .WaitAsync(ScanTimeout) is not null
+            ? null
+            : $"server {options.Self} has no administrator, so you need the permission to change the ACL of /: "
+                + "give such credentials, or run 'grainkeeper check' on each server";
+    }
+
+    /// <summary>Asks all servers, including witnesses, and lists equal findings once.</summary>
+    private async Task<InspectionReport> CheckSettingsAsync(Call call, InspectionQuery query)
+    {
+        var answers = await Task.WhenAll(ensemble.Quorum.Members.Select(
+            async member => (member.Id, Report: await AskAsync(member.Id, call, query, Timeout))));
+        var findings =
+            from answer in answers
+            from finding in answer.Report?.Findings ?? []
+            group answer.Id by finding into same
+            select same.Key with { Where = $"server {string.Join(", ", same)}" };
+        return new()
+        {
+            Findings = [.. findings],
+            Trees = [.. answers.SelectMany(a => a.Report?.Trees ?? []).Prepend(TreeName.Root).Distinct()],
+            Silent = [.. answers.Where(a => a.Report?.Findings is null).Select(a => a.Id.Value)],
+        };
+    }
+
+    private async Task<InspectionReport> FindAllChrootsAsync(Credentials caller, InspectionQuery query)
+    {
+        var (report, found) = (new InspectionReport { Total = 0 }, new List<RecordLocation>());
+        foreach (var tree in trees.Names)
+        {
+            var answer = await AskOneAsync(new(tree, caller), query with { Limit = query.Limit - found.Count });
+            found.AddRange(answer.Chroots ?? []);
+            report = (report with { Total = report.Total + (answer.Total ?? 0) }).WarnIf(
+                answer.Failure is not null, $"the chroots of tree {tree} were not searched: {answer.Failure?.Message}");
+        }
+
+        return report with { Chroots = [.. found] };
+    }
 
     private async Task<InspectionReport> ListLocksAsync(Call call, InspectionQuery query)
     {

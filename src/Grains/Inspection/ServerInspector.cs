@@ -1,9 +1,11 @@
 using System.Text;
+using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Core;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Replicas;
@@ -14,7 +16,8 @@ using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 namespace GrainKeeper.Grains.Inspection;
 
 /// <summary>Answers the queries of <see cref="EnsembleInspector"/> with what this server knows. Thread-safe.</summary>
-internal sealed class ServerInspector(TreeHosts trees, GrainKeeperServerOptions options, ILoggerFactory loggers)
+internal sealed class ServerInspector(
+    TreeHosts trees, GrainKeeperServerOptions options, EnsembleDirectory ensemble, ILoggerFactory loggers)
 {
     /// <summary>Each query in progress can delay a write by one step.</summary>
     private const int MaxQueries = 4;
@@ -35,6 +38,11 @@ internal sealed class ServerInspector(TreeHosts trees, GrainKeeperServerOptions 
     /// <returns>Null if this server cannot read the tree now.</returns>
     public Task<InspectionReport?> AnswerAsync(string tree, Credentials caller, InspectionQuery query)
     {
+        if (query.Topic == InspectionTopic.Settings)
+        {
+            return Task.FromResult(CheckSettings());
+        }
+
         if (options.IsWitness || trees.Find(tree)?.Replica is not { Storage: not null } replica)
         {
             return Task.FromResult<InspectionReport?>(null);
@@ -56,7 +64,7 @@ internal sealed class ServerInspector(TreeHosts trees, GrainKeeperServerOptions 
             // Short queries do not wait for those that read the whole tree or the disk.
             var lane = query.Topic switch
             {
-                InspectionTopic.Locks or InspectionTopic.Usage => 0,
+                InspectionTopic.Locks or InspectionTopic.Usage or InspectionTopic.Protection => 0,
                 InspectionTopic.Authors => 1,
                 InspectionTopic.Traffic => 2,
                 _ => 3,
@@ -109,6 +117,18 @@ internal sealed class ServerInspector(TreeHosts trees, GrainKeeperServerOptions 
         return scan;
     }
 
+    private static async Task<InspectionReport?> FindChrootsAsync(
+        ReplicaHost replica, Credentials caller, InspectionQuery query)
+    {
+        var top = Encoding.UTF8.GetBytes(query.Path);
+        var scan = await ScanAsync(replica, caller, tree => tree.ScanChroots(top, query.Filter, query.Limit));
+        return scan is null ? null : new()
+        {
+            Chroots = [.. scan.Result.Select(chroot => new RecordLocation(replica.Tree, chroot))],
+            Total = scan.Result.Count + scan.Omitted,
+        };
+    }
+
     private static bool Matches(SessionDetails session, string? filter)
     {
         if (string.IsNullOrEmpty(filter))
@@ -123,6 +143,21 @@ internal sealed class ServerInspector(TreeHosts trees, GrainKeeperServerOptions 
             || $"0x{session.Id:x}".StartsWith(filter, StringComparison.OrdinalIgnoreCase);
     }
 
+    private InspectionReport? CheckSettings()
+    {
+        var pair = trees.GetLatestSample(TreeName.Root)?.Status.Standby?.Record;
+        return options.Checklist?.OfSettings(ensemble.List.Servers, pair) is { } findings
+            ? new() { Findings = [.. findings], Trees = trees.Names }
+            : null;
+    }
+
+    private async Task<InspectionReport?> CheckNodesAsync(ReplicaHost replica, Credentials caller) =>
+        options.Checklist is { } checklist
+        && await ScanAsync(replica, caller, tree => tree.ScanProtection(options.Replica.SuperCertificate)) is { } scan
+            ? new InspectionReport { Findings = [.. checklist.OfNodes(replica.Tree, scan)] }
+                .WarnIf(replica.Leader is null, $"tree {replica.Tree} has no leader, so its nodes may be outdated")
+            : null;
+
     private async Task<InspectionReport?> ReadAsync(ReplicaHost replica, Credentials caller, InspectionQuery query)
     {
         switch (query.Topic)
@@ -130,6 +165,10 @@ internal sealed class ServerInspector(TreeHosts trees, GrainKeeperServerOptions 
             case InspectionTopic.Locks or InspectionTopic.Usage:
                 return (await ReadNodesAsync(replica, caller, query))?.WarnIf(
                     replica.Leader is null, $"server {options.Self} has no leader, so its answer may be outdated");
+            case InspectionTopic.Protection:
+                return await CheckNodesAsync(replica, caller);
+            case InspectionTopic.Chroots:
+                return await FindChrootsAsync(replica, caller, query);
             case InspectionTopic.Traffic:
                 return await ScanAsync(replica, caller, tree => tree.ScanTraffic(Now)) is { } traffic
                     ? new() { Traffic = traffic.GetResult(query.Order, query.Limit) }

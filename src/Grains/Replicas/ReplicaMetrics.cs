@@ -1,8 +1,8 @@
-using System.Text;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reports;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Limits;
@@ -27,7 +27,11 @@ internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, Da
     // so under load thousands of younger records exist, which need not be decoded.
     private const int ScopeDuration = 20_000;
 
-    private static readonly byte[] EnlistedParent = Encoding.UTF8.GetBytes(EnlistedTransactionRecord.Parent);
+    // The cost of a quota or chroot, in addition to that of its bytes or records.
+    private const int CostOfItem = 10;
+
+    private readonly RollingMaximum<byte[]> _quotaShare = new(costOfStep: 20_000);
+    private readonly RollingMaximum<int> _negatedEnlisted = new(MaxEnlisted);
     private readonly Queue<(long Token, long Ticks)> _unpersisted = new();
     private Zxid _committed;
     private bool _began;
@@ -131,6 +135,7 @@ internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, Da
         {
             DataCapacity = Math.Min(core.DataCapacity.PersistentData, core.DataCapacity.Log),
             OldestEnlisted = OldestEnlisted(core),
+            QuotaShare = HighestShare(core.Queries.Tree.Quotas),
         };
         capacity.SetBytes(bytes);
         if (storage is not null)
@@ -163,13 +168,29 @@ internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, Da
     private static long? OldestInDoubt(ReplicaCore core) => core.UnfinishedTransactionCount == 0 ? null : core.Report(ReplicaReportParts.UnfinishedTransactions, MaxUnfinishedRoles).UnfinishedTransactions
         .Where(c => c is { Decision: null, Since: > 0 }).Select(c => (long?)c.Since).Min();
 
-    private static long? OldestEnlisted(ReplicaCore core)
+    private static long? OldestEnlisted(ReplicaCore core, int parent)
     {
         return Find(ScopeDuration, MaxEnlisted) ?? Find(UsualDuration, MaxRecentEnlisted);
 
         long? Find(int age, int limit) => core.Queries.FindOldestChild(
-            EnlistedParent, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - age, limit, data => EnlistedTransactionRecord.Decode(data)?.Unfinished.Any() != false);
+            core.Queries.Tree.Store.PathOf(parent),
+            DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - age,
+            limit,
+            data => EnlistedTransactionRecord.Decode(data)?.Unfinished.Any() != false);
     }
+
+    private long? OldestEnlisted(ReplicaCore core)
+    {
+        var store = core.Queries.Tree.Store;
+        return -(long?)_negatedEnlisted.Step(
+            () => [.. store.RecordParents],
+            parent => store.RecordParents.Contains(parent)
+                ? (-OldestEnlisted(core, parent), CostOfItem + store.NumChildrenOf(parent))
+                : (null, CostOfItem));
+    }
+
+    private double? HighestShare(QuotaTracker quotas) => _quotaShare.Step(
+        quotas.ListTops, top => (quotas.UsedShareOf(top, out var parsed), CostOfItem + top.Length + parsed));
 
     // The storage's counters restart with each load, but the metrics of the process must not.
     private void CountFlushes(ReadOnlySpan<long> latencies, TimeSpan total)

@@ -298,8 +298,11 @@ public sealed record TreeSample(ReplicaStatus Status, ReplicaReport Report, Stor
     /// <summary>The number of bytes by which the tree's data may still grow while this server leads it, before the servers run out of memory; negative if new data is already rejected.</summary>
     public long DataCapacity { get; init; } = long.MaxValue;
 
-    /// <summary>The start of the oldest transaction over a program's own database connections that has not finished, in milliseconds since the Unix epoch; null without one. Programs with a chroot are not included.</summary>
+    /// <summary>The start of the oldest unfinished transaction of a program, in Unix ms; null without one.</summary>
     internal long? OldestEnlisted { get; init; }
+
+    /// <summary>The highest used share of a limit among all quotas; null without quotas.</summary>
+    internal double? QuotaShare { get; init; }
 }
 
 /// <summary>Runs a single request in a temporary session, on behalf of a user who has no session.</summary>

@@ -64,6 +64,18 @@ internal enum InspectionTopic
 
     /// <summary>Between servers only: disconnects the client of a session that the leader has revoked.</summary>
     Disconnect,
+
+    /// <summary>Since 0.7.0: the checklist for production, for the settings of all servers.</summary>
+    Settings,
+
+    /// <summary>Since 0.7.0: the same for the nodes of a tree.</summary>
+    Protection,
+
+    /// <summary>Since 0.7.0: the chroots with records of transactions. The filter names one record.</summary>
+    Chroots,
+
+    /// <summary>Since 0.7.0: the same in all trees.</summary>
+    AllChroots,
 }
 
 /// <summary>The answer to a query, and the JSON output of the commands. Its topic decides what is set.</summary>
@@ -82,6 +94,13 @@ internal sealed record InspectionReport
 
     /// <summary>A client for each change of the query; null where it is unknown.</summary>
     public SessionClient?[]? Authors { get; init; }
+
+    public ProductionFinding[]? Findings { get; init; }
+
+    /// <summary>With the findings about settings: the trees that any server has.</summary>
+    public string[]? Trees { get; init; }
+
+    public RecordLocation[]? Chroots { get; init; }
 
     /// <summary>The number of locks or sessions before the limit was applied.</summary>
     public int? Total { get; init; }
@@ -102,6 +121,24 @@ internal sealed record InspectionReport
     public InspectionReport WarnIf(bool condition, string warning) =>
         condition ? this with { Warnings = [.. Warnings ?? [], warning] } : this;
 }
+
+/// <summary>An item of the checklist for production that is not met.</summary>
+/// <param name="Item">Its name.</param>
+/// <param name="Risk">What can happen.</param>
+/// <param name="Remedy">What the operator should do.</param>
+/// <param name="Where">The servers, or the tree and its nodes; null for a file.</param>
+internal sealed record ProductionFinding(string Item, string Risk, string Remedy, string? Where = null)
+{
+    /// <summary>Returns the last line of a check.</summary>
+    public static string Summarize(int count) => count == 0
+        ? "The checklist for production has no findings."
+        : $"Not ready for production: {count} {(count == 1 ? "finding" : "findings")}. See docs/use/production.md.";
+
+    public override string ToString() => $"warning: {Item}{(Where is null ? null : $" ({Where})")}: {Risk}. {Remedy}.";
+}
+
+/// <summary>A tree and a chroot, which may be empty, with records of programs' transactions.</summary>
+internal sealed record RecordLocation(string Tree, string Chroot);
 
 /// <summary>A refusal, with its remedy.</summary>
 internal sealed record InspectionFailure(ErrorCode Code, string Message);

@@ -101,6 +101,7 @@ public static class GrainKeeperServer
         HasPrivateSecret = configuration.Secret.Length >= EnsembleSecret.MinBytes
             && configuration.Secret.Span.SequenceEqual(configuration.Replica.Secret.Span)
             && !configuration.Secret.Span.SequenceEqual(EnsembleSecret.Derive(configuration.ClusterId)),
+        Checklist = new ProductionChecklist(configuration),
         SecurityWarning = TlsKeys.FindPlaintextWarning(configuration)?.ToString(),
 
         // A standalone server publishes no member list, like ZooKeeper's standalone server.

@@ -93,7 +93,10 @@ internal sealed class ServerMeter(
             s => AgeOf(s.OldestInDoubt));
         Gauge("participants.failing", null, "Participants that fail to carry out the decision of a transaction",
             s => transactions?.HostOf(s.Status.Tree)?.FailingParticipants ?? 0);
-        Gauge("enlisted.age", "s", "The age of the oldest unfinished transaction over a program's own database connections; 0 without such transactions. Programs with a chroot report it themselves", s => AgeOf(s.OldestEnlisted));
+        Gauge("enlisted.age", "s", "The age of the oldest unfinished transaction of a program in any chroot, or 0",
+            s => AgeOf(s.OldestEnlisted));
+        Gauge("quota.used", null, "The highest used share of a soft or hard limit among the tree's quotas; 1 is full",
+            s => s.QuotaShare ?? 0);
         meter.CreateObservableGauge(
             "grainkeeper.tree.damaged", () => trees.Trees.Select(t => new Measurement<long>(trees.GetDamage(t) is null ? 0 : 1, Tag("tree", t))), description: "1 when this server's replica of the tree is damaged");
         meter.CreateObservableGauge(

@@ -5,6 +5,7 @@ using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.Tree;
+using GrainKeeper.Silo.Configuration;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
@@ -18,10 +19,25 @@ public sealed partial class SharingTests : IAsyncLifetime
     private static readonly string Page = File.ReadAllText(Path.Combine(Repository.Root, "docs/use/sharing.md"));
     private TestSilo _silo = null!;
 
-    public async Task InitializeAsync() => _silo = await TestSilo.StartNewAsync(
-        change: c => c with { Servers = [c.Servers[0]], Replica = c.Replica with { EnforceQuota = true } });
+    private TemporaryDirectory Certificates { get; } = new();
 
-    public async Task DisposeAsync() => await _silo.DisposeAsync();
+    public async Task InitializeAsync()
+    {
+        await Gk.RunAsync(["certs", "init", "--dir", Certificates.Path, "--servers", "a", "--clients", "admin"]);
+        _silo = await TestSilo.StartNewAsync(
+            tls: new(FileOf("a"), null, FileOf("ca"), null, ClientCertificateRule.Need),
+            change: c => c with
+            {
+                Servers = [c.Servers[0]],
+                Replica = c.Replica with { EnforceQuota = true, SuperCertificate = "CN=admin" },
+            });
+    }
+
+    public async Task DisposeAsync()
+    {
+        await _silo.DisposeAsync();
+        Certificates.Dispose();
+    }
 
     [Theory]
     [InlineData("shop", "billing", "inherit")]
@@ -68,7 +84,8 @@ public sealed partial class SharingTests : IAsyncLifetime
         string[] reports = ["locks", "du", "top --by load", "history / -r", "tx list", $"tx show {aborted.Id}"];
         foreach (var report in reports)
         {
-            var shown = await Gk.RunAsync(_silo.Address(["--auth", LoginOf(other), .. report.Split(' ')]));
+            var shown = await Gk.RunAsync(
+                _silo.Address(["--tls-trust", FileOf("ca"), "--tls-cert", FileOf(other), .. report.Split(' ')]));
             Assert.True(shown.Code == 0, shown.Error);
             Assert.DoesNotContain("private", shown.Output + shown.Error, StringComparison.Ordinal);
         }
@@ -82,15 +99,15 @@ public sealed partial class SharingTests : IAsyncLifetime
         await host.StopAsync();
     }
 
-    private static string LoginOf(string team) => $"digest:{team}:of-{team}";
-
     [GeneratedRegex("""(?<quote>["'])(?<word>.*?)\k<quote>|(?<word>\S+)""")]
     private static partial Regex Words();
+
+    private string FileOf(string name) => Certificates.Below(name + ".pem");
 
     private async Task AssertExcludedAsync(string other, string team, List<string> nodes)
     {
         await using var client = await GrainKeeperClient.ConnectAsync(
-            _silo.ClientOptions with { Credentials = [ClientCredentials.Parse(LoginOf(other))] });
+            _silo.ClientOptions with { Tls = new() { TrustFile = FileOf("ca"), CertificateFile = FileOf(other) } });
         var own = nodes.Prepend(string.Empty).Select(n => $"/{team}{n}").ToList();
         string[] quotas = [$"/zookeeper/quota/{team}/zookeeper_limits", $"/zookeeper/quota/{other}/zookeeper_limits"];
         foreach (var node in own)
@@ -123,15 +140,14 @@ public sealed partial class SharingTests : IAsyncLifetime
         }
     }
 
-    private string PageOf(string team) => new StringBuilder(Page).Replace("shop", team).Replace("SECRET", "of-" + team)
-        .Replace("PASSWORD", "password").Replace("a.example:3888", $"localhost:{_silo.GatewayPort}").ToString();
+    private string PageOf(string team) => new StringBuilder(Page).Replace("shop", team)
+        .Replace("first", TestSilo.Cluster).Replace("certs/", Certificates.Path + "/")
+        .Replace("a.example:3888", $"localhost:{_silo.GatewayPort}").ToString();
 
     private async Task FollowCommandsAsync(string team)
     {
-        var digest = (await Gk.RunAsync(["digest", team], $"of-{team}\n")).Output.Trim();
-        var variables = new Dictionary<string, string> { ["GK_SERVER"] = $"localhost:{_silo.GatewayPort}" };
-        var lines = PageOf(team).Replace($"$(gk digest {team})", digest, StringComparison.Ordinal).Split('\n');
-        foreach (var line in lines.Where(l => l.StartsWith("    ", StringComparison.Ordinal)))
+        var variables = new Dictionary<string, string>();
+        foreach (var line in PageOf(team).Split('\n').Where(l => l.StartsWith("    ", StringComparison.Ordinal)))
         {
             string[] words = [.. Words().Matches(line).Select(m => m.Groups["word"].Value)];
             if (words is ["export", .. var assignments])
@@ -140,11 +156,11 @@ public sealed partial class SharingTests : IAsyncLifetime
             }
             else if (words is ["gk", .. var rest])
             {
-                var (server, auth) = (variables["GK_SERVER"], variables["GK_AUTH"]);
-                rest = rest[0] == "create" && variables.TryGetValue("GK_DEFAULT_ACL", out var acl)
-                    ? [.. rest, "--default-acl", acl]
-                    : rest;
-                var result = await Gk.RunAsync(["-S", server, "--cluster", TestSilo.Cluster, "--auth", auth, .. rest]);
+                // Each variable has an option of the same name.
+                var options = variables.Where(v => v.Key != "GK_DEFAULT_ACL" || rest[0] == "create")
+                    .Select(v => $"--{v.Key[3..].ToLowerInvariant().Replace('_', '-')}={v.Value}");
+                var result = await Gk.RunAsync(
+                    [.. rest, .. rest[0] == "certs" ? ["--dir", Certificates.Path] : options]);
                 Assert.True(result is (0, _, ""), $"{line}: {result}");
             }
         }
@@ -156,7 +172,6 @@ public sealed partial class SharingTests : IAsyncLifetime
         var settings = new ConfigurationBuilder().AddJsonStream(new MemoryStream(Encoding.UTF8.GetBytes(json))).Build();
         var builder = Host.CreateEmptyApplicationBuilder(null);
         builder.Configuration.AddConfiguration(settings);
-        builder.Configuration["GrainKeeper:ClusterId"] = TestSilo.Cluster;
         builder.AddGrainKeeperClient();
         builder.AddGrainKeeperJsonConfiguration("/settings");
         builder.Services.AddScheduledService<Idle>("report", "* * * * * *");

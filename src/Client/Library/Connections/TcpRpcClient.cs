@@ -106,6 +106,8 @@ internal sealed class TcpRpcClient : IServerRpcClient
                 ErrorCode.Ok => read(ref answer),
                 ErrorCode.Unimplemented when type is OpCode.Inspect or OpCode.EndSession =>
                     throw new ServerConnectionException(NoInspection),
+                ErrorCode.MarshallingError when type is OpCode.Inspect =>
+                    throw new ServerConnectionException("its version does not know this query: upgrade the server"),
                 ErrorCode.NoAuth when type is >= OpCode.ListTransactions and <= OpCode.ListDatabases =>
                     throw new UnauthorizedAccessException(ServerConnectionException.OneLine(answer.Text())),
                 _ => throw new ServerConnectionException(ServerConnectionException.OneLine(answer.Text())),

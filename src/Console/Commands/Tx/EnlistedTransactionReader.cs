@@ -5,6 +5,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Console.History;
 using GrainKeeper.Console.Transfer;
+using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.TwoPhase;
@@ -27,15 +28,57 @@ internal static class EnlistedTransactionReader
 
     /// <summary>Lists the transactions. Finished transactions remain recorded for some time, and under load they outnumber the unfinished ones.</summary>
     /// <returns>The transactions, and whether there are more than the limit.</returns>
-    internal static async Task<(IReadOnlyList<TransactionInfo> Transactions, bool IsCut)> ListAsync(GrainKeeperClient client, int limit, bool includesFinished, CancellationToken token)
+    internal static async Task<(IReadOnlyList<TransactionInfo> Transactions, bool IsCut)> ListAsync(
+        GrainKeeperClient client, int limit, bool includesFinished, CancellationToken token, RecordLocation? at = null)
     {
         var found = await new EnlistedTransactionStore(client).ListAsync(cancellationToken: token).Where(t => includesFinished || !t.IsFinished).Take(limit + 1).ToListAsync(token);
-        return (TransactionInfo.Of(found.Take(limit).SelectMany(PartiesOf)), found.Count > limit);
+        return (TransactionInfo.Of(found.Take(limit).SelectMany(t => PartiesOf(t, at))), found.Count > limit);
+    }
+
+    /// <summary>Lists the transactions of the command's own chroot and of the <see cref="RecordLocations"/>.</summary>
+    /// <returns>The transactions, whether there are more than the limit, and whether no read has failed.</returns>
+    internal static async Task<(List<TransactionInfo> Transactions, bool IsCut, bool IsRead)> ListAllAsync(
+        CommandContext context, ParseResult parsed, int limit, bool includesFinished, CancellationToken token)
+    {
+        var (all, isCut, isConnected) = (new List<TransactionInfo>(), false, false);
+        var isRead = await ReadAsync(null);
+        var others = isConnected ? await RecordLocations.FindOthersAsync(context, parsed, token) : [];
+        foreach (var tree in others.GroupBy(location => location.Tree))
+        {
+            // After a failure, each further chroot of the tree would probably wait as long.
+            foreach (var location in tree.TakeWhile(_ => !isCut))
+            {
+                if (!await ReadAsync(location))
+                {
+                    isRead = false;
+                    break;
+                }
+            }
+        }
+
+        return (all, isCut, isRead);
+
+        Task<bool> ReadAsync(RecordLocation? at) => TryAsync(
+            context,
+            parsed,
+            async (client, limited) =>
+            {
+                (var found, isCut) = await ListAsync(client, limit - all.Count, includesFinished, limited, at);
+                all.AddRange(found);
+                isConnected = true;
+            },
+            token,
+            at);
     }
 
     /// <summary>Runs a query with a session. Writes a message if it fails: the rest of the result does not depend on it.</summary>
     /// <returns>True on success. Also true if the servers require credentials and the caller has none, because such a caller may not need this query.</returns>
-    internal static async Task<bool> TryAsync(CommandContext context, ParseResult parsed, Func<GrainKeeperClient, CancellationToken, Task> query, CancellationToken token)
+    internal static async Task<bool> TryAsync(
+        CommandContext context,
+        ParseResult parsed,
+        Func<GrainKeeperClient, CancellationToken, Task> query,
+        CancellationToken token,
+        RecordLocation? at = null)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(token);
         limit.CancelAfter(_timeout);
@@ -51,7 +94,8 @@ internal static class EnlistedTransactionReader
                     return ExitCode.Ok;
                 },
                 limit.Token,
-                context.Shell is null ? LimitConnectTimeout : null);
+                at is not null ? options => at.ApplyTo(LimitConnectTimeout(options))
+                : context.Shell is null ? LimitConnectTimeout : null);
             return true;
         }
         catch (GrainKeeperException e)
@@ -63,7 +107,9 @@ internal static class EnlistedTransactionReader
             reason = $"no answer within {_timeout.TotalSeconds:0} s";
         }
 
-        await context.Terminal.Error.WriteLineAsync($"gk: transactions over programs' own database connections cannot be read from tree '{context.Tree(parsed)}': {reason}");
+        await context.Terminal.Error.WriteLineAsync(
+            "gk: transactions over programs' own database connections cannot be read from "
+            + $"{(at ?? new(context.Tree(parsed), string.Empty)).Describe()}: {reason}");
         return isRefused;
     }
 
@@ -119,7 +165,7 @@ internal static class EnlistedTransactionReader
     private static GrainKeeperClientOptions LimitConnectTimeout(GrainKeeperClientOptions options) =>
         options.ConnectTimeout > _connectTimeout ? options with { ConnectTimeout = _connectTimeout, AttemptTimeout = _connectTimeout } : options;
 
-    private static IEnumerable<TransactionSummary> PartiesOf(EnlistedTransaction transaction)
+    private static IEnumerable<TransactionSummary> PartiesOf(EnlistedTransaction transaction, RecordLocation? at)
     {
         var (since, decision) = (transaction.Since.ToUnixTimeMilliseconds(), transaction.State switch
         {
@@ -135,7 +181,10 @@ internal static class EnlistedTransactionReader
             yield break;
         }
 
-        yield return Party("coordinator " + NameOf(transaction.Record), transaction.State.ToString(), transaction.State != EnlistedTransactionState.Open);
+        yield return Party(
+            $"coordinator {NameOf(transaction.Record)}{(at is null ? null : $", in {at.Describe()}")}",
+            transaction.State.ToString(),
+            transaction.State != EnlistedTransactionState.Open);
         foreach (var database in transaction.Record.Databases)
         {
             var name = Plain(database.Name);

@@ -28,8 +28,8 @@ internal static class TxListCommand
             var (enlisted, isEnlistedCut, isRead) = (default(IReadOnlyList<TransactionInfo>), false, true);
             if (!list!.IsStandby && list.Leaderless.All(t => t.Tree != context.Tree(parsed)))
             {
-                isRead = await EnlistedTransactionReader.TryAsync(
-                    context, parsed, async (session, limited) => (enlisted, isEnlistedCut) = await EnlistedTransactionReader.ListAsync(session, parsed.GetValue(limit), parsed.GetValue(all), limited), token);
+                (enlisted, isEnlistedCut, isRead) = await EnlistedTransactionReader.ListAllAsync(
+                    context, parsed, parsed.GetValue(limit), parsed.GetValue(all), token);
             }
 
             var shown = list!.Transactions.Concat(enlisted ?? [])

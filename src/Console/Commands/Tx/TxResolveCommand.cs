@@ -44,7 +44,8 @@ internal static class TxResolveCommand
                     parsed,
                     session => ResolveRecordAsync(
                         context, new(session), resolveArguments with { Id = record.ToString() }, json, token),
-                    token);
+                    token,
+                    await RecordLocations.SelectAsync(context, parsed, record, token));
         }
 
         if (!TransactionId.TryParse(resolveArguments.Id, out var id))

@@ -73,7 +73,8 @@ internal static class TxShowCommand
                     history = await EnlistedTransactionReader.FindAsync(context.Terminal, client, record.ToString(), null, isInHistory: true, token);
                     return ExitCode.Ok;
                 },
-                token);
+                token,
+                await RecordLocations.SelectAsync(context, parsed, record, token));
             if (history?.Record?.Transaction is not { } transaction || !TransactionId.TryParse(transaction, out _))
             {
                 return (new TransactionTimeline(record.ToString(), history?.Lines ?? [], new Dictionary<int, string>()), true, history?.Outcome, history);

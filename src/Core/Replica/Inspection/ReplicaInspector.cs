@@ -54,6 +54,13 @@ public sealed class ReplicaInspector
     /// <summary>The same. Exact paths are neither cut nor made printable.</summary>
     internal SessionScan ScanSessions(long[]? sessions, int maxPaths, bool exactPaths) =>
         new(_state, _caller, _connections, sessions, maxPaths) { HasExactPaths = exactPaths };
+
+    /// <summary>Whether the caller may change the ACL of <c>/</c>.</summary>
+    internal bool OwnsRoot() => new Visibility(_caller).Allows(_state.Tree.Root.Acl, Permissions.Admin);
+
+    internal ProtectionScan ScanProtection(string? administrator) => new(_state, _caller, administrator);
+
+    internal ChrootScan ScanChroots(byte[] top, string? record, int limit) => new(_state, _caller, top, record, limit);
 }
 
 /// <summary>Describes sessions. Only the server of a session's client knows its connection and watches.</summary>

@@ -1,5 +1,6 @@
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Replica.Leader;
 
@@ -9,8 +10,6 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// </summary>
 internal static class ProgramTransactions
 {
-    private static ReadOnlySpan<byte> Records => "/grainkeeper/transactions"u8;
-
     /// <summary>
     /// Whether a session has an open transaction from before a promotion, detachment or restore. It may have expired in
     /// the lost history, and a recovery worker may then have rolled back some databases. So it must not be resumed.
@@ -26,7 +25,7 @@ internal static class ProgramTransactions
         foreach (var node in state.Tree.EphemeralsOf(session))
         {
             if (node.Name.SequenceEqual("owner"u8) && node.Stat.Czxid <= last
-                && !node.Parent.IsRoot && node.Parent.Parent.Path.EndsWith(Records))
+                && !node.Parent.IsRoot && node.Parent.Parent.Path.EndsWith(NodeStore.RecordsPath))
             {
                 return true;
             }

@@ -30,6 +30,9 @@ public sealed class ReplicaQueries
         _skipAcl = skipAcl;
     }
 
+    /// <summary>The tree, for the server's own measurements.</summary>
+    internal DataTree Tree => _state.Tree;
+
     /// <summary>Returns the queries that run in steps; null while the tree is still fuzzy after a restore.</summary>
     public ReplicaInspector? Inspect(Credentials who) =>
         _state.Tree.IsExact ? new(_state, _connections, _skipAcl ? Credentials.Server : who) : null;

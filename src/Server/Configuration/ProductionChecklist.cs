@@ -1,0 +1,224 @@
+using GrainKeeper.Contracts.Inspection;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Inspection;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Grains.Inspection;
+using GrainKeeper.Silo.Hosting;
+
+namespace GrainKeeper.Silo.Configuration;
+
+/// <summary>
+/// The one list of what production needs. <c>grainkeeper check</c> and <c>gk check</c> evaluate it, and the tables of
+/// docs/use/production.md are generated from it. A client or admin port on a loopback address counts as closed.
+/// </summary>
+internal sealed class ProductionChecklist(ServerConfiguration configuration) : IProductionChecklist
+{
+    private static readonly Item<Facts, bool> EmptyRegion = new(
+        "standby",
+        "a region of this pair that returns with empty disks serves clients, so a lock can have two holders",
+        "Set `explicitFounding=true` or `standby.required=true` on all servers of both ensembles",
+        f => f is { Pair.IsDetached: false } or { Server.StandbyLease: > 0 }
+            && f.Server.Replica is { Zab.ExplicitFounding: false, RequiresPair: false });
+
+    private static readonly Item<Facts, bool>[] Settings =
+    [
+        new(
+            "founding",
+            "servers that have lost their disks begin with an empty tree or an old copy, which loses data",
+            "Set `explicitFounding=true`, and found a new ensemble with `gk init`",
+            f => !f.Server.Replica.Zab.ExplicitFounding),
+        new(
+            "voters",
+            "the failure of one server or host stops the ensemble",
+            "Use at least three voting servers on different hosts, with weights that make none indispensable",
+            f => HasIndispensableHost(f.Server)),
+        new(
+            "secret",
+            "the ensemble's secret can be guessed, so a stranger can impersonate a server or take over a session",
+            "Set `secretFile` to a file with the output of `openssl rand -hex 32`, the same on all servers",
+            f => f.Server.Secret.Span.SequenceEqual(EnsembleSecret.Derive(f.Server.ClusterId))),
+        new(
+            "server-tls",
+            "without TLS, a host on the path can read and change the traffic between the servers",
+            "Set `sslQuorum=true`, `ssl.quorum.keyStore.location` and `ssl.quorum.trustStore.location`",
+            f => f.Server is { PeerTls: null, Servers.Count: > 1 }),
+        new(
+            "client-tls",
+            "`clientPort` carries data and passwords without TLS",
+            "Use `secureClientPort`, and remove the plain port, also from the server lines",
+            f => f.HasPlainPort),
+        new(
+            "gateway-tls",
+            "the gateway port accepts clients without TLS and without a certificate",
+            "Set `secureClientPort` and `gateway.portUnification=false`",
+            f => !f.Server.Clients.GatewayRequiresTls),
+        new(
+            "certificates",
+            "a certificate or revocation list expires soon or is unusable, so new connections will fail",
+            "Replace the file that `grainkeeper check` names",
+            f => CertificateExpiry.FindWarnings(f.Server).Any()),
+        new(
+            "admitted-clients",
+            "every client that reaches a port is served; `digest` and `ip` authenticate anyone",
+            "Set `enforce.auth.enabled=true`, and `enforce.auth.schemes` to `x509` or `sasl`",
+            f => !f.RequiresProof && (f.HasPlainPort || f.Server.Clients
+                is not { GatewayRequiresTls: true, Tls.ClientCertificate: ClientCertificateRule.Need })),
+        new(
+            "orleans-clients",
+            "Orleans clients can call the servers' grains, and no ACL protects your own ones",
+            "Set `gateway.orleansClients=false`",
+            f => f.Server.Clients.AcceptsOrleansClients),
+        new(
+            "administrator",
+            "no administrator can repair an ACL, end a session or change the servers",
+            "Set `X509AuthenticationProvider.superUser` and request client certificates, or set "
+                + "`DigestAuthenticationProvider.superDigest`",
+            f => !f.HasAdministrator),
+        new(
+            "admin-reads",
+            "the admin port shows open nodes, sessions and transactions to strangers on other machines",
+            "Set `admin.remoteReads=false`, or remove `admin.serverAddress`",
+            f => f is { HasRemoteAdminPort: true, RequiresProof: false, Server.Admin.RemoteReads: true }
+                && f.Server.Admin.Tls is not { IsForced: true, TrustFile: not null }),
+        new(
+            "admin-tls",
+            "the administrator's token or password can reach the admin port only without TLS",
+            "Set `admin.forceHttps=true` or `admin.portUnification=true`, or remove `admin.serverAddress`",
+            f => f is { HasRemoteAdminPort: true, Server.Admin.Tls: null }
+                && f.Server is { Admin.Token.IsEmpty: false } or { Replica.SuperDigest: not null }),
+        new(
+            "acl-check",
+            "ACLs are disabled, so every client can read and change every node",
+            "Remove `skipACL=yes`",
+            f => f.Server.Replica.SkipAcl),
+        new(
+            "secret-check",
+            "the silo port accepts Orleans' internal messages from strangers",
+            "Set `siloPort.requireSecret=true`",
+            f => f.Server is { RequiresSecret: false, PeerTls: null }),
+        new(
+            "host-check",
+            "any certificate of the authority passes as that of a server",
+            "Remove `ssl.quorum.hostnameVerification=false`",
+            f => f.Server.PeerTls is { VerifyHostNames: false }),
+        new(
+            "replica-check",
+            "replicas can differ without an alarm",
+            "Remove `digest.enabled=false`",
+            f => !f.Server.Replica.Zab.Digest),
+        new(
+            "file-check",
+            "damaged files stay unnoticed until a restart needs them",
+            "Remove `verify.bytesPerSecond=0`",
+            f => f.Server.VerifyBytesPerSecond == 0),
+        new(
+            "quota-check",
+            "hard quotas are not enforced, so one program can fill the servers",
+            "Set `enforceQuota=true`",
+            f => !f.Server.Replica.EnforceQuota),
+        EmptyRegion,
+        new(
+            "standby-tls",
+            "the ensembles of this pair exchange all data without TLS",
+            "End the pair, and run `gk standby follow` with `--tls`",
+            f => f.Pair is { IsDetached: false } and not { Own.UsesTls: true, Remote.UsesTls: true }),
+        new(
+            "standby-lease",
+            "this pair was formed without `standby.lease`, so an isolated region continues to serve",
+            "End the pair and form it again, or remove the key",
+            f => f is { Server.StandbyLease: > 0, Pair: { IsDetached: false, Lease: 0 } }),
+    ];
+
+    private static readonly Item<ProtectionScan, FoundNodes>[] Nodes =
+    [
+        new(
+            "open-nodes",
+            "every client can change these nodes or their children",
+            "Run `gk setAcl / world:anyone:r`, and `gk setAcl PATH ACL --recursive` for each team. Give programs a "
+                + "`DefaultAcl`",
+            scan => scan.Open),
+        new(
+            "open-system-nodes",
+            "every client can change the nodes that hold the quotas, or the lists of servers and trees",
+            "Run `gk setAcl /zookeeper world:anyone:r --recursive`",
+            scan => scan.OpenSystem),
+        new(
+            "exposed-nodes",
+            "every client that knows the path can read these nodes, although their parent is protected",
+            "Run `gk setAcl PATH ACL --recursive`",
+            scan => scan.Exposed),
+        new(
+            "shared-certificate",
+            "the ACLs of different users admit the same certificate, so each can use the nodes of the others",
+            "Give each team its own certificate, and name it in `gk setAcl` instead of `auth:`",
+            scan => scan.WithSharedCertificate),
+        new(
+            "no-quota",
+            "these subtrees have no hard quota, so they can fill the servers",
+            "Run `gk setquota PATH --nodes-hard N --bytes-hard N`",
+            scan => scan.Unlimited),
+        new(
+            "full-quota",
+            "these subtrees use at least 90% of a quota; at a hard limit their writes fail",
+            "Delete nodes, or raise the limit with `gk setquota`",
+            scan => scan.NearlyFull),
+    ];
+
+    /// <summary>The name, risk and remedy of each item about settings, in Markdown.</summary>
+    public static IEnumerable<string[]> RowsOfSettings => Settings.Select(item => item.Row);
+
+    /// <summary>The same for nodes.</summary>
+    public static IEnumerable<string[]> RowsOfNodes => Nodes.Select(item => item.Row);
+
+    public bool HasAdministrator => new Facts(configuration, null).HasAdministrator;
+
+    public IEnumerable<ProductionFinding> OfSettings(IReadOnlyList<ServerEntry> servers, StandbyRecord? pair)
+    {
+        var facts = new Facts(configuration with { Servers = servers }, pair);
+        return Settings.Where(item => item.Find(facts)).Select(item => item.Finding);
+    }
+
+    public IEnumerable<ProductionFinding> OfNodes(string tree, ProtectionScan scan) =>
+        from item in Nodes
+        let found = item.Find(scan)
+        where found.Count > 0
+        select item.Finding with { Where = $"tree {tree}: {found}" };
+
+    public ProductionFinding? OfPair(StandbyRecord pair) =>
+        EmptyRegion.Find(new(configuration, pair)) ? EmptyRegion.Finding : null;
+
+    /// <summary>A wildcard or loopback address names no host: it can lead to a tunnel.</summary>
+    private static bool HasIndispensableHost(ServerConfiguration server)
+    {
+        var quorum = server.Quorum;
+        return server.Servers
+            .GroupBy(s => s.HasWildcardHost || ClientKeys.IsLoopback(s.Host) ? $"#{s.Id}" : s.Host.ToUpperInvariant())
+            .Select(host => quorum.Participants.Except(host.Select(s => s.Id)).ToList())
+            .Any(others => !quorum.IsQuorum(others) || !others.Exists(quorum.CanLead));
+    }
+
+    private sealed record Item<TInput, TResult>(string Name, string Risk, string Remedy, Func<TInput, TResult> Find)
+    {
+        public string[] Row => [Name, Risk, Remedy];
+
+        public ProductionFinding Finding => new(Name, Risk.Replace('`', '\''), Remedy.Replace('`', '\''));
+    }
+
+    private sealed record Facts(ServerConfiguration Server, StandbyRecord? Pair)
+    {
+        public bool HasPlainPort =>
+            Server.Clients.ClientPort is not null && !ClientKeys.IsLoopback(Server.Clients.ClientAddress);
+
+        public bool HasRemoteAdminPort =>
+            Server.Clients is { AdminPort: not null, AdminAddress: { } address } && !ClientKeys.IsLoopback(address);
+
+        /// <summary>Whether each client must prove an identity that it cannot choose itself.</summary>
+        public bool RequiresProof =>
+            Server.Replica.RequiredSchemes is { Count: > 0 } schemes && !schemes.Any(s => s is "digest" or "ip");
+
+        public bool HasAdministrator =>
+            Server.Replica is { SuperDigest: not null } or { Sasl: true, SuperUsers.Count: > 0 }
+            || (Server.Replica.SuperCertificate is not null
+                && Server.Clients.Tls is { ClientCertificate: not ClientCertificateRule.None });
+    }
+}
