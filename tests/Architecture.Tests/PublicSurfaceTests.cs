@@ -13,7 +13,7 @@ public sealed partial class PublicSurfaceTests
     [Fact]
     public void Core_Grains_and_Storage_get_no_new_public_types_outside_of_the_API_lists()
     {
-        var listed = Directory.GetFiles(Path.Combine(Repository.Root, "tests/PublicApi"), "*.txt")
+        var listed = Directory.GetFiles(Path.Combine(Repository.Root, "tests/PublicApi"), "GrainKeeper.*")
             .SelectMany(File.ReadLines).Select(line => line.Split(' ')[0]);
         var unlisted = new[] { "Core", "Grains", "Storage" }
             .SelectMany(name => Assembly.Load($"GrainKeeper.{name}").GetExportedTypes())

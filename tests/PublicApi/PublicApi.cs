@@ -16,7 +16,10 @@ internal static class PublicApi
     /// <summary>Marks a member that programs must implement or initialize.</summary>
     private const string Requires = " requires ";
 
-    /// <summary>Asserts that programs for the releases still compile. WRITE_API=1 then lists the new members.</summary>
+    /// <summary>
+    /// Asserts that programs for the releases still compile, and that the file <c>PACKAGE.unreleased</c> lists exactly
+    /// the new members. WRITE_API=1 updates that file, and WRITE_API=release moves its members to the released ones.
+    /// </summary>
     /// <param name="package">The name of the package and of its assembly.</param>
     /// <param name="dependencies">Types of other assemblies that the package's users need.</param>
     public static void AssertCompatible(string package, params Type[] dependencies)
@@ -26,10 +29,29 @@ internal static class PublicApi
         var now = Of([.. own, .. dependencies]);
         var breaks = Breaks(File.ReadAllLines(ListOf(package)), now);
         Assert.True(breaks.Count == 0, $"{package} breaks programs:\n{string.Join('\n', breaks)}");
-        if (Environment.GetEnvironmentVariable("WRITE_API") == "1")
+        var write = Environment.GetEnvironmentVariable("WRITE_API");
+        if (write == "release")
         {
             File.WriteAllLines(ListOf(package), now);
         }
+
+        var added = now.Except(File.ReadAllLines(ListOf(package))).ToList();
+        var file = Path.ChangeExtension(ListOf(package), "unreleased");
+        if (write is "1" or "release")
+        {
+            File.Delete(file);
+            if (added.Count > 0)
+            {
+                File.WriteAllLines(file, added);
+            }
+        }
+
+        var listed = File.Exists(file) ? File.ReadAllLines(file) : [];
+        var changes = added.Except(listed).Select(l => $"\n+ {l}").Concat(listed.Except(added).Select(l => $"\n- {l}"));
+        Assert.True(
+            !changes.Any(),
+            $"{Repository.Relative(file)} is outdated. Make new members internal, or run this test with WRITE_API=1:"
+                + string.Concat(changes));
     }
 
     /// <summary>Returns the path of the file with a package's released members.</summary>
