@@ -99,53 +99,19 @@ internal static class BallastFile
 /// <summary>A small file with one epoch and a checksum, one line of text, replaced atomically.</summary>
 internal static class EpochFile
 {
-    private const string Magic = "GKEPOCH1";
-
     /// <summary>Reads the file.</summary>
     /// <exception cref="StorageCorruptException">The file is missing or damaged.</exception>
-    public static Epoch Read(IFileSystem files, string directory, string name)
-    {
-        var path = Path.Combine(directory, name);
-        if (!files.FileExists(path))
-        {
-            throw new StorageCorruptException(path, 0, "the file is missing", StorageCorruptException.TakeFromLeader);
-        }
-
-        var text = AtomicFile.Read(files, path);
-        var parts = text.TrimEnd('\n').Split(' ');
-        if (parts.Length != 4
-            || parts[0] != Magic
-            || parts[1] != name
-            || !int.TryParse(parts[2], NumberStyles.None, CultureInfo.InvariantCulture, out var value)
-            || text != Format(name, new Epoch(value)))
-        {
-            throw new StorageCorruptException(
-                path, 0, "the content is not an epoch with a valid checksum", StorageCorruptException.TakeFromLeader);
-        }
-
-        return new Epoch(value);
-    }
+    public static Epoch Read(IFileSystem files, string directory, string name) =>
+        Parse(SmallFiles.Named(name).Read(files, directory)) ?? throw SmallFiles.Named(name).Corrupt(directory);
 
     /// <summary>Reads the file; null if it is missing or damaged.</summary>
-    public static Epoch? Find(IFileSystem files, string directory, string name)
-    {
-        try
-        {
-            return Read(files, directory, name);
-        }
-        catch (StorageCorruptException)
-        {
-            return null;
-        }
-    }
+    public static Epoch? Find(IFileSystem files, string directory, string name) =>
+        Parse(SmallFiles.Named(name).Find(files, directory));
 
     /// <summary>Replaces the file durably.</summary>
     public static void Write(IFileSystem files, string directory, string name, Epoch epoch) =>
-        AtomicFile.Replace(files, directory, name, Format(name, epoch));
+        SmallFiles.Named(name).Write(files, directory, epoch.ToString());
 
-    private static string Format(string name, Epoch epoch)
-    {
-        var line = $"{Magic} {name} {epoch}";
-        return string.Create(CultureInfo.InvariantCulture, $"{line} {Crc32C.Of(Encoding.ASCII.GetBytes(line)):x8}\n");
-    }
+    private static Epoch? Parse(string? digits) =>
+        int.TryParse(digits, NumberStyles.None, CultureInfo.InvariantCulture, out var value) ? new Epoch(value) : null;
 }

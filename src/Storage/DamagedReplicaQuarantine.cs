@@ -19,9 +19,8 @@ public static class DamagedReplicaQuarantine
     public const int MostSets = 3;
 
     private const string SetPrefix = "damaged-";
-    private const string LostMark = "GKLOST1\n";
-    private const string DivergedMark = "GKDIVERGED1\n";
-    private const string EmptiedMark = "GKLOST1 emptied\n";
+    private const string LostMark = "\n";
+    private const string EmptiedMark = " emptied\n";
 
     /// <summary>Returns the last epoch that a damaged replica has promised (its acceptedEpoch), if the files in its directory prove it.</summary>
     /// <returns>Null if the epoch file is missing or damaged, or if other files show that it cannot be trusted.</returns>
@@ -60,7 +59,7 @@ public static class DamagedReplicaQuarantine
     public static void MarkDiverged(string directory) => MarkDiverged(DiskFileSystem.Instance, directory);
 
     internal static void MarkDiverged(IFileSystem files, string directory) =>
-        AtomicFile.Replace(files, directory, FileNames.Diverged, DivergedMark);
+        SmallFiles.Diverged.Write(files, directory, "\n");
 
     /// <summary>Sets the files aside at the operator's order. They may be the last copy, even on a witness.</summary>
     internal static void GiveUp(IFileSystem files, StorageOptions options, Epoch promised, ILogger logger)
@@ -205,16 +204,13 @@ public static class DamagedReplicaQuarantine
     /// </summary>
     internal static void MarkEmptied(IFileSystem files, StorageOptions options)
     {
-        AtomicFile.Replace(files, options.Directory, FileNames.Lost, EmptiedMark);
+        SmallFiles.Lost.Write(files, options.Directory, EmptiedMark);
         ServerIdentity.Write(files, options);
     }
 
     /// <summary>Whether <see cref="MarkEmptied"/> has marked the directory.</summary>
-    internal static bool IsEmptied(IFileSystem files, string directory)
-    {
-        var path = Path.Combine(directory, FileNames.Lost);
-        return files.FileExists(path) && AtomicFile.Read(files, path) != LostMark;
-    }
+    internal static bool IsEmptied(IFileSystem files, string directory) =>
+        SmallFiles.Lost.Read(files, directory) is not (null or LostMark);
 
     /// <summary>
     /// Whether a file name proves that a replica has used the directory. The caller excludes <c>lock</c> and epoch files with their initial value.
@@ -332,7 +328,8 @@ public static class DamagedReplicaQuarantine
         RemoveHistory(files, directory);
     }
 
-    private static void MarkLost(IFileSystem files, string directory) => AtomicFile.Replace(files, directory, FileNames.Lost, LostMark);
+    private static void MarkLost(IFileSystem files, string directory) =>
+        SmallFiles.Lost.Write(files, directory, LostMark);
 
     private static void RemoveHistory(IFileSystem files, string directory)
     {

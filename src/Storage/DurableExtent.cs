@@ -57,7 +57,7 @@ internal sealed class ExtentFile
     public const string Missing = "the file is missing, so the log may be incomplete";
 
     private const string Magic = "GKEXTENT1";
-    private const string Mark = "GKHASEXTENT1\n";
+    private const string Mark = "\n";
     private const int SlotSize = 512;
 
     private readonly IFileSystem _files;
@@ -107,7 +107,7 @@ internal sealed class ExtentFile
         (Value, _isFlushed) = (extent, true);
         if (!HasMark())
         {
-            AtomicFile.Replace(_files, _directory, FileNames.ExtentMark, Mark);
+            SmallFiles.ExtentMark.Write(_files, _directory, Mark);
         }
     }
 
@@ -136,8 +136,7 @@ internal sealed class ExtentFile
 
     private static string MarkIn(string directory) => Path.Combine(directory, FileNames.ExtentMark);
 
-    private bool HasMark() =>
-        _files.FileExists(MarkIn(_directory)) && AtomicFile.Read(_files, MarkIn(_directory)) == Mark;
+    private bool HasMark() => SmallFiles.ExtentMark.Find(_files, _directory) == Mark;
 
     private void Write(DurableExtent extent, bool flush)
     {

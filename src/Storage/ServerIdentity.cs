@@ -1,5 +1,3 @@
-using System.Globalization;
-using System.Text;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Storage.Files;
 
@@ -26,7 +24,7 @@ internal static class ServerIdentity
             return false;
         }
 
-        var found = AtomicFile.Read(files, path);
+        var found = SmallFiles.Identity.Find(files, options.Directory) ?? string.Empty;
         if (found == Format(options))
         {
             return true;
@@ -42,7 +40,7 @@ internal static class ServerIdentity
                 isDamaged: false);
         }
 
-        var intact = lines.Length == 6 && lines[0] is Magic or WitnessMagic && found == WithChecksum(string.Join('\n', lines[..4]) + "\n");
+        var intact = lines is [Magic or WitnessMagic, _, _, _, _];
         throw new WrongDirectoryException(
             intact
                 ? $"data directory {options.Directory} belongs to {lines[1]}, {lines[2]}, {lines[3]}, but this server is " +
@@ -84,11 +82,9 @@ internal static class ServerIdentity
 
     /// <summary>Writes the identity file, durably.</summary>
     public static void Write(IFileSystem files, StorageOptions options) =>
-        AtomicFile.Replace(files, options.Directory, FileNames.Identity, Format(options));
+        SmallFiles.Identity.Write(files, options.Directory, Format(options));
 
-    private static string Format(StorageOptions options) => WithChecksum(
-        $"{(options.IsWitness ? WitnessMagic : Magic)}\n{Cluster}{options.ClusterId}\n{Server}{options.Server}\n{Tree}{options.Tree}\n");
-
-    private static string WithChecksum(string text) =>
-        string.Create(CultureInfo.InvariantCulture, $"{text}{Crc32C.Of(Encoding.UTF8.GetBytes(text)):x8}\n");
+    /// <summary>Returns the content of the file.</summary>
+    public static string Format(StorageOptions options) => $"{(options.IsWitness ? WitnessMagic : Magic)}\n"
+        + $"{Cluster}{options.ClusterId}\n{Server}{options.Server}\n{Tree}{options.Tree}\n";
 }

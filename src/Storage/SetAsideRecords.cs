@@ -88,7 +88,7 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
     /// <summary>Records durably that a set's transactions after a zxid may have been acknowledged.</summary>
     public void RaiseAlarm(string set, Zxid after)
     {
-        WriteZxid(set + Alarm, "GKALARM1", after);
+        WriteZxid(set, SmallFiles.Alarm, after);
         logger.LogCritical(
             "Transactions after zxid {After} may have been acknowledged, but are not in the history of the leader. "
             + "They are set aside as {Files}*: save them with 'gk log export'",
@@ -97,10 +97,10 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
     }
 
     /// <summary>Returns the zxid after which the transactions of a set are lost; zero if it is unknown.</summary>
-    public Zxid FindStart(RecordSet set) => ReadZxid(set, Alarm);
+    public Zxid FindStart(RecordSet set) => ReadZxid(set, SmallFiles.Alarm);
 
     /// <summary>Records durably how far a set was committed, if a snapshot of a later epoch replaces it.</summary>
-    public void NoteUnproven(string set, Zxid committed) => WriteZxid(set + Unproven, "GKUNPROVEN1", committed);
+    public void NoteUnproven(string set, Zxid committed) => WriteZxid(set, SmallFiles.Unproven, committed);
 
     /// <summary>Copies the readable transactions of a segment after a zxid to a set, durably.</summary>
     public void CopyEnd(string set, string segment, Zxid after)
@@ -129,7 +129,8 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
     }
 
     /// <summary>Makes the next installation move the replaced files to a set, even if a crash interrupts it.</summary>
-    public void KeepReplaced(string set) => AtomicFile.Replace(files, directory, set + Pending, string.Empty);
+    public void KeepReplaced(string set) =>
+        (SmallFiles.Pending with { Name = set + Pending }).Write(files, directory, string.Empty);
 
     /// <summary>After the commit of an installation: moves the log and the newest snapshot to that set.</summary>
     public void MoveReplaced()
@@ -174,7 +175,7 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
         {
             var committed = set.IsOfDamage
                 ? DurableExtent.Find(files, directory, set.Prefix + FileNames.Extent)?.Committed ?? Zxid.Zero
-                : ReadZxid(set, Unproven);
+                : ReadZxid(set, SmallFiles.Unproven);
             var end = ends.Where(e => e.Last.Epoch <= committed.Epoch && committed.Epoch < e.Next)
                 .Min(e => (Zxid?)e.Last);
             if ((FindLoss(set, id, gaps) ?? (end < committed ? end : null)) is { } after)
@@ -234,16 +235,11 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
         return first;
     }
 
-    private void WriteZxid(string name, string magic, Zxid zxid)
-    {
-        var line = string.Create(CultureInfo.InvariantCulture, $"{magic} {zxid.Value:x}");
-        AtomicFile.Replace(files, directory, name, $"{line} {Crc32C.TextOf(line)}\n");
-    }
+    private void WriteZxid(string set, SmallFile file, Zxid zxid) => (file with { Name = set + file.Name })
+        .Write(files, directory, zxid.Value.ToString("x", CultureInfo.InvariantCulture));
 
-    private Zxid ReadZxid(RecordSet set, string name) =>
-        set.Names.Contains(name)
-        && AtomicFile.Read(files, PathOf(set, name)).Split(' ') is [var magic, var digits, var checksum]
-        && checksum == Crc32C.TextOf($"{magic} {digits}") + "\n"
+    private Zxid ReadZxid(RecordSet set, SmallFile file) =>
+        (file with { Name = set.Prefix + file.Name }).Read(files, directory) is [_, ..] digits
             ? Parse(digits)
             : Zxid.Zero;
 

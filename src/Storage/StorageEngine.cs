@@ -217,25 +217,27 @@ internal sealed class StorageEngine : IDisposable
     {
         var directory = _options.Directory;
         Repair(FileNames.Extent, _extent.IsIntact, () => _extent.Replace(ExtentAt(Log.Catalog.LastDurable)));
-        RepairEpoch(FileNames.AcceptedEpoch, () => _acceptedEpoch);
-        RepairEpoch(FileNames.CurrentEpoch, () => _currentEpoch);
-        Repair(
-            FileNames.HistoryId,
-            () => OriginFiles.FindId(_files, directory) == _id,
-            () => OriginFiles.WriteId(_files, directory, _id));
-        Repair(
-            FileNames.Loss,
-            () => OriginFiles.FindLoss(_files, directory) == _loss,
-            () => OriginFiles.WriteLoss(_files, directory, _loss));
-        Repair(
-            FileNames.Identity,
-            () => ServerIdentity.IsSound(_files, _options),
-            () => ServerIdentity.Write(_files, _options));
+        Dictionary<SmallFile, Func<string?>> remembered = new()
+        {
+            [SmallFiles.AcceptedEpoch] = () => AtLeast(FileNames.AcceptedEpoch, _acceptedEpoch),
+            [SmallFiles.CurrentEpoch] = () => AtLeast(FileNames.CurrentEpoch, _currentEpoch),
+            [SmallFiles.History] = () => _id == HistoryId.None ? null : _id.ToString(),
+            [SmallFiles.Loss] = () => OriginFiles.Format(_loss),
+            [SmallFiles.Identity] = () => ServerIdentity.Format(_options),
+        };
 
-        void RepairEpoch(string name, Func<Epoch> epoch) => Repair(
-            name,
-            () => EpochFile.Find(_files, directory, name) >= epoch(),
-            () => EpochFile.Write(_files, directory, name, epoch()));
+        // A directory that belongs to another server now must not be changed. This throws then.
+        _ = ServerIdentity.IsSound(_files, _options);
+        foreach (var (file, content) in remembered)
+        {
+            Repair(
+                file.Name,
+                () => file.Holds(_files, directory, content()),
+                () => file.Write(_files, directory, content()));
+        }
+
+        string AtLeast(string name, Epoch epoch) =>
+            Epoch.Max(epoch, EpochFile.Find(_files, directory, name) ?? epoch).ToString();
 
         // The first check reads the disk without delaying writes. It may overlap with one, and is then repeated.
         void Repair(string name, Func<bool> isIntact, Action write)

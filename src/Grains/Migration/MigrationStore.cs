@@ -18,7 +18,7 @@ internal sealed class MigrationStore(string dataDirectory)
     private const string FileName = "migration";
     private readonly Lock _gate = new();
     private readonly Lock _writing = new();
-    private readonly CopiedFile _file = new(dataDirectory, FileName, ' ', IsRecord);
+    private readonly SmallFile _file = SmallFiles.Migration with { IsValid = IsRecord };
     private MigrationRecord? _record;
     private bool _isRead;
 
@@ -98,7 +98,8 @@ internal sealed class MigrationStore(string dataDirectory)
     public string? Repair()
     {
         using var held = _writing.EnterScope();
-        if (Record is not { } record || (Encoding.UTF8.GetString(record.Encode()) is var text && _file.Holds(text)))
+        if (Record is not { } record || (Encoding.UTF8.GetString(record.Encode()) is var text
+            && _file.Holds(DiskFileSystem.Instance, dataDirectory, text)))
         {
             return null;
         }
@@ -133,7 +134,7 @@ internal sealed class MigrationStore(string dataDirectory)
             PrivateFiles.Open(temporary, new() { Mode = FileMode.CreateNew, Access = FileAccess.Write }).Dispose();
         }
 
-        _file.Write(text);
+        _file.Write(DiskFileSystem.Instance, dataDirectory, text);
     }
 
     private MigrationRecord? Read()
@@ -141,7 +142,9 @@ internal sealed class MigrationStore(string dataDirectory)
         var file = Path.Combine(dataDirectory, FileName);
         try
         {
-            return _file.Read() is { } text ? MigrationRecord.Decode(Encoding.UTF8.GetBytes(text)) : null;
+            return _file.Read(DiskFileSystem.Instance, dataDirectory) is { } text
+                ? MigrationRecord.Decode(Encoding.UTF8.GetBytes(text))
+                : null;
         }
         catch (FormatException e)
         {

@@ -9,8 +9,6 @@ namespace GrainKeeper.Grains.Standby;
 /// <param name="LastContact">The time of the last response from the active ensemble.</param>
 internal sealed record StoredBound(long CompleteUntil, long LastContact)
 {
-    private const string Name = "standby-bound";
-
     /// <summary>Replaces the file.</summary>
     /// <param name="directory">The data directory.</param>
     /// <param name="pair">The pair.</param>
@@ -20,23 +18,17 @@ internal sealed record StoredBound(long CompleteUntil, long LastContact)
     {
         var line = string.Create(
             CultureInfo.InvariantCulture, $"{pair} {generation} {bound.CompleteUntil} {bound.LastContact}");
-        AtomicFile.Replace(DiskFileSystem.Instance, directory, Name, $"{line} {Crc32C.TextOf(line)}\n");
+        SmallFiles.Bound.Write(DiskFileSystem.Instance, directory, line);
     }
 
     /// <summary>Reads the file.</summary>
     /// <returns>The bound; null if no bound is stored for this pair and generation.</returns>
     public static StoredBound? Read(string directory, long pair, int generation)
     {
-        if (!File.Exists(Path.Combine(directory, Name)))
-        {
-            return null;
-        }
-
         // Earlier versions write no checksum.
-        var text = AtomicFile.Read(DiskFileSystem.Instance, Path.Combine(directory, Name));
-        var parts = text.TrimEnd('\n').Split(' ');
-        return text.EndsWith('\n')
-            && (parts.Length == 4 || (parts.Length == 5 && parts[4] == Crc32C.TextOf(string.Join(' ', parts[..4]))))
+        var text = SmallFiles.Bound.Read(DiskFileSystem.Instance, directory)
+            ?? (SmallFiles.Bound.ReadText(DiskFileSystem.Instance, directory) is [.. var line, '\n'] ? line : null);
+        return text?.Split(' ') is { Length: 4 } parts
             && parts[0] == pair.ToString(CultureInfo.InvariantCulture)
             && parts[1] == generation.ToString(CultureInfo.InvariantCulture)
             && long.TryParse(parts[2], NumberStyles.None, CultureInfo.InvariantCulture, out var complete) && long.TryParse(parts[3], NumberStyles.None, CultureInfo.InvariantCulture, out var contact)

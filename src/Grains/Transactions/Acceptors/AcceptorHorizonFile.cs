@@ -12,8 +12,6 @@ namespace GrainKeeper.Grains.Transactions.Acceptors;
 internal static class AcceptorHorizonFile
 {
     public const string Name = "horizon";
-    private const string Magic = "GKHORIZON1";
-    private const int MaxLength = 4 * 1024 * 1024;
 
     /// <summary>
     /// Reads the horizon. A log without this file and an extent was created by 0.3.0 or earlier, and counts as
@@ -21,16 +19,14 @@ internal static class AcceptorHorizonFile
     /// </summary>
     public static AcceptorHorizon Read(IFileSystem files, string directory)
     {
-        var path = Path.Combine(directory, Name);
-        if (!files.FileExists(path))
+        if (SmallFiles.Horizon.Read(files, directory) is not { } text)
         {
             var isLost = files.FileExists(Path.Combine(directory, FileNames.Extent));
             return isLost ? AcceptorHorizon.Unknown : AcceptorHorizon.Complete;
         }
 
-        var text = AtomicFile.Read(files, path, 0, MaxLength);
         var horizon = AcceptorHorizon.Unknown;
-        foreach (var line in text.Split('\n'))
+        foreach (var line in $"root {text}".Split('\n'))
         {
             if (line.Split(' ') is [var key, var digits]
                 && long.TryParse(digits, NumberStyles.None, CultureInfo.InvariantCulture, out var zxid))
@@ -46,17 +42,16 @@ internal static class AcceptorHorizonFile
 
     /// <summary>Replaces the file durably.</summary>
     public static void Write(IFileSystem files, string directory, AcceptorHorizon horizon) =>
-        AtomicFile.Replace(files, directory, Name, Format(horizon));
+        SmallFiles.Horizon.Write(files, directory, Format(horizon));
 
     private static string Format(AcceptorHorizon horizon)
     {
-        var text = new StringBuilder().Append(CultureInfo.InvariantCulture, $"{Magic} {horizon.Root?.Value}\n");
+        var text = new StringBuilder().Append(CultureInfo.InvariantCulture, $"{horizon.Root?.Value}\n");
         foreach (var (created, id) in horizon.FirstIds)
         {
             text.Append(CultureInfo.InvariantCulture, $"{id} {created.Value}\n");
         }
 
-        var checksum = Crc32C.Of(Encoding.ASCII.GetBytes(text.ToString()));
-        return text.Append(CultureInfo.InvariantCulture, $"{checksum:x8}\n").ToString();
+        return text.ToString();
     }
 }
