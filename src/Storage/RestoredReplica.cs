@@ -36,6 +36,7 @@ public static class RestoredReplica
             throw new StorageException($"nothing was changed, because {problem}");
         }
 
+        chosen = clock is { } now ? LossEpoch.Choose(now, history.LastLogged.Epoch) : chosen;
         var unused = new[] { chosen, history.AcceptedEpoch.Next() }.Max();
         var later = RestoreEpoch.Find(loaded.State, history.LastLogged.Epoch, unused);
         if (later == Epoch.None)

@@ -137,7 +137,9 @@ public sealed class BackupTests : IAsyncLifetime, IDisposable
         Assert.Equal(0, (await GkAsync(_from, "create", "/f", "one")).Code);
         var (code, _, error) = await GkAsync(_from, [.. auth, "backup", file]);
         Assert.Equal((0, string.Empty), (code, error));
-        Assert.Equal((0, "4 nodes of 2 trees restored\n", string.Empty), await GkAsync(_to, [.. auth, "restore", file, "--yes"]));
+        Assert.Equal(
+            (0, "4 nodes of 2 trees restored\n", Copies.RepeatedRestoreTests.Notice),
+            await GkAsync(_to, [.. auth, "restore", file, "--yes"]));
         Assert.Equal((0, "two\n", string.Empty), await GkAsync(_to, "--tree", "second", "get", "/s"));
         Assert.Equal((0, "world:anyone:r\n", string.Empty), await GkAsync(_to, "--tree", "second", "getAcl", "/s"));
         Assert.Equal((0, "one\n", string.Empty), await GkAsync(_to, "get", "/f"));

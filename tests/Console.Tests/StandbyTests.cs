@@ -4,6 +4,10 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Console.Standby;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Grains.EventLoops;
+using GrainKeeper.Grains.Trees;
+using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Console.Tests;
 
@@ -291,6 +295,62 @@ public sealed class StandbyTests
 
         await SucceedAsync(second, promote);
         await Eventually.Is(() => !File.Exists(mark), "a serving ensemble to have no mark");
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Follow_founds_empty_servers_which_serve_only_the_copied_data()
+    {
+        await using var first = await TestSilo.StartNewAsync();
+        await using var second = await TestSilo.StartNewAsync(
+            change: c => c with { Replica = c.Replica with { Zab = c.Replica.Zab with { ExplicitFounding = true } } });
+        await Gk.RunAsync(first, ["--auth", TestSilo.Administrator, "trees", "create", "t"]);
+        await Gk.RunAsync(first, ["--tree", "t", "create", "/data", "copied", "--timeout", "60"]);
+        var early = Gk.RunAsync(second, ["--auth", TestSilo.Administrator, "trees", "create", "t", "--timeout", "200"]);
+
+        await SucceedAsync(second, "follow", $"localhost:{first.GatewayPort}");
+        await SucceedAsync(second, "detach", "--yes");
+
+        Assert.Equal(1, (await early).Code);
+        var read = await Gk.RunAsync(second, ["--tree", "t", "get", "/data", "--timeout", "60"]);
+        Assert.Equal("copied\n", read.Output);
+        Assert.Equal(0, (await Gk.RunAsync(second, ["--tree", "t", "create", "/own", "--timeout", "60"])).Code);
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    [Trait("Depth", "Long")]
+    public async Task Tree_that_gets_a_copy_during_the_promotion_waits_for_the_consent()
+    {
+        await using var first = await TestSilo.StartNewAsync();
+        await using var second = await TestSilo.StartNewAsync();
+        var eu = $"localhost:{first.GatewayPort}";
+        await Gk.RunAsync(first, ["--auth", TestSilo.Administrator, "trees", "create", "t"]);
+        await SucceedAsync(second, "follow", eu);
+        await first.StopAsync();
+        var trees = second.Services.GetRequiredService<TreeHosts>();
+        var (root, tree) = (trees.Find("root")!.Replica!, trees.Find("t")!.Replica!);
+        using var marked = new ManualResetEventSlim();
+        var paused = Task.Run(() => tree.InspectAsync(_ => marked.Wait(60_000) ? tree : null));
+        StandbyCommand[] commands =
+        [
+            new StandbyCommand.GiveTicket(9), new StandbyCommand.CheckTrees(9), new StandbyCommand.Promote(9, 2, true),
+        ];
+        foreach (var command in commands)
+        {
+            Assert.Null(await root.Standby.CommandAsync(command, TimeSpan.FromMinutes(1)));
+        }
+
+        await Eventually.Is(() => root.Latest is { Status.Serving: true }, "the promotion of root");
+        trees.Standby.ChangeMark(mark => mark.OnOvertaken(MonotonicClock.Milliseconds));
+        marked.Set();
+        await paused;
+
+        await IsRefusedAsync(second, "run 'gk standby promote --accept-mixed-trees'", "promote", "--stopped", eu);
+        await IsRefusedAsync(second, "--accept-mixed-trees", "detach", "--yes", "--timeout", "2");
+        Assert.False(tree.Latest!.Status.Serving);
+        await SucceedAsync(second, "promote", "--accept-mixed-trees");
+        await Eventually.Is(() => tree.Latest!.Status.Serving && !trees.Standby.State.HasCopyMark, "the tree to serve");
     }
 
     [Theory]

@@ -83,8 +83,9 @@ internal static class BackupFile
             var tail = new byte[_endLength];
             file.Seek(-Math.Min(_endLength, file.Length), SeekOrigin.End);
             await file.ReadAtLeastAsync(tail, tail.Length, throwOnEndOfStream: false, token);
-            return Encoding.ASCII.GetString(tail) == EndBefore + await HashAsync(file, Math.Max(0, file.Length - _endLength), token) + EndBehind
-                ? header
+            var checksum = await HashAsync(file, Math.Max(0, file.Length - _endLength), token);
+            return Encoding.ASCII.GetString(tail) == EndBefore + checksum + EndBehind
+                ? header with { Checksum = checksum }
                 : throw new FormatException("the backup is truncated or damaged: its checksum does not match. Use another copy");
         }
     }
@@ -121,7 +122,11 @@ internal static class BackupFile
 /// <param name="Version">The format's version.</param>
 /// <param name="Time">The time of the backup, UTC.</param>
 /// <param name="Trees">The trees, in their order in the file.</param>
-internal sealed record BackupHeader(string Gk, int Version, string Time, IReadOnlyList<BackupTreeEntry> Trees);
+internal sealed record BackupHeader(string Gk, int Version, string Time, IReadOnlyList<BackupTreeEntry> Trees)
+{
+    /// <summary>The checksum in the last line, which identifies the backup.</summary>
+    internal string Checksum { get; init; } = string.Empty;
+}
 
 /// <summary>A tree in a backup.</summary>
 /// <param name="Tree">Its name.</param>

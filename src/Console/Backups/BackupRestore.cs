@@ -3,11 +3,11 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Bulk;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Console.Recovery;
 using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Console.Backups;
@@ -24,6 +24,7 @@ internal static class BackupRestore
         string file,
         string? only,
         bool isSure,
+        bool overwrites,
         Zxid? above,
         string? secretFile,
         bool json,
@@ -59,20 +60,72 @@ internal static class BackupRestore
                 throw new IOException("nothing was restored, because clients would miss the other trees: omit --only");
             }
 
-            servers = isPart ? servers : await FoundAsync(context, parsed, backup, servers, above, secretFile, token);
-            var nodes = 0L;
-            await new RestorePipeline
+            if (!isPart && ClosedFounding.IsAwaited(servers))
             {
-                Check = () => CheckAsync(context, parsed, backup, stream, skipped, token),
-                RaiseTokens = () => PrepareTreesAsync(context, parsed, backup, servers, above, token),
-                WriteNodes = async () => nodes = await WriteAsync(context, parsed, backup, stream, skipped, token),
-            }.RunAsync();
+                await ClosedFounding.RunAsync(
+                    context,
+                    parsed,
+                    secretFile,
+                    reports => above is { } highest ? RestoreFence.EpochFor(backup, reports, highest) : Epoch.None,
+                    RestoreFence.HistoryOf(backup),
+                    token);
+            }
 
-            // The first reports may have been those of servers that were still loading.
-            if (!isPart && servers.Replicas.Concat((await EpochCommand.ReadRootAsync(context, parsed, token)).Replicas)
-                .Any(r => r.IsRestoring))
+            await using var root = await ConnectAsync(context, parsed, TreeName.Root, token);
+            var isClosed = await IsClosedAsync(root, token);
+            var mark = new RestoreMark(root, backup, overwrites || isPart);
+            var isDue = !await mark.IsFinishedAsync(isClosed, token);
+            await (isDue ? CheckAsync(context, parsed, backup, stream, skipped, token) : Task.CompletedTask);
+            long? nodes = null;
+            if (isPart || await mark.BeginAsync(isClosed, token))
             {
-                await OrderAsync(context, parsed, secretFile, new RecoveryProcedure(new()).Admit, token);
+                try
+                {
+                    await PrepareTreesAsync(context, parsed, root, backup, whole, mark, above, token);
+                }
+                catch (IOException)
+                {
+                    await mark.CancelAsync(token);
+                    throw;
+                }
+
+                // The mark of the root tree stands for the whole backup, so it is finished last.
+                async Task<RestoreMark?> BeginAsync(GrainKeeperClient tree)
+                {
+                    var own = new RestoreMark(tree, backup, overwrites);
+                    if (tree != root && (isPart || mark.IsHeld) && !await own.BeginAsync(!isPart, token))
+                    {
+                        return null;
+                    }
+
+                    await own.ForgetOtherAsync(token);
+                    return own;
+                }
+
+                nodes = await WriteAsync(context, parsed, root, backup, stream, skipped, BeginAsync, token);
+                await mark.FinishAsync(isClosed, hasRaisedTokens: above is not null, token);
+            }
+            else if (backup.Trees.Select(t => t.Tree).Except(await new TreeDirectory(root).ListAsync(token))
+                .FirstOrDefault() is { } deleted)
+            {
+                throw new IOException(
+                    $"nothing was changed, because {RestoreMark.Repeated}. For a deleted tree, add --only {deleted}");
+            }
+            else
+            {
+                // The first run may have had --keep-epoch, or a lower --above.
+                await PrepareTreesAsync(context, parsed, root, backup, whole, mark, above, token);
+            }
+
+            if (isClosed && !isPart)
+            {
+                await ClosedFounding.AdmitAsync(context, parsed, secretFile, token);
+            }
+
+            if (nodes is null)
+            {
+                nodes = 0;
+                await context.Terminal.WarnAsync([RestoreMark.Repeated]);
             }
 
             if (json)
@@ -93,32 +146,12 @@ internal static class BackupRestore
         }
     }
 
-    /// <summary>Founds the ensemble if its servers wait for that. It then refuses all other clients.</summary>
-    /// <returns>The last reports of the root tree.</returns>
-    private static async Task<TreeReports> FoundAsync(
-        CommandContext context, ParseResult parsed, BackupHeader backup, TreeReports servers, Zxid? above,
-        string? secretFile, CancellationToken token)
+    /// <summary>Whether the ensemble refuses clients. A server's report of that may be outdated.</summary>
+    private static async Task<bool> IsClosedAsync(GrainKeeperClient root, CancellationToken token)
     {
-        var (procedure, first) = (new RecoveryProcedure(new()), (Epoch?)null);
-        if (servers.Replicas.Any(r => r.FoundsExplicitly)
-            && RecoveryPlan.For(servers.Replicas) is { IsServed: false, IsFounding: true })
-        {
-            await OrderAsync(context, parsed, secretFile, Step, token);
-        }
-
-        return servers;
-
-        RecoveryAction Step(TreeReports root)
-        {
-            if (RecoveryPlan.For(root.Replicas) is { IsFounding: true, Absent.Count: 0, NextOrders.Count: > 0 })
-            {
-                first ??= root.Replicas.FirstOrDefault(r => r.Clock == 0) is { } old
-                    ? throw new IOException($"server {old.Server} runs 0.5.0 or earlier: upgrade it, or run 'gk init'")
-                    : above is { } highest ? RestoreFence.EpochFor(backup, root, highest) : Epoch.None;
-            }
-
-            return procedure.Found(servers = root, first, RestoreFence.HistoryOf(backup));
-        }
+        await root.SyncAsync(cancellationToken: token);
+        return await root.ReadManyAsync([new TreeRead.Data(Lineage.StoredPath)], cancellationToken: token)
+            is [{ Node: { } node }] && node.Data.Span.IndexOf(" restoring"u8) >= 0;
     }
 
     /// <summary>Waits for starting servers as long as a session would. Some answer only within a session.</summary>
@@ -147,14 +180,6 @@ internal static class BackupRestore
             await (await ConnectAsync(context, parsed, TreeName.Root, answered.Token)).DisposeAsync();
     }
 
-    private static async Task OrderAsync(
-        CommandContext context, ParseResult parsed, string? secretFile, Func<TreeReports, RecoveryAction> step,
-        CancellationToken token)
-    {
-        await using var client = await RecoverCommands.ConnectAsync(context, parsed, secretFile, token);
-        await RecoverCommands.Runner(context, parsed, client).RunInRootAsync(step, token);
-    }
-
     /// <returns>The header of the selected trees, and the number of trees before them in the file.</returns>
     private static (BackupHeader Backup, int Skipped) Select(BackupHeader backup, string? only)
     {
@@ -170,12 +195,17 @@ internal static class BackupRestore
         await lines.ReadAsync(token);
         for (var i = 0; i < trees; i++)
         {
-            var reader = new ExportReader(lines);
-            await reader.BeginAsync(token);
-            while (await reader.NextAsync(token) is not null)
-            {
-                token.ThrowIfCancellationRequested();
-            }
+            await SkipTreeAsync(lines, token);
+        }
+    }
+
+    private static async Task SkipTreeAsync(BoundedLineReader lines, CancellationToken token)
+    {
+        var reader = new ExportReader(lines);
+        await reader.BeginAsync(token);
+        while (await reader.NextAsync(token) is not null)
+        {
+            token.ThrowIfCancellationRequested();
         }
     }
 
@@ -200,15 +230,20 @@ internal static class BackupRestore
 
     /// <summary>Creates the missing trees, and raises the epochs.</summary>
     private static async Task PrepareTreesAsync(
-        CommandContext context, ParseResult parsed, BackupHeader backup, TreeReports servers, Zxid? above,
-        CancellationToken token)
+        CommandContext context, ParseResult parsed, GrainKeeperClient root, BackupHeader backup, BackupHeader whole,
+        RestoreMark mark, Zxid? above, CancellationToken token)
     {
-        await using var root = await ConnectAsync(context, parsed, TreeName.Root, token);
         var directory = new TreeDirectory(root);
         var existing = (await directory.ListAsync(token)).ToHashSet(StringComparer.Ordinal);
         var timeout = context.TimeoutOf(parsed);
+        var servers = await EpochCommand.ReadRootAsync(context, parsed, token);
+        var readAt = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
         var fence = above is not { } highest ? null : new RestoreFence(
-            root, backup, timeout, highest, new(() => RestoreFence.EpochFor(backup, servers, highest)));
+            root, backup, timeout, highest, new(() => RestoreFence.EpochFor(backup, servers, highest, readAt)))
+        {
+            WasRaised = mark.HasRaisedTokens,
+            IsOwnBackup = await RestoreFence.IsOwnAsync(root, whole, servers, token),
+        };
         if (fence is not null && backup.Trees.FirstOrDefault(t => !existing.Contains(t.Tree)) is { } missing)
         {
             await fence.CheckNewTreeAsync(missing, token);
@@ -231,11 +266,19 @@ internal static class BackupRestore
         await context.Terminal.WarnAsync(fence?.Warnings ?? []);
     }
 
-    private static Task<GrainKeeperClient> ConnectAsync(
+    private static async Task<GrainKeeperClient> ConnectAsync(
         CommandContext context, ParseResult parsed, string tree, CancellationToken token)
     {
         var options = context.ClientOptions(parsed) with { Description = RestoreSession.Application };
-        return context.ConnectAsync(parsed, BackupCommand.WithoutChroot(options, tree), token);
+        try
+        {
+            return await context.ConnectAsync(parsed, BackupCommand.WithoutChroot(options, tree), token);
+        }
+        catch (ConnectionLossException e) when (tree != TreeName.Root)
+        {
+            throw new ConnectionLossException(
+                $"{e.Message}. If tree {tree} gets no leader, run 'gk recover', and then repeat the restore");
+        }
     }
 
     private static async Task CheckAsync(
@@ -267,6 +310,11 @@ internal static class BackupRestore
             await reader.BeginAsync(token);
             while (await reader.NextAsync(token) is { } node)
             {
+                if (Importer.IsParentOfRecords(node, node.Path))
+                {
+                    continue;
+                }
+
                 var copy = Importer.CopyOf(reader, node, node.Path, persistent: false);
                 await (quotas?.AddAsync(node.Path, copy.Data.Length, token) ?? Task.CompletedTask);
                 await (permissions?.AddAsync(copy, token) ?? Task.CompletedTask);
@@ -274,18 +322,26 @@ internal static class BackupRestore
         }
     }
 
-    /// <returns>The number of nodes.</returns>
-    private static async Task<long> WriteAsync(
-        CommandContext context, ParseResult parsed, BackupHeader backup, FileStream file, int skipped,
-        CancellationToken token)
+    /// <returns>The number of nodes; null if all trees are restored already.</returns>
+    private static async Task<long?> WriteAsync(
+        CommandContext context, ParseResult parsed, GrainKeeperClient root, BackupHeader backup, FileStream file,
+        int skipped, Func<GrainKeeperClient, Task<RestoreMark?>> begin, CancellationToken token)
     {
         file.Seek(0, SeekOrigin.Begin);
         await using var lines = new BoundedLineReader(file, ExportReader.MaxLineLength);
         await SkipAsync(lines, skipped, token);
-        var nodes = 0L;
+        long? nodes = null;
         foreach (var tree in backup.Trees.Select(t => t.Tree))
         {
-            await using var client = await ConnectAsync(context, parsed, tree, token);
+            await using var other = tree == TreeName.Root ? null : await ConnectAsync(context, parsed, tree, token);
+            var client = other ?? root;
+            if (await begin(client) is not { } mark)
+            {
+                await SkipTreeAsync(lines, token);
+                continue;
+            }
+
+            nodes ??= 0;
             await context.AdoptFrameLimitAsync(parsed, client, token);
             await client.BeginRestoreAsync(exceedsQuotas: true, token);
             var reader = new ExportReader(lines);
@@ -297,6 +353,7 @@ internal static class BackupRestore
                 return importer.Created + importer.Replaced + importer.Same;
             });
             await context.Terminal.WarnAsync(importer.Warnings.Select(w => $"tree {tree}: {w}"));
+            await mark.FinishAsync(isClosed: false, hasRaisedTokens: false, token);
         }
 
         return nodes;

@@ -101,12 +101,13 @@ internal static class EpochCommand
         }
     }
 
-    /// <summary>Applies <see cref="LossEpoch"/>. Beside servers up to 0.5.0 it uses this machine's clock.</summary>
+    /// <summary>Applies <see cref="LossEpoch"/>. All servers may have one wrong time, so gk adds its own.</summary>
     /// <exception cref="IOException">A clock is wrong.</exception>
-    internal static Epoch Choose(TreeReports root, Epoch used, Zxid above, long lastWrite)
+    internal static Epoch Choose(TreeReports root, Epoch used, Zxid above, long lastWrite, long? readAt = null)
     {
-        var clocks = root.Clocks is [_, ..] known ? known : [DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()];
-        return above == Zxid.Zero && LossEpoch.FindClockProblem(clocks, lastWrite) is { } problem
+        var own = readAt ?? DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
+        var clocks = root.Clocks is [_, ..] known ? known : [own];
+        return above == Zxid.Zero && LossEpoch.FindClockProblem([own, .. clocks], lastWrite) is { } problem
             ? throw new IOException($"nothing was changed, because {problem}")
             : LossEpoch.Choose(clocks.Max(), used, above.Epoch);
     }

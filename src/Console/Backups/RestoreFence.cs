@@ -3,7 +3,9 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts;
+using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
@@ -27,19 +29,55 @@ internal sealed class RestoreFence(
     /// <summary>The trees whose tokens may be lower. Backups of 0.3.0 are restored in any case, as before.</summary>
     internal List<string> Warnings { get; } = [];
 
+    /// <inheritdoc cref="IsOwnAsync"/>
+    internal bool IsOwnBackup { get; init; }
+
+    /// <inheritdoc cref="RestoreMark.HasRaisedTokens"/>
+    internal bool WasRaised { get; init; }
+
     private bool MustRaise => backup.Version > 1 || above != Zxid.Zero;
 
     /// <summary>Returns the epoch in which the trees of a backup continue.</summary>
     /// <exception cref="IOException">A clock is wrong.</exception>
-    internal static Epoch EpochFor(BackupHeader backup, TreeReports servers, Zxid above)
+    internal static Epoch EpochFor(BackupHeader backup, TreeReports servers, Zxid above, long? readAt = null)
     {
-        var used = new Epoch(Math.Min(backup.Trees.Max(t => LastOf(t).Epoch.Value), LossEpoch.Max - 1));
+        var used = UsedBy(backup);
 
         // The ensemble has served no client since the interrupted restore has chosen its epoch.
         var begun = servers.Replicas.Where(r => r.IsRestoring).Max(r => (Epoch?)r.Loss.Epoch);
-        return begun > used && above == Zxid.Zero
-            ? begun.Value
-            : EpochCommand.Choose(servers, used, above, TimeOf(backup) ?? 0);
+        if (begun > used && above == Zxid.Zero)
+        {
+            return begun.Value;
+        }
+
+        // Such a history stays ahead by as much. So a later restore of the same file also exceeds an earlier one.
+        var age = IsAhead(backup) && above == Zxid.Zero
+            ? (servers.Clocks.DefaultIfEmpty().Max() - TimeOf(backup)!.Value) / 1_000
+            : 0;
+        used = new Epoch((int)Math.Clamp(used.Value + age, used.Value, LossEpoch.Max - 1));
+        return EpochCommand.Choose(servers, used, above, TimeOf(backup) ?? 0, readAt);
+    }
+
+    /// <summary>Returns what the operator must know when the clock has chosen the epoch.</summary>
+    internal static string DescribeClock(BackupHeader backup) => IsAhead(backup)
+        ? "the backup's fencing tokens were ahead of the clock, so new ones only exceed them by a margin. If a switch, "
+            + "promotion or migration has followed the backup, run 'gk raise-epoch --above' with the highest token"
+        : $"{HighestToken.Notice} in all trees";
+
+    /// <summary>Whether the serving history has made the backup. It knows its epochs, and needs no clock.</summary>
+    internal static async Task<bool> IsOwnAsync(
+        GrainKeeperClient root, BackupHeader whole, TreeReports servers, CancellationToken token)
+    {
+        if (whole.Trees.FirstOrDefault(t => t.Tree == TreeName.Root) is not { } entry
+            || entry.Origin?.Split(HistoryMark) is not [var origin, ..] || root.LastZxid < LastOf(entry).Value)
+        {
+            return false;
+        }
+
+        // An ensemble keeps its identity when it is detached from a pair, but not the pair's later epochs.
+        return (await ReadOriginsAsync(root, TreeName.Root, token)).Contains(origin)
+            || (!origin.StartsWith("pair", StringComparison.Ordinal) && HistoryOf(whole) is { Value: not 0 } history
+                && servers.Replicas.Any(r => r.Serves && r.History == history));
     }
 
     /// <summary>Adds the identity of the serving history to the origin of the root tree.</summary>
@@ -90,6 +128,11 @@ internal sealed class RestoreFence(
     /// <exception cref="IOException">It cannot.</exception>
     internal async Task CheckNewTreeAsync(BackupTreeEntry tree, CancellationToken token)
     {
+        if (above == Zxid.Zero && await ContinuesAsync(tree, token))
+        {
+            return;
+        }
+
         _ = floor.Value;
         if (MustRaise && await EpochCommand.FindObstacleAsync(root, token) is { } remedy)
         {
@@ -103,9 +146,9 @@ internal sealed class RestoreFence(
     {
         var last = new Zxid(Math.Max(above.Value, LastOf(tree).Value));
         await client.SyncAsync(cancellationToken: token);
-        if (client.LastZxid >= last.Value
-            && tree.Origin?.Split(HistoryMark) is [var origin, ..]
-            && (await ReadOriginsAsync(root, tree.Tree, token)).Contains(origin))
+        if (client.LastZxid >= last.Value && (await ContinuesAsync(tree, token)
+            || (tree.Origin?.Split(HistoryMark) is [var origin, ..]
+                && (await ReadOriginsAsync(root, tree.Tree, token)).Contains(origin))))
         {
             return;
         }
@@ -116,6 +159,7 @@ internal sealed class RestoreFence(
         {
             // All other trees follow the root tree. Their tokens are safe even if this client may not raise it.
             await EpochCommand.RaiseAsync(root, root, floor.Value, timeout, token);
+            Warnings.AddRange(above == Zxid.Zero && Warnings.Count == 0 ? [DescribeClock(backup)] : []);
             return;
         }
 
@@ -130,6 +174,17 @@ internal sealed class RestoreFence(
             : $"tree {tree.Tree}: fencing tokens may be lower than those of the backup's ensemble: {remedy}, and run "
                 + "'gk raise-epoch'");
     }
+
+    /// <summary>Whether a tree continues the tokens of the backup's tree, even if that was deleted.</summary>
+    private async Task<bool> ContinuesAsync(BackupTreeEntry tree, CancellationToken token) => WasRaised
+        || (IsOwnBackup && (tree.Tree == TreeName.Root
+            || await root.ExistsAsync(DeletedTreeFloor.Path, cancellationToken: token) is not null));
+
+    private static Epoch UsedBy(BackupHeader backup) =>
+        new(Math.Min(backup.Trees.Max(t => LastOf(t).Epoch.Value), LossEpoch.Max - 1));
+
+    private static bool IsAhead(BackupHeader backup) =>
+        TimeOf(backup) is { } time && LossEpoch.IsAhead(UsedBy(backup), time);
 
     private static Zxid LastOf(BackupTreeEntry tree) =>
         new(OutputFormat.ParseZxid("the zxid in the backup", tree.Zxid));

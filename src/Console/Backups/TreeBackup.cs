@@ -39,6 +39,9 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
     /// <inheritdoc cref="Exporter.HasGrainStorage"/>
     internal bool HasGrainStorage { get; private set; }
 
+    /// <inheritdoc cref="Exporter.Warnings"/>
+    internal string[] Warnings { get; private set; } = [];
+
     /// <summary>Copies all nodes.</summary>
     internal async Task CopyAsync(ConsoleProgressBar progress, CancellationToken token)
     {
@@ -49,7 +52,7 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
         var end = await exporter.RunAsync(tree, progress, token);
         (Ephemerals, LacksRecords) = (end.Ephemerals, exporter.HasOmittedRecords);
         LacksQuotas = exporter.HasSkippedSystemNodes;
-        HasGrainStorage = exporter.HasGrainStorage;
+        (HasGrainStorage, Warnings) = (exporter.HasGrainStorage, exporter.Warnings);
         if (end.Unreadable > 0)
         {
             throw new UsageException($"{exporter.FirstUnreadable} cannot be read with these credentials: a backup requires the administrator's credentials in the variable GK_AUTH");
@@ -136,7 +139,8 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
                 _sequences.Forget(change.Path);
             }
 
-            if (IsOfEnsemble(change.Path) || EnlistedTransactionRecord.IsOmitted("/", change.Path))
+            if (IsOfEnsemble(change.Path) || (EnlistedTransactionRecord.IsOmitted("/", change.Path)
+                && (Warnings.Length > 0 || !EnlistedTransactionRecord.IsParent(change.Path))))
             {
                 continue;
             }
@@ -162,6 +166,16 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
         if (isInitial || (LacksQuotas && ExportCommand.IsReserved(node.Path)))
         {
             return;
+        }
+
+        if (EnlistedTransactionRecord.IsParent(node.Path))
+        {
+            if (node.Acl is null)
+            {
+                return;
+            }
+
+            node = node with { Data = null };
         }
 
         ExportAclEntry.RequireDigests(node.Path, node.AclIsStored ? null : node.Acl);

@@ -35,6 +35,11 @@ internal static class RestoreCommand
         command.Add(above);
         var only = new Option<string?>("--only") { Description = "Restore only this tree of a backup" };
         command.Add(only);
+        var overwrite = new Option<bool>(RestoreMark.Option)
+        {
+            Description = "Write a backup although it is restored already, or the restore of another one is unfinished",
+        };
+        command.Add(overwrite);
         var secret = RecoverCommands.SecretOption();
         command.Add(secret);
         command.SetAction((parsed, token) =>
@@ -54,6 +59,7 @@ internal static class RestoreCommand
                         parsed.GetValue(path)!,
                         parsed.GetValue(only),
                         parsed.GetValue(yes),
+                        parsed.GetValue(overwrite),
                         parsed.GetValue(keepEpoch) ? null : parsed.GetValue(above),
                         parsed.GetValue(secret),
                         OutputFormat.IsJson(parsed, output),

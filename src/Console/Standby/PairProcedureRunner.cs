@@ -113,7 +113,8 @@ internal sealed class PairProcedureRunner(StandbyConnection own, StandbyConnecti
             Generation = leave.UnknownPromotions,
         },
         StandbyCommand.GiveTicket give => new() { Action = StandbyAction.GiveTicket, Number = give.Number },
-        StandbyCommand.HoldCopies hold => new() { Action = StandbyAction.HoldCopies, Number = hold.Number },
+        StandbyCommand.CheckTrees check => new() { Action = StandbyAction.HoldCopies, Number = check.Number },
+        StandbyCommand.AcceptTrees => new() { Action = StandbyAction.AcceptTrees },
         StandbyCommand.Promote promote => new()
         {
             Action = promote.IsStated ? StandbyAction.Promote : StandbyAction.PromoteAfterLease,

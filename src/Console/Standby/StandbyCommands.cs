@@ -2,8 +2,11 @@ using System.CommandLine;
 using System.Globalization;
 using System.Security.Cryptography;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Console.Backups;
 using GrainKeeper.Console.Commands;
+using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Contracts.Standby;
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.Standby.Procedures;
 using GrainKeeper.Core.Standby;
@@ -44,11 +47,13 @@ internal static class StandbyCommands
                 throw new UsageException($"{source.Options.Servers} is this ensemble itself: name the servers of another one");
             }
 
+            await FoundIfEmptyAsync(context, parsed, own, source, token);
             var migrating = own.Servers.FirstOrDefault(s => s.Report?.Role == PairRole.Migrating)?.Report;
             var standby = own.Leader ?? migrating ?? throw own.NoLeader();
             if (standby is { Pair: 0 } or { Role: PairRole.Detached }
                 || standby.Pair != (source.Leader ?? throw source.NoLeader()).Pair)
             {
+                await context.Terminal.WarnAsync(FindDangers(own, source));
                 var isNamed = own.Options.ClusterId != source.Options.ClusterId;
                 Task<StandbyEnsemble> DescribeAsync(StandbyConnection ensemble) => ensemble.DescribeAsync(
                     isNamed ? ensemble.Options.ClusterId : ensemble.Options.Servers.Servers[0].ToString(), token);
@@ -74,6 +79,45 @@ internal static class StandbyCommands
             return ExitCode.Ok;
         });
         return command;
+    }
+
+    /// <summary>Founds servers that wait for that. They refuse clients until a copy replaces their root tree.</summary>
+    private static async Task FoundIfEmptyAsync(
+        CommandContext context, ParseResult parsed, StandbyConnection own, StandbyConnection source,
+        CancellationToken token)
+    {
+        if (own.Leader is not null
+            || !ClosedFounding.IsAwaited(await EpochCommand.ReadRootAsync(context, parsed, token)))
+        {
+            return;
+        }
+
+        if (EnsembleRoles.FindProblem((source.Leader ?? throw source.NoLeader()).Role, PairRole.Active) is { } problem)
+        {
+            throw new IOException($"{source.Options.Servers}: {problem}");
+        }
+
+        await source.SendToLeaderAsync(new StandbyRequest { Action = StandbyAction.Authorize }, token);
+        await ClosedFounding.RunAsync(context, parsed, secretFile: null, _ => Epoch.None, default, token);
+        for (var left = _commandTimeout; left > TimeSpan.Zero && !IsReady(); left -= _pause)
+        {
+            await Task.Delay(_pause, token);
+            await own.RefreshAsync(token);
+        }
+
+        bool IsReady() => own.Leader is not null && own.Servers.All(s => s.Report is not { Serves: false, Pair: 0 });
+    }
+
+    private static IEnumerable<string> FindDangers(StandbyConnection own, StandbyConnection source)
+    {
+        if (HasLargeTokens(own) && !HasLargeTokens(source))
+        {
+            yield return $"the fencing tokens of {source.Options.Servers} will exceed 2^53 permanently, because this "
+                + "ensemble has used such. To avoid that, give its servers empty data directories before they follow";
+        }
+
+        static bool HasLargeTokens(StandbyConnection ensemble) =>
+            ensemble.Servers.Any(s => s.Report?.HighestEpoch >= HighestToken.FirstLargeEpoch);
     }
 
     private static string DescribeReplaced(StandbyConnection own, StandbyReport leader) =>
@@ -262,7 +306,7 @@ internal static class StandbyCommands
             }
 
             await new PairProcedureRunner(own, other).RunAsync(procedure, ConfirmAsync, token);
-            await AwaitServiceAsync(own, token);
+            await AwaitPromotionAsync(own, procedure.AcceptsMixedHistories, token);
             context.Terminal.Line($"{leader.Name} leads. When {leader.RemoteName} returns, it becomes the standby, and saves the writes that were not copied in alone-*.jsonl");
             return ExitCode.Ok;
         });
@@ -388,6 +432,35 @@ internal static class StandbyCommands
             await Task.Delay(_pause, token);
             await standby.RefreshAsync(token);
         }
+    }
+
+    /// <summary>Waits until the leaders of all trees have checked them. One that is down checks later.</summary>
+    private static async Task AwaitPromotionAsync(StandbyConnection own, bool isAccepted, CancellationToken token)
+    {
+        try
+        {
+            await AwaitServiceAsync(own, token);
+        }
+        catch (TimeoutException) when (FindRefusal() is { } refusal)
+        {
+            throw refusal;
+        }
+
+        var until = Environment.TickCount64 + (long)_catchUp.TotalMilliseconds;
+        while (own.Leader is not { Incomplete: "" } && FindRefusal() is null && Environment.TickCount64 < until)
+        {
+            await Task.Delay(_pause, token);
+            await own.RefreshAsync(token);
+        }
+
+        if (FindRefusal() is { } late)
+        {
+            throw late;
+        }
+
+        IOException? FindRefusal() => !isAccepted && MixedHistories.IsDescribedBy(own.Leader?.Inconsistency)
+            ? new($"{own.Leader!.Inconsistency}. {MixedHistories.Remedy}")
+            : null;
     }
 
     private static async Task AwaitServiceAsync(StandbyConnection ensemble, CancellationToken token)

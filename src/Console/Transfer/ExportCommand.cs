@@ -73,6 +73,7 @@ internal static class ExportCommand
         };
         var end = await ConsoleProgressBar.ShowAsync(
             context.Terminal, $"export of {from}", bar => exporter.RunAsync(context.Tree(parsed), bar, token));
+        await context.Terminal.WarnAsync(exporter.Warnings);
         var notKept = Exporter.NotKept(end.Ephemerals, exporter.HasOmittedRecords, await HasQuotasAsync());
         await target.CompleteAsync(token);
         return (end, without is null ? notKept : [.. notKept, Reserved], exporter.FirstUnreadable);

@@ -38,6 +38,9 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
     /// <summary>Whether records of transactions were omitted.</summary>
     internal bool HasOmittedRecords { get; private set; }
 
+    /// <summary>Names a parent of records whose ACL the credentials cannot read; otherwise empty.</summary>
+    internal string[] Warnings { get; private set; } = [];
+
     /// <summary>Whether the nodes include a grain storage of the Orleans providers.</summary>
     internal bool HasGrainStorage { get; private set; }
 
@@ -94,11 +97,19 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
         HasOmittedRecords |= isRecord;
         HasGrainStorage |= path.Contains("/services/", StringComparison.Ordinal)
             && path.Contains("/storage-", StringComparison.Ordinal);
-        return path != without && !isRecord;
+        return path != without && (!isRecord || IsParentOfRecords(path));
     }
+
+    private bool IsParentOfRecords(string path) => path != from && EnlistedTransactionRecord.IsParent(path);
 
     private bool TrySkip(string path)
     {
+        if (IsParentOfRecords(path))
+        {
+            Warnings = [$"the ACL of {path} is not kept: give the administrator's credentials in GK_AUTH"];
+            return true;
+        }
+
         var isSkipped = ToleratesSystemNodes && ExportCommand.IsReserved(path);
         if (isSkipped)
         {
@@ -131,10 +142,17 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
                 continue;
             }
 
+            var isOnlyAcl = IsParentOfRecords(path);
+            if (isOnlyAcl && line.Acl is null)
+            {
+                continue;
+            }
+
+            line = isOnlyAcl ? line with { Data = null, Sequence = 0 } : line;
             ExportAclEntry.RequireDigests(path, line.AclIsStored ? null : line.Acl);
             await WriteAsync(line, token);
             _nodes++;
-            if (node.Stat.NumChildren > 0)
+            if (node.Stat.NumChildren > 0 && !isOnlyAcl)
             {
                 parents.Add(path);
             }

@@ -5,6 +5,7 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Bulk;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Contracts.Restore;
+using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Transfer;
@@ -17,6 +18,7 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
 
     private readonly SequenceNumbers _sequences = new();
     private readonly List<BulkNode> _quotaLimits = [];
+    private readonly List<BulkNode> _parentsOfRecords = [];
     private readonly ConcurrentDictionary<string, bool> _different = new(StringComparer.Ordinal);
     private BulkLoadProgress _done = new(0, 0, null);
     private BulkLoadProgress _earlier = new(0, 0, null);
@@ -47,6 +49,10 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
     internal static BulkNode CopyOf(ExportReader reader, ExportNode node, string path, bool persistent) =>
         node.ToNode(path, persistent) with { DataIsNull = reader.IsExact ? node.DataIsNull : null, IsCopy = true };
 
+    /// <summary>Whether a line has only the ACL of the parent of transaction records.</summary>
+    internal static bool IsParentOfRecords(ExportNode node, string path) =>
+        node is { Path: not "/", Data: null, Acl: not null } && EnlistedTransactionRecord.IsParent(path);
+
     /// <summary>Imports all nodes of the export.</summary>
     /// <param name="reported">Called after each transaction.</param>
     /// <param name="token">Cancels the import.</param>
@@ -57,10 +63,17 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
         _reported = reported;
         await new RestorePipeline
         {
-            WriteNodes = () => LoadAsync(NodesAsync(token), token),
+            WriteNodes = async () =>
+            {
+                await LoadAsync(NodesAsync(token), existing, token);
+                foreach (var parent in _parentsOfRecords)
+                {
+                    await ProtectAsync(parent, token);
+                }
+            },
             RaiseSequences = async () =>
                 Warnings.AddRange(await _sequences.RaiseAsync(client, token) is { } warning ? [warning] : []),
-            WriteQuotas = () => LoadAsync(_quotaLimits.ToAsyncEnumerable(), token),
+            WriteQuotas = () => LoadAsync(_quotaLimits.ToAsyncEnumerable(), existing, token),
         }.RunAsync();
         if (!_different.IsEmpty)
         {
@@ -70,12 +83,35 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
         }
     }
 
-    private async Task LoadAsync(IAsyncEnumerable<BulkNode> nodes, CancellationToken token)
+    /// <summary>An existing parent keeps its data: the prefix of transactions that may be prepared.</summary>
+    private async Task ProtectAsync(BulkNode parent, CancellationToken token)
+    {
+        try
+        {
+            var before = Created;
+            await LoadAsync(new[] { parent }.ToAsyncEnumerable(), ExistingNodes.Keep, token);
+            if (Created == before && existing == ExistingNodes.Replace)
+            {
+                await client.SetAclAsync(parent.Path, parent.Acl!, cancellationToken: token);
+            }
+            else if (Created == before && existing != ExistingNodes.Keep
+                && !(await client.GetNodeAsync(parent.Path, cancellationToken: token)).Acl.Equals(parent.Acl))
+            {
+                Warnings.Add($"{parent.Path} keeps another ACL than in the file: check it with 'gk getAcl'");
+            }
+        }
+        catch (GrainKeeperException e) when (e.Code is ErrorCode.NoAuth or ErrorCode.InvalidAcl)
+        {
+            Warnings.Add($"the ACL of {parent.Path} is not restored ({e.Code}): let the administrator set it");
+        }
+    }
+
+    private async Task LoadAsync(IAsyncEnumerable<BulkNode> nodes, ExistingNodes ifExists, CancellationToken token)
     {
         _earlier = _done;
         try
         {
-            var options = new BulkLoadOptions { Existing = existing, Differs = path => _different[path] = true };
+            var options = new BulkLoadOptions { Existing = ifExists, Differs = path => _different[path] = true };
             await client.BulkLoadAsync(nodes, options, this, token);
         }
         catch (BulkLoadException e) when (e.InnerException is GrainKeeperException reason)
@@ -107,6 +143,13 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
             if (RestoreRequests.IsQuotaLimit(path))
             {
                 _quotaLimits.Add(copy);
+                continue;
+            }
+
+            if (IsParentOfRecords(node, path))
+            {
+                _sequences.CountCreate(path);
+                _parentsOfRecords.Add(copy);
                 continue;
             }
 

@@ -372,6 +372,7 @@ public sealed class ReplicaCore : IZabApplication
         UpdateService(effects);
         _clients.ResumeWaitingClients(now);
         _clients.ContinueSorting();
+        _standby.DeletedTrees.Continue(_listsTrees && _treesChanged, _leader, now.Monotonic);
         SendRequestsAndProposals(effects);
         _serverChanges.Flush(effects);
         ContinueStandby(effects);
@@ -612,6 +613,7 @@ public sealed class ReplicaCore : IZabApplication
                 break;
             case ReplicaInput.TreesInUse trees:
                 _host.InUse.Set(trees.Names, trees.CanAddTree);
+                _standby.DeletedTrees.Bounds = trees.Epochs ?? _standby.DeletedTrees.Bounds;
                 break;
             case ReplicaInput.ServerAddressesChanged servers:
                 _host.Addresses.Set(servers.Addresses);
@@ -956,6 +958,7 @@ public sealed class ReplicaCore : IZabApplication
         _restoresSeen = _state.Restores;
         if (_listsTrees)
         {
+            _standby.DeletedTrees.OnListed(TreeList.Of(_state));
             effects.Add(new ReplicaEffect.TreesListed(TreeList.Of(_state)) { IsChange = isChange });
         }
     }

@@ -182,6 +182,10 @@ public abstract record ReplicaEffect : Effect
     /// <param name="State">The state.</param>
     public sealed record StandbyChanged(RootStandbyState State) : ReplicaEffect;
 
+    /// <summary>This tree of a standby may have a transaction whose records another tree lacks.</summary>
+    /// <param name="At">Monotonic ms up to which the other trees must catch up.</param>
+    internal sealed record TreeOvertook(long At) : ReplicaEffect;
+
     /// <summary>Stop reading from a client's connection, or continue. Frames that arrive after a stop are accepted up to a limit; beyond it the connection is closed.</summary>
     /// <param name="Connection">The connection.</param>
     /// <param name="Paused">Whether to stop.</param>

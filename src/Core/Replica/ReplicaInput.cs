@@ -83,6 +83,9 @@ public abstract record ReplicaInput
     {
         /// <summary>Whether this server can run another tree. If not, it refuses to create one while it leads.</summary>
         public bool CanAddTree { get; init; } = true;
+
+        /// <inheritdoc cref="DeletedTreeFloor.Bounds"/>
+        internal IReadOnlyDictionary<Zxid, Epoch>? Epochs { get; init; }
     }
 
     /// <summary>

@@ -108,7 +108,8 @@ internal sealed partial class RequestPreparer
 
             _temporary = path;
         }
-        else if (!Allows(parent.Acl, Permissions.Create, request.Who))
+        else if (!Allows(parent.Acl, Permissions.Create, request.Who)
+            && !(record.Flags == 0 && request.SessionId != 0 && MayMarkRestore(path.Span, request.Who)))
         {
             if ((CreateMode)record.Flags != CreateMode.Persistent
                 || request.SessionId == 0

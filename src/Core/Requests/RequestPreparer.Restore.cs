@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using System.Text;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Tree;
@@ -72,6 +73,13 @@ internal sealed partial class RequestPreparer
         && (root.Children == 1 || !HasAdministrator)
         && !(HasAdministrator && changes.TryGet("/zookeeper/trees"u8, out var trees) && trees.Children > 0
             && LossEpoch.TimeOf(EpochFloor.Decode(data)) > wall + LossEpoch.ClockTolerance)
+        && Allows(root.Acl, Permissions.Admin, caller);
+
+    /// <summary>Whether a client may create <see cref="SystemPaths.RestoreMark"/>: it controls an empty tree.</summary>
+    private bool MayMarkRestore(ReadOnlySpan<byte> path, Credentials caller) =>
+        Ascii.Equals(path, SystemPaths.RestoreMark)
+        && changes.TryGet(RootPath.Span, out var root) && root.Children == 1
+        && !(changes.TryGet(SystemPaths.Trees, out var trees) && trees.Children > 0)
         && Allows(root.Acl, Permissions.Admin, caller);
 
     /// <summary>Whether a change exceeds a hard quota. A restore may exceed those that its client may change.</summary>

@@ -8,6 +8,9 @@ internal static class SystemPaths
     /// <summary>The name of the root tree, which contains the list of all other trees.</summary>
     public const string RootTree = "root";
 
+    /// <summary>The node in which <c>gk restore</c> names the backup with which it fills an empty tree.</summary>
+    public const string RestoreMark = "/zookeeper/config/restore";
+
     /// <summary>The maximum length of a tree's name.</summary>
     public const int LongestTreeName = 63;
 

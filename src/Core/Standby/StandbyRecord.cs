@@ -37,6 +37,7 @@ public sealed record StandbyRecord
     private const byte AwaitsReturnFlag = 8;
     private const byte DetachedFlag = 16;
     private const byte EndingFlag = 32;
+    private const byte ChecksTreesFlag = 64;
 
     /// <summary>The number that identifies this pair of ensembles; never 0.</summary>
     public required long Pair { get; init; }
@@ -69,6 +70,11 @@ public sealed record StandbyRecord
     /// rely on that.
     /// </summary>
     public bool IsEnding { get; init; }
+
+    /// <summary>
+    /// Whether the last promotion lacks the operator's consent to mixed trees. Earlier versions never set it.
+    /// </summary>
+    public bool ChecksTrees { get; init; }
 
     /// <summary>The number of the planned switch for which this tree is closed to writes; 0 if the tree is open. Always 0 in the root tree.</summary>
     public long Switch { get; init; }
@@ -240,7 +246,8 @@ public sealed record StandbyRecord
         writer.Unsigned((uint)record.Generation);
         writer.Byte((byte)((record.IsSecond ? SecondFlag : 0) | (record.IsComplete ? CompleteFlag : 0)
             | (record.NeedsCopy ? NeedsCopyFlag : 0) | (record.AwaitsReturn ? AwaitsReturnFlag : 0)
-            | (record.IsDetached ? DetachedFlag : 0) | (record.IsEnding ? EndingFlag : 0)));
+            | (record.IsDetached ? DetachedFlag : 0) | (record.IsEnding ? EndingFlag : 0)
+            | (record.ChecksTrees ? ChecksTreesFlag : 0)));
         writer.Unsigned((uint)record.Base.Value);
         writer.Fixed64(record.Switch);
         writer.Unsigned((uint)record.Lease);
@@ -296,6 +303,7 @@ public sealed record StandbyRecord
             AwaitsReturn = (flags & AwaitsReturnFlag) != 0,
             IsDetached = (flags & DetachedFlag) != 0,
             IsEnding = (flags & EndingFlag) != 0,
+            ChecksTrees = (flags & ChecksTreesFlag) != 0,
             Base = new Epoch((int)first),
             Switch = closed,
             Lease = (int)lease,

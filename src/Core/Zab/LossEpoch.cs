@@ -5,7 +5,7 @@ namespace GrainKeeper.Core.Zab;
 
 /// <summary>
 /// The rule for fencing tokens: when writes may be lost, all trees continue in the epoch "seconds since 2020", or in
-/// the next unused one if that is higher. A copy cannot know what has happened after it. Only a clock relates the two.
+/// an unused one if that is higher. A copy cannot know what has happened after it. Only a clock relates the two.
 /// </summary>
 internal static class LossEpoch
 {
@@ -20,6 +20,9 @@ internal static class LossEpoch
     /// <summary>A lock's last holder may have a later token than any resource has stored.</summary>
     private const int ElectionsAfterToken = 1_000;
 
+    /// <summary>The epochs skipped where the clock is no bound. They cover elections, and one switch.</summary>
+    private const int EpochsAfterCopy = 100_000;
+
     /// <summary>Applies the rule.</summary>
     /// <param name="time">The wall-clock time in ms.</param>
     /// <param name="used">The highest epoch that is known to be used.</param>
@@ -27,8 +30,12 @@ internal static class LossEpoch
     public static Epoch Choose(long time, Epoch used = default, Epoch above = default)
     {
         var lowest = above == Epoch.None ? (time - StartOf2020) / 1_000 : (long)above.Value + ElectionsAfterToken;
+        lowest = above == Epoch.None && IsAhead(used, time) ? (long)used.Value + EpochsAfterCopy : lowest;
         return Epoch.Max(new Epoch((int)Math.Clamp(lowest, 0, Max)), used.Next());
     }
+
+    /// <summary>Whether an epoch shows that the clock is no bound of the epochs in its history.</summary>
+    public static bool IsAhead(Epoch used, long time) => TimeOf(used) - Math.Max(time, StartOf2020) > ClockTolerance;
 
     /// <summary>Returns the wall-clock time in ms at which the rule reaches an epoch.</summary>
     public static long TimeOf(Epoch epoch) => StartOf2020 + (epoch.Value * 1_000L);
@@ -39,14 +46,14 @@ internal static class LossEpoch
         .ToString("u", CultureInfo.InvariantCulture);
 
     /// <summary>Checks the clocks: a late one repeats tokens, and a jump into the future is permanent.</summary>
-    /// <param name="clocks">The servers' wall-clock times in ms; at least one.</param>
+    /// <param name="clocks">The machines' wall-clock times in ms; at least one.</param>
     /// <param name="lastWrite">The time of the copy's last write; 0 if it is unknown.</param>
     /// <returns>The problem with its remedy, or null.</returns>
     public static string? FindClockProblem(IReadOnlyCollection<long> clocks, long lastWrite)
     {
         var (first, last) = (clocks.Min(), clocks.Max());
         var problem = last - first >= ClockTolerance
-            ? $"the servers' clocks differ by a minute or more, from {Format(first)} to {Format(last)}"
+            ? $"the machines' clocks differ by a minute or more, from {Format(first)} to {Format(last)}"
             : lastWrite - last >= ClockTolerance
             ? $"the clock shows {Format(last)}, but the data was written at {Format(lastWrite)}"
             : last < StartOf2020 || last > TimeOf(new Epoch(Max)) ? $"the clock shows {Format(last)}"

@@ -75,9 +75,11 @@ internal sealed class ReplicaEffectExecutor(
         switch (effect)
         {
             case ZabEffect.BeginSnapshotInstall begin:
-                context.Standby.CopyMark?.Change(
-                    mark => mark.OnStateReceived(core.Status.Standby, MonotonicClock.Milliseconds), logger);
+                context.Standby.ChangeMark(m => m.OnStateReceived(core.Status.Standby, MonotonicClock.Milliseconds));
                 storage.Execute(begin);
+                break;
+            case ReplicaEffect.TreeOvertook overtook:
+                context.Standby.ChangeMark(m => m.OnOvertaken(overtook.At));
                 break;
             case ZabEffect.TruncateLog or ZabEffect.WriteAcceptedEpoch or ZabEffect.WriteCurrentEpoch
                 or ZabEffect.WriteHistoryId or ZabEffect.WriteLoss

@@ -2,6 +2,7 @@ using GrainKeeper.Core;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Clients;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.Start;
 using GrainKeeper.Core.Server;
 using GrainKeeper.Core.Zab;
@@ -299,6 +300,7 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         await _loader.DisposeAsync();
         _ensemble.Dispose();
         _context.Use.Set(_context.Tree, false);
+        _context.Use.SetEpoch(_context.Created, null);
     }
 
     protected override void Fail(Exception error) =>
@@ -559,6 +561,11 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         if (!_context.IsRoot)
         {
             _context.Use.Set(_context.Tree, _core.IsNeededByTransactions);
+            var bound = DeletedTreeFloor.BoundOf(_core.Peer.AcceptedEpoch, _core.Peer.Phase == ZabPhase.Broadcast);
+            if (bound != _context.Use.Epochs.GetValueOrDefault(_context.Created))
+            {
+                _context.Use.SetEpoch(_context.Created, bound);
+            }
         }
     }
 
@@ -656,7 +663,11 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
                 inspectionRequested.Look(_core!);
                 break;
             case ReplicaEvent.TreeUsageChanged:
-                Step(new ReplicaInput.TreesInUse(_context.Use.TreesInUse) { CanAddTree = _context.Use.CanAddTree });
+                Step(new ReplicaInput.TreesInUse(_context.Use.TreesInUse)
+                {
+                    CanAddTree = _context.Use.CanAddTree,
+                    Epochs = _context.Use.Epochs,
+                });
                 break;
             case ReplicaEvent.RootStandbyChanged:
                 Step(new ReplicaInput.RootStandbyChanged(_context.Standby.State));

@@ -1,3 +1,4 @@
+using GrainKeeper.Contracts;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
@@ -26,7 +27,8 @@ internal sealed class RootStandby
     private volatile IReadOnlyList<ListedTree> _listedTrees = [];
 
     /// <summary>The state.</summary>
-    public RootStandbyState State => _state;
+    public RootStandbyState State =>
+        CopyMark is { IsSet: true } && _listedTrees.Count > 0 ? _state with { HasCopyMark = true } : _state;
 
     /// <summary>Whether this ensemble belongs to a pair.</summary>
     public bool IsPaired => _state.Record is not null;
@@ -38,7 +40,14 @@ internal sealed class RootStandby
     public IReadOnlyList<ListedTree> ListedTrees
     {
         get => _listedTrees;
-        set => _listedTrees = value;
+        set
+        {
+            _listedTrees = value;
+            if (CopyMark is { IsSet: true })
+            {
+                PublishMark();
+            }
+        }
     }
 
     /// <summary>Whether one tree may be newer than others; null in a host with only one replica.</summary>
@@ -59,9 +68,13 @@ internal sealed class RootStandby
     /// <summary>Sets the state.</summary>
     public void Set(RootStandbyState state)
     {
-        _state = _state.UpdatedBy(state);
+        _state = state with { HasCopyMark = false };
         Changed?.Invoke();
     }
+
+    /// <summary>Changes the mark, and stores it. When this returns, the change is queued for all replicas.</summary>
+    /// <exception cref="Storage.StorageException">The mark cannot be stored. The caller must not continue.</exception>
+    public void ChangeMark(Action<FullCopyMark> change) => CopyMark?.Change(change, PublishMark);
 
     /// <summary>Waits until other trees have the records that must precede a copied transaction.</summary>
     /// <param name="tree">The tree that waits.</param>
@@ -134,6 +147,12 @@ internal sealed class RootStandby
         }
 
         answered(new ReplicaInput.RemoteAnswered(question.Ticket, answer));
+    }
+
+    private void PublishMark()
+    {
+        Find(TreeName.Root)?.RootStandbyChanged();
+        Changed?.Invoke();
     }
 
     private async Task<bool> IsCopyingAsync(string tree) =>

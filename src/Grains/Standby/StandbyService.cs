@@ -15,6 +15,7 @@ using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Replicas;
 using GrainKeeper.Grains.Trees;
+using GrainKeeper.Storage;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Standby;
@@ -149,34 +150,24 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
         StandbyAction.Close => replica.Standby.CommandAsync(new StandbyCommand.Close(request.Number), CallTimeout),
         StandbyAction.Reopen => replica.Standby.CommandAsync(new StandbyCommand.Reopen(request.Number), CallTimeout),
         StandbyAction.ConfirmFailed => replica.Standby.CommandAsync(new StandbyCommand.ConfirmFailed(request.Number), CallTimeout),
-        StandbyAction.HoldCopies => HoldCopiesAsync(replica, request.Number),
+        StandbyAction.HoldCopies => CheckTreesAsync(replica, request.Number),
+        StandbyAction.Seal => replica.Standby.CommandAsync(new StandbyCommand.Seal(), CallTimeout),
+        StandbyAction.AcceptTrees => replica.Standby.CommandAsync(new StandbyCommand.AcceptTrees(), CallTimeout),
         _ => Task.FromResult<string?>($"{StandbyCommand.UnknownRequest} {(int)request.Action}"),
     };
 
-    /// <inheritdoc cref="StandbyCommand.HoldCopies"/>
-    private async Task<string?> HoldCopiesAsync(ReplicaHost root, long number)
+    /// <inheritdoc cref="StandbyCommand.CheckTrees"/>
+    private async Task<string?> CheckTreesAsync(ReplicaHost root, long number)
     {
-        if (await root.Standby.CommandAsync(new StandbyCommand.HoldCopies(number), CallTimeout) is { } refusal)
-        {
-            return refusal;
-        }
-
-        try
-        {
-            // When root answers, it has queued the hold for the other trees, so they answer only after they obey it.
-            // A replica that is still loading reads the hold before its first step.
-            var (pair, askedAt) = (_trees.Standby, MonotonicClock.Milliseconds);
-            var own = await ReadStatusAsync(TreeName.Root, CallTimeout);
-            var others = await Task.WhenAll(pair.ListedTrees.Select(t => ReadStatusAsync(t.Name, CallTimeout)));
-            StandbyStatus?[] trees = [own?.Standby, .. others.Select(s => s?.Standby)];
-            pair.CopyMark?.Change(mark => mark.Update(trees, own is { Serving: true }, askedAt), _logger);
-            return MixedHistories.Find(trees) ?? pair.CopyMark?.Describe(others.Length);
-        }
-        catch (TimeoutException)
-        {
-            return $"a tree does not answer within {CallTimeout.TotalSeconds:0} s";
-        }
+        var refusal = await root.Standby.CommandAsync(new StandbyCommand.CheckTrees(number), CallTimeout);
+        await UpdateCopyMarkAsync();
+        return refusal ?? FindMixture() ?? (_trees.Standby.Role == PairRole.Detached
+            ? await RunAsync(TreesProcedure.Seal(_trees.Standby.ListedTrees))
+            : null);
     }
+
+    private string? FindMixture() => MixedHistories.Find(_trees.Standby.Statuses())
+        ?? (_trees.Standby.State.HasCopyMark ? MixedHistories.NewerTree : null);
 
     /// <summary>Makes the standby active. Writes to all trees wait until the switch is decided.</summary>
     private async Task<string?> SwitchAsync(long number)
@@ -211,7 +202,8 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
                 TreesStep.AwaitDecision => await decided,
                 TreesStep.Send(var tree, var command) => await SendAsync(tree, command, CallTimeout),
                 TreesStep.SendToLeaders(var trees, var command) => (await AskLeadersAsync(trees, command))
-                    .FirstOrDefault(r => r.Refusal.Length > 0)?.Refusal,
+                    .Select(r => r.Refusal).Where(r => r.Length > 0)
+                    .MinBy(r => r.StartsWith(StandbyCommand.UnknownRequest, StringComparison.Ordinal)),
                 TreesStep.CheckCopies(var trees) =>
                     (await AskLeadersAsync(trees, null)).All(r => r.IsCaughtUp) ? null : "a tree is behind",
                 _ => throw new UnreachableException($"unknown step {step}"),
@@ -231,6 +223,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
         var (action, number) = command switch
         {
             null => (StandbyAction.None, 0),
+            StandbyCommand.Seal => (StandbyAction.Seal, 0),
             StandbyCommand.Close close => (StandbyAction.Close, close.Number),
             StandbyCommand.Reopen reopen => (StandbyAction.Reopen, reopen.Number),
             StandbyCommand.ConfirmFailed failed => (StandbyAction.ConfirmFailed, failed.Number),
@@ -291,7 +284,8 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
         };
         if (status.Standby is not { } standby)
         {
-            return report;
+            // A new pair begins above the epochs of deleted trees too.
+            return report with { HighestEpoch = Math.Max(report.HighestEpoch, _trees.Standby.State.Floor.Value) };
         }
 
         report = report with
@@ -322,6 +316,12 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
             Role = standby.Role,
             LeaseWait = standby.LeaseWait,
         };
+        if (tree == TreeName.Root && report is { Leads: true, Serves: true }
+            && standby.Record is { ChecksTrees: true, AwaitsReturn: true })
+        {
+            return await AddWaitingTreesAsync(report);
+        }
+
         if (tree != TreeName.Root || report.Serves)
         {
             return report;
@@ -332,35 +332,42 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
             : report.IsActive ? await AddReplacedTreesAsync(report)
             : await AddTreesAsync(report);
         await marked;
-        return report with
-        {
-            Inconsistency = MixedHistories.Find(_trees.Standby.Statuses())
-                ?? _trees.Standby.CopyMark?.Describe(_trees.Standby.ListedTrees.Count) ?? report.Inconsistency,
-        };
+        return report with { Inconsistency = FindMixture() ?? report.Inconsistency };
     }
 
     /// <summary>The replicas' samples may be a second old, so they only decide whether to ask the replicas.</summary>
     private async Task UpdateCopyMarkAsync()
     {
         var pair = _trees.Standby;
-        if (pair.CopyMark is not { } stored
-            || !(stored.IsPresent || (pair.IsPaired && FullCopyMark.ShowsNewerTree([.. pair.Statuses()]))))
+        if (pair.CopyMark is not { IsSet: true }
+            && !(pair.IsPaired && FullCopyMark.ShowsNewerTree([.. pair.Statuses()])))
         {
             return;
         }
 
         var askedAt = MonotonicClock.Milliseconds;
         var root = await FindStatusAsync(TreeName.Root);
-        var others = await Task.WhenAll(pair.ListedTrees.Select(t => FindStatusAsync(t.Name)));
-        StandbyStatus?[] trees = [root?.Standby, .. others.Select(s => s?.Standby)];
-        stored.Change(mark => mark.Update(trees, root is { Serving: true }, askedAt), _logger);
+        ReplicaStatus?[] all = [root, .. await Task.WhenAll(pair.ListedTrees.Select(t => FindStatusAsync(t.Name)))];
+        try
+        {
+            pair.ChangeMark(mark =>
+                mark.Update([.. all.Select(s => s?.Standby)], all.All(s => s is { Serving: true }), askedAt));
+        }
+        catch (Exception e) when (e is StorageException or IOException or UnauthorizedAccessException)
+        {
+            _trees.Find(TreeName.Root)?.Context.Failures
+                .Fatal($"server {_options.Self} cannot store whether its trees are consistent: {e.Message}", e);
+        }
     }
 
+    /// <summary>Returns null if the replica does not run, or does not answer.</summary>
     private async Task<ReplicaStatus?> FindStatusAsync(string tree)
     {
         try
         {
-            return await ReadStatusAsync(tree, ReportTimeout / 4);
+            return _trees.Find(tree)?.Replica is { Latest: not null } replica
+                ? await replica.InspectAsync(static core => core.Status).WaitAsync(ReportTimeout / 4)
+                : null;
         }
         catch (TimeoutException)
         {
@@ -368,12 +375,17 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
         }
     }
 
-    /// <summary>Returns null if the replica does not run.</summary>
-    /// <exception cref="TimeoutException">It runs, but does not answer.</exception>
-    private async Task<ReplicaStatus?> ReadStatusAsync(string tree, TimeSpan timeout) =>
-        _trees.Find(tree)?.Replica is { Latest: not null } replica
-            ? await replica.InspectAsync(static core => core.Status).WaitAsync(timeout)
-            : null;
+    /// <summary>Adds the trees of a promoted ensemble that have not passed the <see cref="TreeCheck"/>.</summary>
+    private async Task<StandbyReport> AddWaitingTreesAsync(StandbyReport root)
+    {
+        var reports = await AskLeadersAsync(_trees.Standby.ListedTrees.Select(t => t.Name), null);
+        return reports.Where(r => !r.Serves).MaxBy(r => r.Inconsistency.Length) is not { } waiting ? root : root with
+        {
+            Incomplete = "some trees do not serve yet",
+            Inconsistency = waiting.Inconsistency,
+            Problem = waiting.Problem,
+        };
+    }
 
     /// <summary>Adds whether an ensemble that was active last has already replaced some of its trees.</summary>
     private async Task<StandbyReport> AddReplacedTreesAsync(StandbyReport root)

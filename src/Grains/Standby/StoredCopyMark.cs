@@ -2,76 +2,41 @@ using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
-using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Standby;
 
 /// <summary>Keeps this server's <see cref="FullCopyMark"/> as an empty file. Thread-safe.</summary>
 internal sealed class StoredCopyMark
 {
-    private const string Name = "standby-copy";
-
     private readonly Lock _gate = new();
+    private readonly IFileSystem _files;
     private readonly string _directory;
     private readonly FullCopyMark _mark;
-    private bool _exists;
-    private bool _hasWarned;
+    private volatile bool _exists;
 
-    public StoredCopyMark(string directory)
+    public StoredCopyMark(string directory, IFileSystem? files = null)
     {
-        (_directory, _exists) = (directory, File.Exists(Path.Combine(directory, Name)));
+        (_directory, _files) = (directory, files ?? DiskFileSystem.Instance);
+        _exists = SmallFiles.CopyMark.Exists(_files, directory);
         _mark = new FullCopyMark(_exists, MonotonicClock.Milliseconds);
     }
 
-    /// <summary>Whether the mark or its file exists.</summary>
-    public bool IsPresent
+    /// <summary>Whether the mark is stored.</summary>
+    public bool IsSet => _exists;
+
+    /// <summary>Changes the mark, and stores it.</summary>
+    /// <param name="change">The change.</param>
+    /// <param name="changed">Is called when the file has changed, before another thread can rely on it.</param>
+    /// <exception cref="StorageException">The disk refuses that. Each later call tries again.</exception>
+    public void Change(Action<FullCopyMark> change, Action changed)
     {
-        get
+        using var held = _gate.EnterScope();
+        change(_mark);
+        if (_mark.IsSet != _exists)
         {
-            lock (_gate)
-            {
-                return _mark.IsSet || _exists;
-            }
-        }
-    }
-
-    /// <inheritdoc cref="FullCopyMark.Describe"/>
-    public string? Describe(int otherTrees)
-    {
-        lock (_gate)
-        {
-            return _mark.Describe(otherTrees);
-        }
-    }
-
-    /// <summary>Changes the mark, and stores it. If the disk refuses that, the next call tries again.</summary>
-    public void Change(Action<FullCopyMark> change, ILogger logger)
-    {
-        lock (_gate)
-        {
-            change(_mark);
-            try
-            {
-                if (_mark.IsSet && !_exists)
-                {
-                    AtomicFile.Replace(DiskFileSystem.Instance, _directory, Name, string.Empty);
-                }
-                else if (!_mark.IsSet && _exists)
-                {
-                    DiskFileSystem.Instance.Delete(Path.Combine(_directory, Name));
-                }
-
-                (_exists, _hasWarned) = (_mark.IsSet, false);
-            }
-            catch (Exception e) when (e is StorageException or IOException or UnauthorizedAccessException)
-            {
-                if (!_hasWarned)
-                {
-                    logger.LogWarning("The file {Name} cannot be changed: {Reason}", Name, e.Message);
-                }
-
-                _hasWarned = true;
-            }
+            SmallFiles.CopyMark.Write(_files, _directory, _mark.IsSet ? string.Empty : null);
+            _exists = _mark.IsSet;
+            changed();
         }
     }
 }

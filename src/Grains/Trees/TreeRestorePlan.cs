@@ -3,6 +3,7 @@ using System.Text;
 using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
@@ -20,11 +21,18 @@ namespace GrainKeeper.Grains.Trees;
 internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present, int maxFrame)
 {
     private static readonly string[] _ownNodes =
-        ["/zookeeper/config", "/zookeeper/trees", Lineage.StoredPath, EpochFloor.Path];
+    [
+        "/zookeeper/config", "/zookeeper/trees", Lineage.StoredPath, EpochFloor.Path, DeletedTreeFloor.Path,
+        SystemPaths.RestoreMark,
+    ];
+
     private readonly List<KeyValuePair<string, ImportedNode>> _kept =
     [
         .. wanted.Nodes
             .Where(n => n.Value.Owner.Kind != NodeKind.Ephemeral && !IsOwn(n.Key))
+            .Concat(wanted.Nodes
+                .Where(n => EnlistedTransactionRecord.IsParent(n.Key) && !AclList.Open.Equals(n.Value.Acl))
+                .Select(n => KeyValuePair.Create(n.Key, new ImportedNode { Acl = n.Value.Acl, Data = [] })))
             .OrderBy(n => n.Key, StringComparer.Ordinal),
     ];
     private readonly HashSet<string> _alive = new(StringComparer.Ordinal);
@@ -198,7 +206,7 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present, int
     {
         var (changes, difference) = (new List<RestoreBatch>(), Compare(node, there));
         var isUsage = RestoreRequests.IsQuota(path) && path.EndsWith("/zookeeper_stats", StringComparison.Ordinal);
-        if (!isUsage && difference.Data)
+        if (!isUsage && difference.Data && !EnlistedTransactionRecord.IsParent(path))
         {
             var body = RestoreRequests.SetData(Utf8(path), node.Data, node.Data is null);
             changes.Add(new RestoreBatch(OpCode.SetData, body, path));

@@ -1,3 +1,6 @@
+using System.Collections.Immutable;
+using GrainKeeper.Core.Quorum;
+
 namespace GrainKeeper.Grains.Trees;
 
 /// <summary>The trees with unfinished transactions, according to this server's own copies of the trees, and whether this server can run another tree. Thread-safe.</summary>
@@ -6,8 +9,9 @@ internal sealed class TreeUsage
     private readonly Lock _gate = new();
     private readonly HashSet<string> _names = new(StringComparer.Ordinal);
     private bool _canAddTree = true;
+    private ImmutableDictionary<Zxid, Epoch> _epochs = [];
 
-    /// <summary><see cref="TreesInUse"/> or <see cref="CanAddTree"/> has changed.</summary>
+    /// <summary>A property has changed.</summary>
     public event Action? Changed;
 
     /// <summary>The trees with unfinished transactions.</summary>
@@ -47,6 +51,16 @@ internal sealed class TreeUsage
 
             Changed?.Invoke();
         }
+    }
+
+    /// <inheritdoc cref="Core.Replica.Standby.DeletedTreeFloor.Bounds"/>
+    public IReadOnlyDictionary<Zxid, Epoch> Epochs => Volatile.Read(ref _epochs);
+
+    /// <summary>Sets the entry of a tree in <see cref="Epochs"/>; null removes it.</summary>
+    public void SetEpoch(Zxid created, Epoch? bound)
+    {
+        ImmutableInterlocked.Update(ref _epochs, e => bound is { } b ? e.SetItem(created, b) : e.Remove(created));
+        Changed?.Invoke();
     }
 
     /// <summary>Sets whether a tree has unfinished transactions.</summary>

@@ -14,6 +14,9 @@ internal static class HighestToken
     public const string Description =
         "The highest fencing token or zxid of the lost history. New tokens then follow it instead of the clock";
 
+    /// <summary>The epoch from which tokens exceed 2^53, and floating-point numbers round them.</summary>
+    public const int FirstLargeEpoch = 1 << 21;
+
     /// <summary>What the operator learns without the option.</summary>
     public const string Notice = "New fencing tokens follow the clock, and exceed 2^53";
 

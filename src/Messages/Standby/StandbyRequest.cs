@@ -44,10 +44,16 @@ public enum StandbyAction
     Reconfigure = 11,
 
     /// <summary>
-    /// Suspend full copies in all trees of a server, and refuse if these trees need the operator's consent to serve.
-    /// Sent to the root tree's replica on each server before a promotion or detachment.
+    /// State that the operator has not accepted mixed trees, and refuse if a server has such. Sent to the root tree's
+    /// replica on each server before a promotion, and after a detachment. Version 0.6.0 suspends its full copies then.
     /// </summary>
     HoldCopies = 12,
+
+    /// <summary>Between servers: check a tree of a detached standby, and end its copying. Sent to its leader.</summary>
+    Seal = 13,
+
+    /// <summary>Let the mixed trees of a promoted ensemble serve. Sent to the leader of the root tree.</summary>
+    AcceptTrees = 14,
 }
 
 /// <summary>A request about a pair of ensembles. Only the administrator, or a server of the pair, may change anything.</summary>

@@ -62,6 +62,13 @@ internal sealed record EnlistedTransactionRecord
     public static bool IsOmitted(string root, string path) =>
         (IsPartOfRecords(path) && !IsPartOfRecords(root)) || (IsBarrier(path) && path != root);
 
+    /// <summary>
+    /// Returns whether a node is the parent of the records in some chroot. If it is protected, a copy keeps its ACL,
+    /// but not its data. The first transaction there assigns a new prefix.
+    /// </summary>
+    public static bool IsParent(string path) =>
+        path.EndsWith(Parent, StringComparison.Ordinal) && !IsPartOfRecords(path[..^Parent.Length]);
+
     /// <summary>Returns whether a path or name is that of one of the <see cref="Barriers"/> of a transaction.</summary>
     public static bool IsBarrier(ReadOnlySpan<char> path)
     {

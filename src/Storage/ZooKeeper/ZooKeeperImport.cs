@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Text;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
@@ -75,7 +76,12 @@ public static class ZooKeeperImport
             }
             else if (isOmitted?.Invoke(path) == true)
             {
-                continue;
+                if (path.EndsWith("/transactions", StringComparison.Ordinal) && !AclList.Open.Equals(node.Acl)
+                    && kept.Contains(ImportedTree.ParentOf(path)))
+                {
+                    // The parent of the omitted records keeps its protection.
+                    builder.Add(Encoding.UTF8.GetBytes(path), [], node.Acl!, NodeKind.Persistent, 0, node.Stat);
+                }
             }
             else if (!kept.Contains(ImportedTree.ParentOf(path)))
             {
@@ -111,7 +117,8 @@ public static class ZooKeeperImport
 
     private static void NoteOwn(string path, List<string> warnings)
     {
-        if (path != ReservedNodes[0] && path != EpochFloor.Path)
+        if (path != ReservedNodes[0] && path is not (EpochFloor.Path or DeletedTreeFloor.Path
+            or SystemPaths.RestoreMark))
         {
             warnings.Add($"{path} is skipped: GrainKeeper has a node of its own at this path");
         }

@@ -69,16 +69,17 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
             change: c => c with { Replica = c.Replica with { SuperDigest = null } });
         await Gk.RunAsync(target, ["create", "/used"]);
         var (_, own, _) = await Gk.RunAsync(target, ["backup", "-"]);
-        Assert.Equal(1, await EpochAfterAsync(own));
+        Assert.Equal(1, await EpochAfterAsync(own, "^$"));
         var before = OfClock();
-        Assert.InRange(await EpochAfterAsync(Backup(2, """{"path":"/fenced"}""")), before, OfClock());
+        Assert.InRange(await EpochAfterAsync(Backup(2, """{"path":"/fenced"}"""), "exceed 2.53"), before, OfClock());
 
         static long OfClock() => LossEpoch.Choose(DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()).Value;
 
-        async Task<long> EpochAfterAsync(string backup)
+        async Task<long> EpochAfterAsync(string backup, string notice)
         {
             var (code, _, error) = await Gk.RunAsync(target, ["restore", "-", "--yes", "--timeout", "60"], backup);
-            Assert.Equal((0, string.Empty), (code, error));
+            Assert.Equal(0, code);
+            Assert.Matches(notice, error);
             await using var client = await GrainKeeperClient.ConnectAsync(target.ClientOptions);
             return (await client.SetDataAsync("/used", "x")).Mzxid >> 32;
         }

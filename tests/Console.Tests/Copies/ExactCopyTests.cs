@@ -62,16 +62,17 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
         var (backup, summary) = await GkAsync(source, ["backup", "-"]);
         Assert.EndsWith($"; {NotKept}\n", summary, StringComparison.Ordinal);
         var target = await StartAsync();
-        Assert.Empty((await GkAsync(target, ["restore", "-", "--yes"], backup)).Error);
+        Assert.Equal(RepeatedRestoreTests.Notice, (await GkAsync(target, ["restore", "-", "--yes"], backup)).Error);
         Assert.Equal(Describe(original), Describe(await TreeAsync(target)));
         await AssertTokensIncreaseAsync(target, original, 200_000_000);
 
-        // An interrupted restore can be repeated, although the quotas exist and are exceeded now.
+        // A restore can be repeated, although the quotas exist and are exceeded now.
         await GkAsync(target, ["setquota", "/zzz", "-B", "100"]);
         await GkAsync(target, ["set", "/zzz/over", "other"]);
         await GkAsync(target, ["setquota", "/zzz", "-B", "1"]);
         var highest = $"{original.LastApplied.Value + (1_000_000_000L << 32)}";
-        Assert.Empty((await GkAsync(target, ["restore", "-", "--yes", "--above", highest], backup)).Error);
+        string[] again = ["restore", "-", "--yes", "--overwrite", "--above", highest];
+        Assert.Empty((await GkAsync(target, again, backup)).Error);
         Assert.Equal(Describe(original), Describe(await TreeAsync(target)));
         await AssertTokensIncreaseAsync(target, original, 1_000_000_000);
         return target;

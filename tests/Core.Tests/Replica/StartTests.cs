@@ -33,6 +33,19 @@ public class StartTests
             Assert.IsType<TreeEffect.SetAside>(Assert.Single(After(listings).Step(ReplicaCondition.Complete, []))).Fate;
     }
 
+    [Theory]
+    [InlineData(true, EmptyReason.NothingToRecover)]
+    [InlineData(false, EmptyReason.Unknown)]
+    public void Empty_tree_has_lost_nothing_if_a_leader_confirms_an_unfinished_restore(bool lasts, EmptyReason reason)
+    {
+        var set = After(Loaded with { IsRestoring = true });
+        Assert.Empty(set.Step(ReplicaCondition.Complete, []));
+
+        set.OnListed(Loaded with { IsRestoring = lasts, IsCommitted = true });
+
+        Assert.Equal([new TreeEffect.Start(Orders, reason)], set.Step(ReplicaCondition.Complete, []));
+    }
+
     [Fact]
     public void Empty_tree_is_new_only_if_it_is_later_than_what_the_server_may_have_had()
     {

@@ -1,5 +1,4 @@
 using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Tests.Standby;
 
@@ -17,10 +16,9 @@ public class FullCopyMarkTests
         foreach (var other in new[] { null, Tree(null), Tree(99) })
         {
             mark.Update([Tree(150), other], serves: false, 200);
-            Assert.True(MixedHistories.IsDescribedBy(mark.Describe(otherTrees: 1)));
+            Assert.True(mark.IsSet);
         }
 
-        Assert.Null(mark.Describe(otherTrees: 0));
         mark.Update([Tree(150), Tree(100)], serves: false, 200);
         Assert.False(mark.IsSet);
     }
@@ -30,7 +28,7 @@ public class FullCopyMarkTests
     {
         var mark = new FullCopyMark(wasSet: false, 0);
 
-        mark.OnStateReceived(Tree(null) with { Role = PairRole.Active }, 100);
+        mark.OnStateReceived(Tree(null) with { IsUnchecked = false }, 100);
         mark.Update([Tree(150) with { CopiedAt = 10 }, Tree(null), null], serves: false, 200);
 
         Assert.False(mark.IsSet);
@@ -48,8 +46,22 @@ public class FullCopyMarkTests
         Assert.False(mark.IsSet);
     }
 
+    [Fact]
+    public void Repeated_report_of_a_transaction_that_did_not_wait_sets_no_second_mark()
+    {
+        var mark = new FullCopyMark(wasSet: false, 0);
+        mark.OnOvertaken(100);
+        Assert.True(mark.IsSet);
+        mark.Update([Tree(150), Tree(120)], serves: false, 200);
+
+        mark.OnOvertaken(101);
+        Assert.False(mark.IsSet);
+        mark.OnOvertaken(121);
+        Assert.True(mark.IsSet);
+    }
+
     private static StandbyStatus Tree(long? completeAt) => new(StandbyRecordTests.Record, StandbyMode.Following, false)
     {
-        Role = PairRole.Standby, CompleteAt = completeAt, CompleteUntil = completeAt ?? 0,
+        IsUnchecked = true, CompleteAt = completeAt, CompleteUntil = completeAt ?? 0,
     };
 }

@@ -36,8 +36,22 @@ public class PromoteProcedureTests
         Assert.Equal((new PairStep.End(failure), Math.Min(load, PromoteProcedure.LeaderTimeout)), (step, waited));
         StandbyCommand[] commands =
         [
-            new StandbyCommand.GiveTicket(9), new StandbyCommand.HoldCopies(9), new StandbyCommand.Promote(9, 0, true),
+            new StandbyCommand.GiveTicket(9), new StandbyCommand.CheckTrees(9), new StandbyCommand.Promote(9, 0, true),
         ];
         Assert.Equal(failure is null ? commands : [], accepted);
+    }
+
+    [Fact]
+    public void Promotion_is_refused_at_once_while_only_some_servers_migrate()
+    {
+        var alone = new PairServerView(1, "host", IsVoter: true) { Role = PairRole.Alone };
+        var procedure = new PromoteProcedure(9, isStated: true);
+        var step = procedure.Next();
+        while (step is PairStep.Read)
+        {
+            step = procedure.Next(view: new([alone, alone with { Id = 2, Role = PairRole.Migrating }]));
+        }
+
+        Assert.Equal(new PairStep.End("this ensemble has no leader: check 'gk status'"), step);
     }
 }

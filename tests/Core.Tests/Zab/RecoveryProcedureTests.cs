@@ -15,7 +15,7 @@ public sealed class RecoveryProcedureTests
     [Theory]
     [InlineData(9, 0, ClockEpoch)]
     [InlineData(9, 20, 1_020)]
-    [InlineData(ClockEpoch + 70, 0, ClockEpoch + 71)]
+    [InlineData(ClockEpoch + 70, 0, ClockEpoch + 100_070)]
     public void All_trees_continue_in_one_epoch_above_those_of_all_trees(int ofOther, int above, int expected)
     {
         var procedure = new RecoveryProcedure(new(Above: new Zxid((long)above << 32)));

@@ -58,7 +58,11 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
 
         var standby = AwaitPair().Other;
         world.SplitUntil = long.MaxValue;
-        Repeat(standby, () => new DetachProcedure(staysClosed: false), () => RoleOf(standby) == PairRole.Alone);
+        var attempts = 0;
+        Repeat(
+            standby,
+            () => new DetachProcedure(staysClosed: false) { AcceptsMixedHistories = ++attempts > 3 },
+            () => RoleOf(standby) == PairRole.Alone);
         var servers = world.Trees.SelectMany(t => t).SelectMany(e => e.Servers);
         Await("all servers serve after detach", () => servers.All(s => s.Status is { Serving: true, Standby: null }));
         var (copy, original) = (LineageOf(standby), LineageOf(standby.Other));
@@ -311,6 +315,7 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
         var host = new PairProcedureHost(world, own, procedure)
         {
             ReachesOther = reachesOther,
+            ReadsCopyMarks = procedure is DetachProcedure,
             Before = (step, proceed) =>
             {
                 isInterrupted = interrupts?.Invoke(step) == true;

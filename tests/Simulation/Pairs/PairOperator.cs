@@ -50,6 +50,7 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     {
         _disasterAt = Loop.Now + random.Between(0, 20 * Second);
         Loop.After(random.Between(0, 3 * Second), Work);
+        AcceptWaitingTrees();
     }
 
     /// <summary>Whether a promotion may have lost records of a transaction, by the bound that it announced.</summary>
@@ -57,6 +58,30 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         transaction.BeganAt / EventLoop.Millisecond <= p.At + (p.IsFalse ? 30_000 : 0)
         && (transaction.Outcome != Decision.Commit || transaction.DecidedAt / EventLoop.Millisecond > p.CompleteUntil)
         && p.TookEffect(world));
+
+    /// <summary>Follows the advice of a tree that has failed its check after a promotion.</summary>
+    private void AcceptWaitingTrees()
+    {
+        Loop.After(2 * Second, AcceptWaitingTrees);
+        foreach (var tree in world.Trees.Skip(1).SelectMany(t => t))
+        {
+            if (tree.Leader is { Status.Standby.Problem: var problem, Process.Home: var home }
+                && problem.EndsWith(MixedHistories.Remedy, StringComparison.Ordinal))
+            {
+                AcceptsInconsistency = true;
+                new PairProcedureHost(world, home, new PromoteProcedure(1, true) { AcceptsMixedHistories = true })
+                {
+                    Before = (step, proceed) =>
+                    {
+                        if (step is not PairStep.Read { Side: PairSide.Other })
+                        {
+                            proceed();
+                        }
+                    },
+                }.Start();
+            }
+        }
+    }
 
     /// <summary>Starts the next command unless one is in progress, and schedules itself again.</summary>
     private void Work()
@@ -105,6 +130,7 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
                     PairDisaster.FalseStatement => StateFalsely,
                     PairDisaster.OlderBackup => RestoreBackup,
                     PairDisaster.EarlyReturn => ReturnEarly,
+                    PairDisaster.UnseenCopy => LoseAfterCopy,
                     _ => LoseBothInTurn,
                 };
                 begin(active);
@@ -210,16 +236,18 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     private void Promote(PairEnsemble standby, PairEnsemble dead, bool isFalse = false, bool needsWord = false, Func<long>? stated = null)
     {
         _busyUntil = Loop.Now + (8 * Second);
+        var isBlind = _inDisaster ? disaster == PairDisaster.UnseenCopy : random.Chance(0.3);
         var procedure = new PromoteProcedure(random.Between(1, long.MaxValue - 1), isStated: needsWord)
         {
             // After an older backup, only a promotion brings the service back.
-            AcceptsMixedHistories = random.Chance(0.5) || (_inDisaster && Destroyed is not null),
+            AcceptsMixedHistories = !isBlind && (random.Chance(0.5) || (_inDisaster && Destroyed is not null)),
         };
         var until = standby.Leader?.Status!.Standby is { Record.IsActive: false } ? world.Trees.Min(t => t[world.IndexOf(standby)].Leader?.CompleteUntil ?? 0) : 0;
         var (isWarned, isCalm, sent, accepted) = (IsWarned(), false, 0, 0);
         new PairProcedureHost(world, standby, procedure)
         {
             ReachesOther = false, ReadsCopyMarks = true, Before = Before, Accepted = Accepted,
+            MissesMixedTrees = isBlind,
         }.Start();
 
         void Before(PairStep step, Action proceed)
@@ -286,7 +314,8 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
             }
 
             world.PromotedAt = Loop.Now;
-            if (accepted == standby.Servers.Count && isCalm)
+            if (accepted == standby.Servers.Count && isCalm
+                && (procedure.AcceptsMixedHistories || !standby.Servers.Any(s => s.RootState.HasCopyMark)))
             {
                 world.ExpectService(standby, "a promotion");
             }
@@ -343,6 +372,28 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
         Loop.After(pause + (4 * Second), () => Promote(first, second, needsWord: true));
         Loop.After(pause + (21 * Second), () => StartAll(second));
         Loop.After(pause + (23 * Second), End);
+    }
+
+    /// <summary>
+    /// One tree of a lagging standby gets a full copy, and then the active ensemble is lost. The command does not see
+    /// that copy, so only the servers can refuse the promotion.
+    /// </summary>
+    private void LoseAfterCopy(PairEnsemble active)
+    {
+        Begin(50 * Second);
+        var copied = random.Pick(world.Trees);
+        foreach (var tree in world.Trees)
+        {
+            world.Line.Stall(tree[world.IndexOf(active.Other)], (tree == copied ? 25 : 32) * Second);
+        }
+
+        // A new leader keeps no log for the standby.
+        Loop.After(Second, () => copied[world.IndexOf(active)].Leader
+            ?.Post(new ReplicaInput.Zab(new ZabInput.StepDown("a fault"))));
+        Loop.After(random.Between(26 * Second, 30 * Second), () => StopAll(active));
+        Loop.After(30 * Second, () => Promote(active.Other, active, needsWord: true));
+        Loop.After(48 * Second, () => StartAll(active));
+        Loop.After(50 * Second, End);
     }
 
     /// <summary>All servers of the active ensemble get an older backup of one tree. They must not serve it, and the operator promotes the other ensemble.</summary>
@@ -482,6 +533,9 @@ public enum PairDisaster
 
     /// <summary>Both ensembles are lost and promoted in turn.</summary>
     BothLost,
+
+    /// <summary>The standby is promoted after a full copy of one tree, which the command does not notice.</summary>
+    UnseenCopy,
 }
 
 /// <summary>A promotion that at least one server has accepted.</summary>

@@ -17,8 +17,11 @@ public sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, Pa
     /// <summary>Whether the operator can reach the other ensemble.</summary>
     public bool ReachesOther { get; init; } = true;
 
-    /// <summary>Whether the servers mark and hold full copies, which those of 0.5.0 do not.</summary>
+    /// <summary>Whether the servers check their trees, which those of 0.5.0 do not.</summary>
     public bool ReadsCopyMarks { get; init; }
+
+    /// <summary>Whether the command sees no mixed trees, as if they had arisen after each of its requests.</summary>
+    public bool MissesMixedTrees { get; init; }
 
     /// <summary>Called before each step with the action that carries it out. Omitting that is an interrupt.</summary>
     public Action<PairStep, Action> Before { get; init; } = (_, proceed) => proceed();
@@ -69,13 +72,13 @@ public sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, Pa
         var answers = 0;
         world.Loop.After(Timeout, () => Answer("the server does not answer"));
         var server = Of(send.Side).Servers[send.Server - 1];
-        if (send.Command is not StandbyCommand.HoldCopies)
+        if (send.Command is not StandbyCommand.CheckTrees || MissesMixedTrees)
         {
             server.Command(send.Command!, Answer);
         }
         else if (ReadsCopyMarks)
         {
-            server.HoldCopies(send.Command, Answer);
+            server.CheckTrees(send.Command, Answer);
         }
         else
         {
@@ -98,6 +101,19 @@ public sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, Pa
 
     private PairEnsemble Of(PairSide side) => side == PairSide.Own ? own : own.Other;
 
+    private string? FindMixture(PairServer server)
+    {
+        if (server.Status!.Serving)
+        {
+            return server.OtherTree?.KnownLeader?.Status is { Serving: false, Standby: { IsUnchecked: true } waiting }
+                ? waiting.Inconsistency
+                : null;
+        }
+
+        return MissesMixedTrees ? null : MixedHistories.Find(server.Replicas.Select(r => r.Status?.Standby))
+            ?? (ReadsCopyMarks ? server.UpdateCopyMark() : null);
+    }
+
     private PairServerView ViewOf(PairServer server)
     {
         var isVoter = server.Home.Description.Servers.Any(s => s.Id == server.Id);
@@ -114,8 +130,7 @@ public sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, Pa
             HasEqualVotes = !server.Home.Servers[^1].IsWitness,
             HighestEpoch = server.Replicas.Max(r => r.Status?.AcceptedEpoch.Value ?? 0),
             NextGeneration = status.Standby?.FindNextGeneration(server.Replicas.Select(r => r.Status?.Standby)) ?? 0,
-            Inconsistency = MixedHistories.Find(server.Replicas.Select(r => r.Status?.Standby))
-                ?? (ReadsCopyMarks ? server.UpdateCopyMark() : null) ?? string.Empty,
+            Inconsistency = FindMixture(server) ?? string.Empty,
             Lease = world.Lease,
             LeaseWait = status.Standby?.LeaseWait ?? 0,
 

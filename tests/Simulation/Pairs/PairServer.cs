@@ -7,6 +7,7 @@ using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Replica.Standby.Procedures;
 using GrainKeeper.Core.Replica.Start;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
@@ -252,7 +253,9 @@ public sealed class PairServer : SimServer
     public PairServer? KnownLeader => Status?.Leader is { } leader ? _ensemble.Servers[leader.Value - 1] : null;
 
     /// <summary>What the server knows about the pair and the lineage of its ensemble.</summary>
-    public RootStandbyState RootState => Process._rootState;
+    public RootStandbyState RootState => Process is { CopyMark.IsSet: true, OtherTree: not null }
+        ? Process._rootState with { HasCopyMark = true }
+        : Process._rootState;
 
     /// <summary>For the root tree: a copy of all the server's data. Set it only while the server is down.</summary>
     public ServerData Data
@@ -503,8 +506,9 @@ public sealed class PairServer : SimServer
     /// <summary>Updates the mark of this process, and returns its inconsistency, or null.</summary>
     public string? UpdateCopyMark()
     {
-        CopyMark.Update([.. Replicas.Select(r => r.Status?.Standby)], Status is { Serving: true }, Clock.Now.Monotonic);
-        return CopyMark.Describe(Replicas.Count - 1);
+        var serves = Replicas.All(r => r.Status is { Serving: true });
+        ChangeMark(mark => mark.Update([.. Replicas.Select(r => r.Status?.Standby)], serves, Clock.Now.Monotonic));
+        return RootState.HasCopyMark ? MixedHistories.NewerTree : null;
     }
 
     /// <summary>Sets the deviation of its machine's wall clock, in ms.</summary>
@@ -582,15 +586,19 @@ public sealed class PairServer : SimServer
     /// <param name="completed">Receives the problem, or null.</param>
     public void Command(StandbyCommand command, Action<string?> completed) => Post(new ReplicaInput.StandbyCommanded(_world.Expect(completed), command));
 
-    /// <summary>Holds the copies of all trees, and then checks the trees, as a real server does.</summary>
-    public void HoldCopies(StandbyCommand command, Action<string?> completed)
+    /// <summary>Requires the check of the trees, and checks them, as a real server does.</summary>
+    public void CheckTrees(StandbyCommand command, Action<string?> completed) => Command(command, problem =>
     {
-        // The other tree receives the new state of the root tree within 5 ms.
-        Command(command, problem => _world.Loop.After(6 * EventLoop.Millisecond, () =>
-            (OtherTree is { Replica: not null } tree ? tree : this).Deliver(() => completed(problem ?? Check()))));
+        problem ??= MixedHistories.Find(Replicas.Select(r => r.Status?.Standby)) ?? UpdateCopyMark();
+        if (problem is not null || RootState.Record is not { IsDetached: true })
+        {
+            completed(problem);
+            return;
+        }
 
-        string? Check() => MixedHistories.Find(Replicas.Select(r => r.Status?.Standby)) ?? UpdateCopyMark();
-    }
+        var procedure = TreesProcedure.Seal(TreesProcedureHost.OtherTrees(this));
+        new TreesProcedureHost(_world, this, procedure) { Ended = completed }.Start();
+    });
 
     /// <summary>Keeps the clock and a suspension, because they belong to all replicas of the server.</summary>
     protected override void Starting()
@@ -637,7 +645,7 @@ public sealed class PairServer : SimServer
     {
         base.Loaded();
         _survey = new SurveyHost(this, _world);
-        if ((_root ?? this)._rootState is var state && state.IsNeededAfterLoad(isRoot: _root is null))
+        if (RootState is var state && state.IsNeededAfterLoad(isRoot: _root is null))
         {
             Post(new ReplicaInput.RootStandbyChanged(state));
         }
@@ -671,7 +679,7 @@ public sealed class PairServer : SimServer
 
         if (effect is ZabEffect.BeginSnapshotInstall)
         {
-            Process.CopyMark.OnStateReceived(Status?.Standby, Clock.Now.Monotonic);
+            Process.ChangeMark(mark => mark.OnStateReceived(Status?.Standby, Clock.Now.Monotonic));
         }
 
         if (effect is ZabEffect.RoleChanged changed)
@@ -714,6 +722,9 @@ public sealed class PairServer : SimServer
             case ReplicaEffect.ReconfigurationRefused refused:
                 _world.Trace.Write(Name, $"keeps the server list: {refused.Reason}");
                 break;
+            case ReplicaEffect.TreeOvertook overtook:
+                Process.ChangeMark(mark => mark.OnOvertaken(overtook.At));
+                break;
             case ReplicaEffect.AnswerRemote answer:
                 _world.Line.Answer(this, answer);
                 break;
@@ -721,8 +732,10 @@ public sealed class PairServer : SimServer
                 _world.Completed(completed);
                 break;
             case ReplicaEffect.StandbyChanged changed:
-                _rootState = _rootState.UpdatedBy(changed.State);
-                _world.Loop.After(_world.Random.Between(0, 5 * EventLoop.Millisecond), () => OtherTree?.Post(new ReplicaInput.RootStandbyChanged(_rootState)));
+                _rootState = changed.State;
+                _world.Loop.After(
+                    _world.Random.Between(0, 5 * EventLoop.Millisecond),
+                    () => OtherTree?.Post(new ReplicaInput.RootStandbyChanged(RootState)));
                 break;
             case ReplicaEffect.SaveAlone save:
                 _world.Trace.Write(Name, $"saves what it has alone after {save.After}");
@@ -762,6 +775,16 @@ public sealed class PairServer : SimServer
         world.Loop,
         (world.Random.Between(0L, 1_000L) * 7) + 2,
         world.Random.Between(-world.ClockDrift, world.ClockDrift));
+
+    private void ChangeMark(Action<FullCopyMark> change)
+    {
+        var before = RootState.HasCopyMark;
+        change(CopyMark);
+        foreach (var replica in before == RootState.HasCopyMark ? [] : Replicas)
+        {
+            _world.Loop.After(0, () => replica.Post(new ReplicaInput.RootStandbyChanged(RootState)));
+        }
+    }
 
     private void ListTrees() =>
         _treeSet!.OnListed(((Adapter)Replica!).Describe(_listed!, _recovered!), isOwnDisk: _removed is null);

@@ -29,7 +29,10 @@ public sealed class PairSimulation
     private const long ServiceTime = 15 * EventLoop.Second;
 
     private static readonly PairDisaster[] _disasters =
-        [PairDisaster.CutOff, PairDisaster.FalseStatement, PairDisaster.OlderBackup, PairDisaster.EarlyReturn, PairDisaster.BothLost, PairDisaster.None, PairDisaster.None, PairDisaster.None];
+    [
+        PairDisaster.CutOff, PairDisaster.FalseStatement, PairDisaster.OlderBackup, PairDisaster.EarlyReturn,
+        PairDisaster.BothLost, PairDisaster.UnseenCopy, PairDisaster.None, PairDisaster.None,
+    ];
 
     private readonly Dictionary<long, Action<string?>> _commands = [];
     private readonly List<PairClient> _clients = [];
@@ -60,7 +63,10 @@ public sealed class PairSimulation
         // Consecutive seeds cycle through the disasters, so a few seeds cover all of them.
         var disaster = _disasters[(ulong)(seed - 1) % (ulong)_disasters.Length];
         (_seed, _features) = (seed, FeatureChoice.Make(Random, required));
-        disaster = disaster == PairDisaster.OlderBackup && !Has(Features.Trees) ? PairDisaster.None : disaster;
+        disaster = disaster is PairDisaster.OlderBackup or PairDisaster.UnseenCopy && !Has(Features.Trees)
+            ? PairDisaster.None
+            : disaster;
+        snapshots = disaster == PairDisaster.UnseenCopy && Has(Features.Pair) ? Math.Min(snapshots, 200) : snapshots;
         _faults = [.. Enumerable.Range(0, 13).Where(kind => kind == 9 || Random.Chance(0.8))];
         Lease = disaster switch
         {

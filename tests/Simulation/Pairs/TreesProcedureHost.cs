@@ -25,6 +25,9 @@ public sealed class TreesProcedureHost(PairSimulation world, PairServer server, 
     /// <summary>Called when the root tree answers a switch, with the problem or null.</summary>
     public Action<string?>? Decided { get; init; }
 
+    /// <summary>Called at the end, with the failure or null.</summary>
+    public Action<string?>? Ended { get; init; }
+
     /// <summary>Whether the procedure and its server still run.</summary>
     public bool IsRunning => !_hasEnded && server.Running && server.Incarnation == _incarnation;
 
@@ -75,6 +78,7 @@ public sealed class TreesProcedureHost(PairSimulation world, PairServer server, 
                 break;
             default:
                 _hasEnded = true;
+                Ended?.Invoke(((TreesStep.End)step).Failure);
                 break;
         }
     }

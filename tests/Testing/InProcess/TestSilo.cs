@@ -108,6 +108,10 @@ public sealed class TestSilo : IAsyncDisposable
             ConfigureServices = _orleansClientsOnly ? CloseAllButOrleansClients : null,
         });
         await _host.StartAsync();
+        if (_configuration.Replica.Zab.ExplicitFounding && !isStandby)
+        {
+            return;
+        }
 
         // Waits until the server serves. A client that connected earlier could print that it is waiting, which would break tests that check its output.
         var replicas = _host.Services.GetRequiredService<IReplicaConnections>();

@@ -11,6 +11,8 @@ internal sealed class CopyAges
     /// </summary>
     private const int MaxAge = 5_000;
 
+    private long? _reportedPass;
+
     /// <summary>The latest time such that the standby has all writes that the active ensemble acknowledged before it.</summary>
     public long? CompleteAt { get; private set; }
 
@@ -38,6 +40,22 @@ internal sealed class CopyAges
         (CompleteAt, ContactAt) = (Latest(CompleteAt, copier.CompleteAt), Latest(ContactAt, copier.ContactAt));
         (CopiedAt, PassedAt) = (Latest(CopiedAt, copier.CopiedAt), Latest(PassedAt, copier.PassedAt));
         IsAbandoned = copier.IsAbandoned ?? IsAbandoned;
+    }
+
+    /// <summary>On a leader with a mark from before its start: passes that mark on to its learners.</summary>
+    public void AssumeOvertaking(long now) => PassedAt ??= CompleteAt is null && CopiedAt is null ? now : null;
+
+    /// <summary>Reports a new <see cref="PassedAt"/> to the host, and returns whether there was one.</summary>
+    public bool ReportOvertaking(List<Effect> effects)
+    {
+        if (PassedAt is not { } at || at == _reportedPass)
+        {
+            return false;
+        }
+
+        _reportedPass = at;
+        effects.Add(new ReplicaEffect.TreeOvertook(at));
+        return true;
     }
 
     /// <summary>Writes the message to the learners.</summary>

@@ -37,14 +37,20 @@ public sealed class EpochAlignment
         }
 
         _wait = null;
-        var (body, data) = (new ArrayBufferWriter<byte>(), EpochFloor.Encode(lowest));
-        if (tree.TryFind(EpochFloor.Utf8Path, out var node))
+        return Write(tree, EpochFloor.Utf8Path, EpochFloor.Encode(lowest));
+    }
+
+    /// <summary>Returns the request that writes a node of the servers. It fails if another change is first.</summary>
+    internal static WriteRequest Write(DataTree tree, ReadOnlySpan<byte> path, byte[] data)
+    {
+        var body = new ArrayBufferWriter<byte>();
+        if (tree.TryFind(path, out var node))
         {
-            new SetDataRequest(EpochFloor.Utf8Path, data, false, node.Stat.Version).Write(new JuteWriter(body));
+            new SetDataRequest(path, data, false, node.Stat.Version).Write(new JuteWriter(body));
             return new WriteRequest(0, 0, OpCode.SetData, Credentials.Server, body.WrittenMemory);
         }
 
-        new CreateRequest(EpochFloor.Utf8Path, data, false, AclJuteConverter.ToVector(AclList.ReadOnly), 0)
+        new CreateRequest(path, data, false, AclJuteConverter.ToVector(AclList.ReadOnly), 0)
             .Write(new JuteWriter(body), OpCode.Create);
         return new WriteRequest(0, 0, OpCode.Create, Credentials.Server, body.WrittenMemory);
     }

@@ -1,5 +1,3 @@
-using GrainKeeper.Core.Standby;
-
 namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>
@@ -12,6 +10,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 internal sealed class FullCopyMark(bool wasSet, long startedAt)
 {
     private long? _since = wasSet ? startedAt : null;
+    private long _completeAt = long.MinValue;
 
     public bool IsSet => _since is not null;
 
@@ -22,11 +21,14 @@ internal sealed class FullCopyMark(bool wasSet, long startedAt)
 
     /// <summary>Call it, and store the mark, before a replica writes a received state.</summary>
     public void OnStateReceived(StandbyStatus? tree, long now) =>
-        _since = tree?.Role == PairRole.Standby ? now : _since;
+        _since = tree is { IsUnchecked: true } ? now : _since;
+
+    /// <summary>Call it, and store the mark, for <see cref="ReplicaEffect.TreeOvertook"/>.</summary>
+    public void OnOvertaken(long at) => _since = at > (_since ?? _completeAt) ? at : _since;
 
     /// <summary>Sets or removes the mark.</summary>
     /// <param name="trees">This server's replicas of all listed trees; null for one that does not answer.</param>
-    /// <param name="serves">Whether its root tree serves clients.</param>
+    /// <param name="serves">Whether all of them serve clients.</param>
     /// <param name="askedAt">Monotonic ms before these values were read.</param>
     public void Update(IReadOnlyList<StandbyStatus?> trees, bool serves, long askedAt)
     {
@@ -36,11 +38,7 @@ internal sealed class FullCopyMark(bool wasSet, long startedAt)
         }
         else if (serves ? askedAt > _since : trees.All(t => t?.CompleteAt >= _since))
         {
-            _since = null;
+            (_since, _completeAt) = (null, trees.Min(t => t?.CompleteAt) ?? _completeAt);
         }
     }
-
-    /// <summary>Returns the inconsistency that needs the operator's consent, or null.</summary>
-    /// <param name="otherTrees">The number of trees that the root tree lists.</param>
-    public string? Describe(int otherTrees) => IsSet && otherTrees > 0 ? MixedHistories.NewerTree : null;
 }

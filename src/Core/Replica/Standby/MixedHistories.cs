@@ -17,6 +17,9 @@ public static class MixedHistories
     internal const string NewerTree = Prefix + "one tree was copied as a whole, and may be newer than the others, "
         + "so transactions over trees may be partially applied";
 
+    /// <summary>The remedy for a tree that waits after a promotion.</summary>
+    internal const string Remedy = "To serve these trees, run 'gk standby promote --accept-mixed-trees'";
+
     /// <summary>The start of <see cref="StandbyStatus.Inconsistency"/> in this case. Part of the protocol.</summary>
     private const string Prefix = "the trees have different histories: ";
 
@@ -44,16 +47,27 @@ public static class MixedHistories
             return string.Empty;
         }
 
-        return own.LastPromotion > root.LastPromotion && IsRemote(own) && (root.IsActive || root.IsDetached)
-                ? Format(tree, "root")
-            : root.LastPromotion > own.Generation && IsRemote(root) && own.IsActive ? Format("root", tree)
+        return own.LastPromotion > root.LastPromotion && IsRemote(own.LastPromotion, root)
+                && (root.IsActive || root.IsDetached) ? Format(tree, "root", root)
+            : root.LastPromotion > own.Generation && IsRemote(root.LastPromotion, root) && own.IsActive
+                ? Format("root", tree, root)
             : string.Empty;
-
-        bool IsRemote(StandbyRecord record) => root.NextOwnGeneration(record.LastPromotion - 1) != record.LastPromotion;
-
-        string Format(string copied, string kept) =>
-            $"{Prefix}tree '{copied}' has already copied the data of {root.Remote.Name}, but tree '{kept}' has not. "
-            + $"'{copied}' lacks the last writes of {root.Own.Name}, '{kept}' lacks all writes since the promotion of "
-            + $"{root.Remote.Name}, and transactions over trees may be partially applied";
     }
+
+    /// <summary>The same, when only the root tree has the record of this ensemble's promotion; or null.</summary>
+    internal static string? DescribePromoted(string tree, StandbyRecord own, StandbyRecord root)
+    {
+        var remote = root.Forks.Select(f => f.Generation).LastOrDefault(g => IsRemote(g, root));
+        return own.LastPromotion > remote && IsRemote(own.LastPromotion, root) ? Format(tree, "root", root)
+            : remote > own.Generation && own.IsActive ? Format("root", tree, root)
+            : null;
+    }
+
+    private static bool IsRemote(int generation, StandbyRecord root) =>
+        root.NextOwnGeneration(generation - 1) != generation;
+
+    private static string Format(string copied, string kept, StandbyRecord root) =>
+        $"{Prefix}tree '{copied}' has already copied the data of {root.Remote.Name}, but tree '{kept}' has not. "
+        + $"'{copied}' lacks the last writes of {root.Own.Name}, '{kept}' lacks all writes since the promotion of "
+        + $"{root.Remote.Name}, and transactions over trees may be partially applied";
 }

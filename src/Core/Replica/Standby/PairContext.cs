@@ -10,7 +10,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// <summary>The inputs of the present step. Only <see cref="StandbyCoordinator"/> replaces them.</summary>
 /// <param name="Now">The time.</param>
 /// <param name="Effects">Receives the effects.</param>
-/// <param name="Root">The last state of the root tree's replica. In that replica only the hold is set.</param>
+/// <param name="Root">The last state of the root tree's replica. In that replica only the mark is set.</param>
 internal readonly record struct PairInputs(Now Now, List<Effect> Effects, RootStandbyState Root);
 
 /// <summary>
@@ -37,9 +37,6 @@ internal sealed class PairContext(
 
     /// <summary>Whether the tree belongs to a pair.</summary>
     public bool IsPaired => Record is not null;
-
-    /// <summary>Whether a <see cref="CopyHold"/> is in force.</summary>
-    public bool HoldsCopies => Root.Hold?.IsInForce(Record, Now.Monotonic) == true;
 
     /// <summary>The number of the switch for which the tree is closed, or null.</summary>
     public long? ClosedForSwitch =>

@@ -12,7 +12,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// and departures. When it ends, its commands fail.
 /// </summary>
 internal sealed class PairLeadership(
-    PairServices services, StandbyPermission permission, Promotion promotion, CopyAges ages)
+    PairServices services, StandbyPermission permission, Promotion promotion, CopyAges ages, TreeCheck check)
 {
     /// <summary>Milliseconds between messages that report the age of the copy to the learners of a standby.</summary>
     private const int CopyInterval = 1_000;
@@ -28,6 +28,7 @@ internal sealed class PairLeadership(
         new(services.Pair, services.State, services.Peer, services.Commands, services.Lineage, services.Calls);
 
     private StandbyCopier? _copier;
+    private long _sealTicket;
     private bool _treesCopied;
     private bool _wasServing;
     private long _nextMessage = services.Pair.Now.Monotonic;
@@ -54,7 +55,10 @@ internal sealed class PairLeadership(
         IsCaughtUp = _copier?.IsCaughtUp ?? false,
         StandbyCommitted = _source.StandbyCommitted,
         IsStandbyConnected = _pair.Now.Monotonic - _source.LastQuestionAt < StandbyPermission.Interval,
-        Problem = _copier?.Problem ?? status.Problem,
+        Inconsistency = check.Obstacle ?? status.Inconsistency,
+        Problem = check.Obstacle is { } mixed
+            ? $"tree '{_pair.Tree}' does not serve, because {mixed}. {MixedHistories.Remedy}"
+            : _copier?.Problem ?? status.Problem,
     };
 
     /// <summary>
@@ -65,6 +69,23 @@ internal sealed class PairLeadership(
 
     /// <summary>Handles the result of a log read for the other ensemble.</summary>
     public void OnLogRead(ZabInput.LogRead read) => _source.OnLogRead(read, _pair.Now.Monotonic);
+
+    /// <summary>Ends a wait for other trees. If it has failed, each server gets its mark before the proposal.</summary>
+    public void OnTransactionsReached(long ticket, DependencyResult result)
+    {
+        if (_copier is null)
+        {
+            return;
+        }
+
+        _copier.OnTransactionsReached(ticket, result);
+        ages.Update(_copier);
+        if (ages.ReportOvertaking(_pair.Effects))
+        {
+            _nextMessage = _pair.Now.Monotonic;
+            InformLearners(isServing: false);
+        }
+    }
 
     /// <summary>Proposes copied transactions that had to wait. Call it before the proposals are flushed.</summary>
     public void ContinueCopying()
@@ -92,6 +113,8 @@ internal sealed class PairLeadership(
         StandbyCommand.Reopen reopen =>
             _switch.Reopen(ticket, reopen.Number, _pair.Now.Monotonic < _pair.Root.ServesUntil),
         StandbyCommand.ConfirmFailed failed => _switch.ConfirmFailed(ticket, failed.Number),
+        StandbyCommand.Seal => BeginSeal(ticket),
+        StandbyCommand.AcceptTrees => AcceptTrees(ticket, isServing),
         _ => throw new InvariantViolationException($"unknown command {command.GetType().Name}"),
     };
 
@@ -150,6 +173,7 @@ internal sealed class PairLeadership(
 
         _commands.Continue(services.State.LastApplied, _switch.FindProgress);
         _departure.Continue(isServing, _source.StandbyCommitted);
+        ContinueSeal(record);
         if (promotion.Continue(record, IsChanging) is { } promoted)
         {
             DropCopier();
@@ -210,6 +234,11 @@ internal sealed class PairLeadership(
         writer.Byte((byte)(isServing ? ForwardingMessageKind.Permitted : ForwardingMessageKind.Copied));
         if (!isServing)
         {
+            if (_pair.Root.HasCopyMark)
+            {
+                ages.AssumeOvertaking(_pair.Now.Monotonic);
+            }
+
             ages.Write(writer, _pair.Now);
         }
 
@@ -226,6 +255,7 @@ internal sealed class PairLeadership(
     public void End()
     {
         _commands.Complete(_switch.Ticket, PendingCommands.Interrupted);
+        _commands.Complete(_sealTicket, PendingCommands.Interrupted);
         _departure.End(PendingCommands.Interrupted);
         services.ServerLists.Forget();
         DropCopier();
@@ -254,7 +284,8 @@ internal sealed class PairLeadership(
 
     private void Copy(StandbyRecord record)
     {
-        if (_commands.HasProposals || _departure.IsLeaving || record.IsDetached || services.StepDown.IsDue)
+        if (_commands.HasProposals || _departure.IsLeaving || record.IsDetached || check.IsSealed
+            || services.StepDown.IsDue)
         {
             // Either this ensemble leaves the pair, or this leader is stepping down and the next leader will copy.
             return;
@@ -312,6 +343,11 @@ internal sealed class PairLeadership(
             && _peer.CurrentEpoch >= record.ActiveEpoch(record.Generation);
         if (!_commands.HasProposals && _pair.CanPropose)
         {
+            if (check.Obstacle is not null)
+            {
+                return;
+            }
+
             if (!_pair.HasPresentRecord || isNewEpoch || services.State.Standby!.IsComplete != record.IsComplete)
             {
                 // The record is the first transaction of a generation, and the first in its active epochs. It shows the
@@ -342,6 +378,49 @@ internal sealed class PairLeadership(
         }
 
         _switch.Continue(record, _source.StandbyCommitted, _pair.Now.Monotonic);
+    }
+
+    private CommandResult AcceptTrees(long ticket, bool isServing)
+    {
+        if (!isServing)
+        {
+            return CommandResult.Refused("this ensemble does not serve: repeat the command");
+        }
+
+        _commands.ProposeRecord(_pair.Record! with { ChecksTrees = false }, ticket);
+        return CommandResult.Pending;
+    }
+
+    private CommandResult BeginSeal(long ticket)
+    {
+        _commands.Complete(_sealTicket, "another command checks the trees");
+        _sealTicket = ticket;
+        return CommandResult.Pending;
+    }
+
+    /// <summary>Waits until this server knows of the detachment, and has applied all that it has copied.</summary>
+    private void ContinueSeal(StandbyRecord record)
+    {
+        if (_sealTicket == 0 || !record.IsDetached || !_pair.CanPropose || _peer.OutstandingCount > 0
+            || services.StepDown.IsDue || _peer.Application.IsStateReleased)
+        {
+            return;
+        }
+
+        // Before the first copy, the trees have this ensemble's own data.
+        var isDone = check.IsSealed || record.NeedsCopy;
+        var mixed = isDone ? null : check.FindMixture();
+        if (isDone || mixed is not null)
+        {
+            _commands.Complete(_sealTicket, mixed);
+            _sealTicket = 0;
+        }
+        else if (_lineage.TryStore(_pair.Now.Wall))
+        {
+            // The lineage is first, because its gap begins after the last copied transaction.
+            var own = _pair.OwnGeneration > 0 ? services.State.Standby! : record with { Forks = [] };
+            _commands.ProposeRecord(own with { IsDetached = true }, 0);
+        }
     }
 
     private CommandResult SetTreesCopied(StandbyCommand.SetTreesCopied command)

@@ -27,12 +27,14 @@ internal sealed class PairMembership
     private readonly PairContext _pair;
     private readonly ZabPeer _peer;
     private readonly TreeLineage _lineage;
+    private readonly TreeCheck _check;
     private PairLeadership? _leadership;
 
     public PairMembership(PairServices services)
     {
         (_services, _pair, _peer, _lineage) = (services, services.Pair, services.Peer, services.Lineage);
-        Promotion = new Promotion(_pair, _peer, _lineage, services.Commands, services.StepDown, Ages);
+        _check = new TreeCheck(_pair, services.State, _peer);
+        Promotion = new Promotion(_pair, _peer, _lineage, services.Commands, services.StepDown, Ages, _check);
         Permission = new StandbyPermission(_pair, _peer, _lineage, services.Calls, Promotion);
     }
 
@@ -44,7 +46,7 @@ internal sealed class PairMembership
 
     /// <summary>The present leadership; null unless this server leads.</summary>
     public PairLeadership? Leadership =>
-        _pair.IsLeader ? _leadership ??= new PairLeadership(_services, Permission, Promotion, Ages) : null;
+        _pair.IsLeader ? _leadership ??= new PairLeadership(_services, Permission, Promotion, Ages, _check) : null;
 
     /// <summary>
     /// Monotonic ms of the next step. The root tree's replica runs periodic steps even without a leader, so a long gap
@@ -78,8 +80,8 @@ internal sealed class PairMembership
                 record.NextOwnGeneration(Math.Max(_pair.Generation, record.GenerationOf(_peer.AcceptedEpoch))),
             ServerListProblem = (_pair.IsRoot ? record.FindServerListProblem(_peer.Configuration) : null) ?? "",
             Problem = Permission.Problem,
-            Inconsistency = MixedHistories.DescribeFuzzy(_pair.Tree, _services.State, _services.Peer.LastLogged)
-                ?? MixedHistories.Describe(_pair.Tree, _services.State.Standby, record),
+            Inconsistency = _check.DescribeData(),
+            IsUnchecked = _check.MayReceiveCopy,
         };
         return Leadership?.Describe(status) ?? status;
     }

@@ -13,7 +13,8 @@ internal sealed class Promotion(
     TreeLineage lineage,
     PendingCommands commands,
     StepDownRequest stepDown,
-    CopyAges ages)
+    CopyAges ages,
+    TreeCheck check)
 {
     private readonly PromotionTicket _ticket = new();
     private bool _isStated;
@@ -37,8 +38,8 @@ internal sealed class Promotion(
     /// <inheritdoc cref="PromotionTicket.OnElected"/>
     public void OnElected() => _ticket.OnElected(Now);
 
-    /// <inheritdoc cref="PromotionTicket.OnHeld"/>
-    public void OnHeld(long number) => _ticket.OnHeld(number, Now);
+    /// <inheritdoc cref="PromotionTicket.RequireCheck"/>
+    public void RequireCheck(long number) => _ticket.RequireCheck(number);
 
     /// <inheritdoc cref="PromotionTicket.Void"/>
     public void Cancel() => _ticket.Void();
@@ -111,9 +112,14 @@ internal sealed class Promotion(
             Cancel();
         }
 
+        if (_ticket.ChecksTrees && CanPropose && check.FindMixture() is not null)
+        {
+            Cancel();
+        }
+
         if (Generation == elected && CanPropose)
         {
-            return record.Promote(elected, peer.LastProposed);
+            return record.Promote(elected, peer.LastProposed) with { ChecksTrees = _ticket.ChecksTrees };
         }
 
         if (pair.CanPropose && !isChanging)

@@ -27,8 +27,11 @@ internal sealed class PromotionTicket
     private long? _firstElection;
     private long _number;
     private long _givenAt;
-    private long? _heldAt;
+    private long _checked;
     private (int Generation, long Until)? _promotion;
+
+    /// <inheritdoc cref="StandbyRecord.ChecksTrees"/>
+    public bool ChecksTrees { get; private set; }
 
     /// <summary>Returns the generation for which this server may promise an epoch; null if no promotion is in progress.</summary>
     /// <param name="now">Monotonic ms.</param>
@@ -69,10 +72,10 @@ internal sealed class PromotionTicket
     /// <summary>Issues a ticket.</summary>
     /// <param name="number">The number of the promotion.</param>
     /// <param name="now">Monotonic ms.</param>
-    public void Give(long number, long now) => (_number, _givenAt, _heldAt) = (number, now, null);
+    public void Give(long number, long now) => (_number, _givenAt) = (number, now);
 
-    /// <summary>Notes a <see cref="CopyHold"/>. A promotion that has requested it must end before it.</summary>
-    public void OnHeld(long number, long now) => _heldAt = number == _number ? now : _heldAt;
+    /// <summary>Notes that a promotion lacks the operator's consent to mixed trees.</summary>
+    public void RequireCheck(long number) => _checked = number == _number ? number : _checked;
 
     /// <summary>Invalidates the ticket and cancels the promotion.</summary>
     public void Void() => (_number, _promotion) = (0, null);
@@ -96,11 +99,6 @@ internal sealed class PromotionTicket
             return $"generation {command.Generation} cannot follow {known}";
         }
 
-        if (now - _heldAt > CopyHold.CommandTime)
-        {
-            return $"the trees were checked more than {CopyHold.CommandTime / 1_000} s ago: repeat the command";
-        }
-
         if (!command.IsStated && !trustsLease)
         {
             return "the other ensemble may have been promoted or detached, and then needs no lease: "
@@ -115,8 +113,11 @@ internal sealed class PromotionTicket
     /// <summary>Begins the promotion.</summary>
     /// <param name="generation">The generation that the promotion begins.</param>
     /// <param name="now">Monotonic ms.</param>
-    public void Promote(int generation, long now) =>
+    public void Promote(int generation, long now)
+    {
         (_promotion, _promotedAt, _firstElection) = ((generation, now + MaxTime), now, null);
+        ChecksTrees = _checked == _number;
+    }
 
     /// <summary>Completes the promotion if the generation that has just begun belongs to it.</summary>
     /// <returns>Whether the promotion was completed.</returns>

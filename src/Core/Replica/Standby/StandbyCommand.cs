@@ -76,11 +76,17 @@ public abstract record StandbyCommand
     public sealed record Promote(long Number, int Generation, bool IsStated) : StandbyCommand;
 
     /// <summary>
-    /// On each server, before its ensemble begins to serve: begin a <see cref="CopyHold"/>. When all trees obey it, the
-    /// host answers with their <see cref="MixedHistories"/> as the refusal, if they have any.
+    /// On each server, before its ensemble begins to serve without the operator's consent to mixed trees: require the
+    /// <see cref="TreeCheck"/>. The host answers with its own <see cref="MixedHistories"/> as the refusal, if any.
     /// </summary>
     /// <param name="Number">The number of the promotion; 0 for none.</param>
-    internal sealed record HoldCopies(long Number) : StandbyCommand;
+    internal sealed record CheckTrees(long Number) : StandbyCommand;
+
+    /// <summary>On the leader of another tree in a detached standby: check it, and end its copying for good.</summary>
+    internal sealed record Seal : StandbyCommand;
+
+    /// <summary>On the root tree's leader: add the consent to the record of the last promotion.</summary>
+    internal sealed record AcceptTrees : StandbyCommand;
 
     /// <summary>The start of a server's refusal of a command that it does not know. Part of the protocol.</summary>
     internal const string UnknownRequest = "this server does not know request";
@@ -95,7 +101,7 @@ public sealed record RootStandbyState(StandbyRecord? Record, int Generation, lon
     /// <summary>The lineage of the ensemble, which remains after the end of a pair.</summary>
     public Lineage Lineage { get; init; }
 
-    /// <summary>The root tree's <see cref="Requests.EpochFloor"/>, in which new trees begin.</summary>
+    /// <summary>The first epoch of new trees: the root tree's floor, or that of deleted trees.</summary>
     internal Epoch Floor { get; init; }
 
     /// <inheritdoc cref="TreeLineage.IsRestoring"/>
@@ -113,15 +119,11 @@ public sealed record RootStandbyState(StandbyRecord? Record, int Generation, lon
     /// <summary>In a pair: the epoch of the last applied transaction.</summary>
     internal Epoch Epoch { get; init; }
 
-    /// <summary>This server's last hold, or null.</summary>
-    internal CopyHold? Hold { get; init; }
+    /// <summary>Whether this server has a <see cref="FullCopyMark"/>, and several trees. The host sets it.</summary>
+    internal bool HasCopyMark { get; init; }
 
     /// <summary>Whether a new core must receive this state before its first step.</summary>
-    internal bool IsNeededAfterLoad(bool isRoot) => isRoot ? Hold is not null : ConcernsTrees;
-
-    /// <summary>Returns the state after a report. A hold outlasts a reload of the root tree's replica.</summary>
-    internal RootStandbyState UpdatedBy(RootStandbyState reported) =>
-        reported.Hold is null && Hold is not null ? reported with { Hold = Hold } : reported;
+    internal bool IsNeededAfterLoad(bool isRoot) => isRoot ? HasCopyMark : ConcernsTrees;
 }
 
 /// <summary>The mode in which a replica operates in a pair of ensembles.</summary>
@@ -211,6 +213,9 @@ public sealed record StandbyStatus(StandbyRecord Record, StandbyMode Mode, bool 
     /// A description if this tree is fuzzy, or if it and the root tree have <see cref="MixedHistories"/>; or empty.
     /// </summary>
     public string Inconsistency { get; init; } = string.Empty;
+
+    /// <summary>Whether a received state may have copied data that no <see cref="TreeCheck"/> has passed.</summary>
+    internal bool IsUnchecked { get; init; }
 
     /// <summary>Why copying has stopped or permission was refused; empty if no problem exists.</summary>
     public string Problem { get; init; } = string.Empty;

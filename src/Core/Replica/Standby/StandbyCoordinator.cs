@@ -69,6 +69,7 @@ internal sealed class StandbyCoordinator
         _commands = new PendingCommands(_pair, peer, propose);
         _reconfiguration = new DetachedReconfiguration(options, state, peer, host, _commands);
         _claims = new PairClaims(_pair, peer, lineage, _calls, options.Secret);
+        DeletedTrees = new DeletedTreeFloor(state);
         StepDown = new StepDownRequest(lineage);
         ServerLists = new PairServerLists(_pair, state, peer, _calls, _commands);
         _services = new PairServices(
@@ -85,6 +86,9 @@ internal sealed class StandbyCoordinator
     public PairLeadership? Leadership => Member?.Leadership;
 
     public StepDownRequest StepDown { get; }
+
+    /// <summary>In the root tree: the floor that it reports to new trees.</summary>
+    public DeletedTreeFloor DeletedTrees { get; }
 
     /// <summary>See <see cref="ReplicaStatus.ClientRefusal"/>. The lineage keeps the id of an ended pair.</summary>
     public string? ClientRefusal => _lineage.IsRestoring ? RestoreSession.Unfinished
@@ -170,6 +174,7 @@ internal sealed class StandbyCoordinator
                 return true;
             case ForwardingMessageKind.Copied:
                 Member?.Ages.Read(new CompactReader(message.Span[1..]), _pair.Now);
+                Member?.Ages.ReportOvertaking(_pair.Effects);
                 return true;
             default:
                 return false;
@@ -209,14 +214,13 @@ internal sealed class StandbyCoordinator
 
                 break;
             case ReplicaInput.TransactionsReached reached:
-                Leadership?.Copier?.OnTransactionsReached(reached.Ticket, reached.Result);
+                Leadership?.OnTransactionsReached(reached.Ticket, reached.Result);
                 break;
             case ReplicaInput.AloneSaved saved:
                 Leadership?.Copier?.OnAloneSaved(saved.Ticket, saved.Problem);
                 break;
-            case ReplicaInput.RootStandbyChanged earlier when _pair.IsRoot:
-                // After a reload, the root tree takes over only the hold of its former core.
-                _inputs = _inputs with { Root = _inputs.Root with { Hold = earlier.State.Hold } };
+            case ReplicaInput.RootStandbyChanged own when _pair.IsRoot:
+                _inputs = _inputs with { Root = _inputs.Root with { HasCopyMark = own.State.HasCopyMark } };
                 break;
             case ReplicaInput.RootStandbyChanged changed:
                 OnRootChanged(changed.State);
@@ -247,6 +251,7 @@ internal sealed class StandbyCoordinator
 
         _wasPaired |= _pair.IsPaired || _lineage.Lineage != default
             || (_pair.IsRoot && (_lineage.Floor != default || _lineage.IsAbandoned));
+        _wasPaired |= DeletedTrees.Value != default;
         if (!_wasPaired && _reported is null && _commands.IsIdle && (_pair.IsRoot || _state.Standby is null))
         {
             return;
@@ -267,12 +272,11 @@ internal sealed class StandbyCoordinator
         var state = new RootStandbyState(_pair.Record, _pair.Generation, until)
         {
             Lineage = _lineage.Lineage,
-            Floor = _lineage.Floor,
+            Floor = Epoch.Max(_lineage.Floor, DeletedTrees.Value),
             IsRestoring = _lineage.IsRestoring,
             IsAbandoned = _lineage.IsAbandoned,
             Epoch = _pair.IsPaired ? _state.LastApplied.Epoch : default,
             MayBeUncommitted = _pair.MayBeUncommitted,
-            Hold = _inputs.Root.Hold,
         };
         if (_pair.IsRoot && state != _reported)
         {
@@ -296,6 +300,12 @@ internal sealed class StandbyCoordinator
         _knownRecord = record;
         if (!ReferenceEquals(before, record) || _restoresSeen != _state.Restores)
         {
+            if (_pair.IsRoot && before is null && record is { IsActive: false } && _restoresSeen != _state.Restores)
+            {
+                // An empty server learns only from the received state that it may be a standby's full copy.
+                _pair.Effects.Add(new ReplicaEffect.TreeOvertook(_pair.Now.Monotonic));
+            }
+
             _restoresSeen = _state.Restores;
             _lineage.Refresh();
             if (_pair.IsRoot && record is { IsDetached: true })
@@ -368,10 +378,10 @@ internal sealed class StandbyCoordinator
         StandbyCommand.GiveTicket give => Member!.Promotion.GiveTicket(
             give.Number, isServing || (_pair.Mode == StandbyMode.Active && Member.Permission.IsHeld)),
         StandbyCommand.Promote promote => Member!.Promotion.Begin(promote),
-        StandbyCommand.HoldCopies hold => HoldCopies(hold.Number),
+        StandbyCommand.CheckTrees check => RequireCheck(check.Number),
         _ when !_pair.IsLeader => CommandResult.Refused($"server {_peer.Self} does not lead the tree"),
         _ when _commands.IsFull => CommandResult.Refused("too many commands are in progress"),
-        StandbyCommand.SetRecord or StandbyCommand.LeavePair or StandbyCommand.Reconfigure
+        StandbyCommand.SetRecord or StandbyCommand.LeavePair or StandbyCommand.Reconfigure or StandbyCommand.AcceptTrees
             when !_pair.IsRoot || !_pair.CanPropose || IsChanging =>
             CommandResult.Refused("the root tree cannot change its record now: try again"),
         StandbyCommand.SetRecord { Record: { } record } => Join(ticket, record),
@@ -381,15 +391,14 @@ internal sealed class StandbyCoordinator
         _ => CommandResult.Refused(NoPair),
     };
 
-    private CommandResult HoldCopies(long number)
+    private CommandResult RequireCheck(long number)
     {
         if (!_pair.IsRoot || Member is not { } member)
         {
             return CommandResult.Refused(NoPair);
         }
 
-        _inputs = _inputs with { Root = _inputs.Root with { Hold = CopyHold.Begin(_pair) } };
-        member.Promotion.OnHeld(number);
+        member.Promotion.RequireCheck(number);
         return CommandResult.Done;
     }
 

@@ -49,7 +49,6 @@ internal sealed class StandbyCopier(
     private Zxid _lastReceived;
     private Zxid _cleared;
     private long _awaitTicket;
-    private (long Ticket, DependencyResult Result)? _heldResult;
     private Now _now;
     private List<Effect> _effects = [];
     private StandbyRecord? _record;
@@ -104,7 +103,7 @@ internal sealed class StandbyCopier(
     /// <summary>Monotonic ms at which <see cref="Continue"/> is due.</summary>
     public long NextDeadline => IsCopyingState || _aloneTicket != 0
         ? long.MaxValue
-        : _staged is { IsExact: true } ? _now.Monotonic + (pair.HoldsCopies ? PositionInterval : ProposalDelay)
+        : _staged is { IsExact: true } ? _now.Monotonic + ProposalDelay
         : Math.Min(Math.Max(_fetcher.NextDeadline ?? _notBefore, _now.Monotonic + ProposalDelay), _positions.Count == MaxPositions ? long.MaxValue : _nextPosition);
 
     private bool IsCopyingState => _copy is not null || Demand is not null;
@@ -211,12 +210,6 @@ internal sealed class StandbyCopier(
             return;
         }
 
-        if (_heldResult is var (ticket, result) && !pair.HoldsCopies)
-        {
-            _heldResult = null;
-            OnTransactionsReached(ticket, result);
-        }
-
         if (_staged is null)
         {
             Propose();
@@ -234,12 +227,7 @@ internal sealed class StandbyCopier(
     /// <summary>Handles the end of the wait for records of other trees.</summary>
     public void OnTransactionsReached(long ticket, DependencyResult result)
     {
-        if (ticket == _awaitTicket && result != DependencyResult.Reached && pair.HoldsCopies)
-        {
-            // The transaction would overtake its records in another tree.
-            _heldResult = (ticket, result);
-        }
-        else if (ticket == _awaitTicket && _received.TryPeek(out var next))
+        if (ticket == _awaitTicket && _received.TryPeek(out var next))
         {
             // An abandoned wait counts as a full copy of the tree. So no further transaction waits until all trees have caught up (see
             // DependencyWait.AreConsistent).
@@ -420,12 +408,6 @@ internal sealed class StandbyCopier(
 
             try
             {
-                if (pair.HoldsCopies && StandbyTranslation.RecordOf(txn)?.LastPromotion > state.Standby?.LastPromotion)
-                {
-                    // This tree would continue with the history of a promotion that other trees may lack.
-                    return;
-                }
-
                 if (TransactionDependencies.IsCommitRecord(txn))
                 {
                     // Track the records in a separate copy, because the replica's state lacks the proposals that are not committed yet.
@@ -623,7 +605,7 @@ internal sealed class StandbyCopier(
         {
             AbandonCopy();
         }
-        else if (!pair.HoldsCopies && staged.Store(peer, state, _effects))
+        else if (staged.Store(peer, state, _effects))
         {
             (_staged, CopiedAt) = (null, _now.Monotonic);
             Demand = new(

@@ -130,6 +130,10 @@ internal sealed class TreeLineage(
             ? record.FollowingEpoch(pair.Generation)
             : record.ActiveEpoch(record.Generation);
         next = Epoch.Max(Epoch.Max(next, first), _aboveRemote);
+        if (pair.Mode == StandbyMode.Active && peer.LastLogged == Zxid.Zero)
+        {
+            next = Epoch.Max(next, DeletedTreeFloor.FitToPair(_root.Floor, record, _root.Epoch));
+        }
 
         // A failed promotion may have used epochs that are reserved for promotions. Skip the rest of them.
         return record.PromotedGenerationOf(next) is { } reserved ? record.ActiveEpoch(reserved) : next;
@@ -165,7 +169,7 @@ internal sealed class TreeLineage(
                 return null;
             }
 
-            _ofClock = (last, Epoch.Max(LossEpoch.Choose(time), peer.AcceptedEpoch));
+            _ofClock = (last, Epoch.Max(LossEpoch.Choose(time, last.Epoch), peer.AcceptedEpoch));
         }
 
         return RestoreEpoch.Find(state, last.Epoch, Epoch.Max(lowest, _ofClock.Value.Next));

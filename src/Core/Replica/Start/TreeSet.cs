@@ -85,12 +85,20 @@ internal sealed class TreeSet(IEnumerable<ListedTree> stored)
         }
 
         listed.ForEach(tree => _stored[tree] = _listing!.History);
+        if (_listing is { IsRestoring: true, IsCommitted: false })
+        {
+            // Only a leader can confirm that the restore is still unfinished.
+            return effects;
+        }
+
         effects.AddRange(listed.ExceptBy(running.Except(unlisted).Select(t => t.Name), t => t.Name)
             .Select(tree => new TreeEffect.Start(tree, ReasonIfEmpty(tree))));
         return effects;
     }
 
-    private EmptyReason ReasonIfEmpty(ListedTree tree) => tree.Created > _earlierEnd ? EmptyReason.NothingToRecover
+    /// <summary>A crash may precede a tree's first file. During a restore, no client has written to it yet.</summary>
+    private EmptyReason ReasonIfEmpty(ListedTree tree) =>
+        tree.Created > _earlierEnd || (_hadLog && _listing!.IsRestoring) ? EmptyReason.NothingToRecover
         : _hadLog ? EmptyReason.Unknown
         : EmptyReason.JoinedLater;
 
@@ -125,6 +133,9 @@ internal sealed record TreeListing(IReadOnlyList<ListedTree> Trees, bool IsCommi
     /// <inheritdoc cref="ReplicaEffect.TreesListed.IsChange"/>
     public bool IsChange { get; init; }
 
+    /// <inheritdoc cref="ReplicaSummary.IsRestoring"/>
+    public bool IsRestoring { get; init; }
+
     /// <summary>Describes the last list of a core, after the step in which it has changed or was committed.</summary>
     public static TreeListing Of(ReplicaEffect.TreesListed listed, ReplicaCore core, RecoveredHistory recovered)
     {
@@ -136,6 +147,7 @@ internal sealed record TreeListing(IReadOnlyList<ListedTree> Trees, bool IsCommi
             LastCommitted = core.LastCommitted,
             Gaps = [.. core.Gaps, .. core.EpochEnds.Select(e => new HistoryGap(e.Last, e.Next))],
             IsChange = listed.IsChange,
+            IsRestoring = core.Status.IsRestoring,
         };
     }
 

@@ -54,6 +54,11 @@ public sealed class DetachProcedure(bool staysClosed) : PairProcedure
 
     private IEnumerable<PairStep> RunInActive(PairServerView own)
     {
+        if (FindMixedHistories() is { } mixed)
+        {
+            yield return new PairStep.End(mixed);
+        }
+
         var detachesOther = Partner is { KnowsRoles: true, Serves: false };
         if (detachesOther)
         {
@@ -130,8 +135,7 @@ public sealed class DetachProcedure(bool staysClosed) : PairProcedure
 
         if (!staysClosed)
         {
-            // The first hold may have ended before the detachment, after which nothing is copied.
-            foreach (var step in own.KnowsRoles ? HoldCopies(Own.Servers, 0, DescribeClosed(own.Name)) : [])
+            foreach (var step in own.KnowsRoles ? CheckTrees(Own.Servers, 0, DescribeClosed(own.Name)) : [])
             {
                 yield return step;
             }
@@ -149,11 +153,6 @@ public sealed class DetachProcedure(bool staysClosed) : PairProcedure
         if ((FindMissingPair() ?? change ?? FindMixedHistories()) is { } problem)
         {
             yield return new PairStep.End(problem);
-        }
-
-        foreach (var step in HoldCopies(Own.Servers, 0))
-        {
-            yield return step;
         }
     }
 

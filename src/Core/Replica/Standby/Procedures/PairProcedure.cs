@@ -12,6 +12,9 @@ public abstract class PairProcedure
     private const string Unchanged = "Nothing has changed. Let this ensemble finish its copy; "
         + "if the other one is lost permanently, add --accept-mixed-trees";
 
+    private const int CheckAttempts = 10;
+    private const int CheckPause = 1_000;
+
     private IEnumerator<PairStep>? _steps;
     private PairStep? _last;
 
@@ -81,27 +84,38 @@ public abstract class PairProcedure
         : $"{server.Inconsistency}. {Unchanged}";
 
     /// <summary>
-    /// Begins a <see cref="CopyHold"/> on servers of this ensemble, and ends the procedure if their trees must not
+    /// Requires the <see cref="TreeCheck"/> of servers of this ensemble, and ends the procedure if their trees must not
     /// serve. Servers of 0.5.0 and earlier cannot do that, so only <see cref="FindMixedHistories"/> covers them.
     /// </summary>
     /// <param name="servers">The servers. Those that do not answer or know no pair are skipped.</param>
     /// <param name="number">The number of the promotion; 0 for none.</param>
     /// <param name="change">What the command has changed so far; null if nothing.</param>
-    private protected IEnumerable<PairStep> HoldCopies(
+    private protected IEnumerable<PairStep> CheckTrees(
         IEnumerable<PairServerView> servers, long number, string? change = null)
     {
         var remedy = change is null ? Unchanged : $"{change}. To serve these trees, add --accept-mixed-trees";
         foreach (var server in servers.Where(s => !AcceptsMixedHistories && s is { Problem: null, Pair: not 0 }))
         {
-            yield return new PairStep.Send(PairSide.Own, server.Id, new StandbyCommand.HoldCopies(number), false);
-            if (Problem?.StartsWith(StandbyCommand.UnknownRequest, StringComparison.Ordinal) == false)
+            var check = new PairStep.Send(PairSide.Own, server.Id, new StandbyCommand.CheckTrees(number), false);
+            yield return check;
+
+            // A detachment ends a full copy, after which that tree may have to elect a leader.
+            for (var i = 1; i < CheckAttempts && number == 0 && Failed() && !MixedHistories.IsDescribedBy(Problem); i++)
+            {
+                yield return new PairStep.Wait(CheckPause);
+                yield return check;
+            }
+
+            if (Failed())
             {
                 yield return new PairStep.End(MixedHistories.IsDescribedBy(Problem) ? $"{Problem}. {remedy}"
                     : $"the trees of server {server.Id} cannot be checked: {Problem}. "
                         + (change is null ? string.Empty : $"{change}. ")
-                        + "Repeat the command. If it fails again, stop that server first");
+                        + "Repeat the command. If it fails again, stop that server first, or add --accept-mixed-trees");
             }
         }
+
+        bool Failed() => Problem?.StartsWith(StandbyCommand.UnknownRequest, StringComparison.Ordinal) == false;
     }
 
     /// <summary>Returns why a command for a member of a pair cannot run in this ensemble; null if it can.</summary>

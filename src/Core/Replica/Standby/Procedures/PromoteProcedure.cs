@@ -26,6 +26,16 @@ public sealed class PromoteProcedure(long number, bool isStated) : PairProcedure
 
     private protected override IEnumerable<PairStep> Run()
     {
+        yield return new PairStep.Read(PairSide.Own);
+        if (Own.Leader is { Serves: true, HasMixedHistories: true, Inconsistency: var waiting })
+        {
+            // An earlier command has promoted the root tree, and the leader of another tree has refused.
+            yield return AcceptsMixedHistories
+                ? ToLeader(PairSide.Own, new StandbyCommand.AcceptTrees())
+                : new PairStep.End($"{waiting}. {MixedHistories.Remedy}");
+            yield break;
+        }
+
         foreach (var step in ReadWithLeader([]))
         {
             yield return step;
@@ -89,10 +99,7 @@ public sealed class PromoteProcedure(long number, bool isStated) : PairProcedure
 
         // The leader is last, because it then steps down, and the next leader needs the votes of the other servers.
         ready = [.. ready.OrderBy(s => s.Id == Own.Leader!.Id)];
-
-        // The oldest hold is that of the first server to be promoted, so that server refuses a late command.
-        var others = Own.Servers.ExceptBy(ready.Select(s => s.Id), s => s.Id);
-        foreach (var step in HoldCopies(ready.Concat(others), number))
+        foreach (var step in CheckTrees(ready, number))
         {
             yield return step;
         }

@@ -34,6 +34,9 @@ public sealed class TreesProcedure
             ? new(procedure => procedure.RunReportCopies(others))
             : null;
 
+    /// <summary>In a detached standby: makes the leaders of the other trees check them.</summary>
+    internal static TreesProcedure Seal(IEnumerable<ListedTree> others) => new(procedure => procedure.RunSeal(others));
+
     /// <summary>Returns the next step. <see cref="TreesStep.End"/> is the last one.</summary>
     /// <param name="problem">Why the previous step failed; null if it succeeded, and in the first call.</param>
     public TreesStep Next(string? problem = null)
@@ -70,6 +73,12 @@ public sealed class TreesProcedure
         }
 
         yield return new TreesStep.End(open ?? failure);
+    }
+
+    private IEnumerator<TreesStep> RunSeal(IEnumerable<ListedTree> others)
+    {
+        yield return new TreesStep.SendToLeaders([.. others.Select(tree => tree.Name)], new StandbyCommand.Seal());
+        yield return new TreesStep.End(_problem);
     }
 
     private IEnumerator<TreesStep> RunReopen(string tree, long number)

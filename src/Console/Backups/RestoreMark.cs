@@ -1,0 +1,208 @@
+using System.Diagnostics;
+using System.Text;
+using GrainKeeper.Client;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Tree;
+
+namespace GrainKeeper.Console.Backups;
+
+/// <summary>
+/// Names the backup with which a restore fills an empty tree. So a repetition continues with the same file, and changes
+/// nothing after the end. An ephemeral child excludes a second run, which could still write when clients are served.
+/// </summary>
+/// <param name="client">The session that writes the tree's nodes.</param>
+/// <param name="backup">The backup.</param>
+/// <param name="overwrites">Whether the operator has given <see cref="Option"/>.</param>
+internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup, bool overwrites)
+{
+    /// <summary>The option that disregards the mark.</summary>
+    internal const string Option = "--overwrite";
+
+    /// <summary>The answer to a repetition.</summary>
+    internal const string Repeated = $"this backup is restored already. To undo the writes since then, add {Option}";
+
+    private const string Path = SystemPaths.RestoreMark;
+    private const string Begun = "begun";
+    private const string Finished = "finished";
+
+    /// <summary>The end of a restore that has founded the ensemble. It counts even if all nodes are deleted.</summary>
+    private const string Founded = "founded";
+
+    private const string Raised = "raised";
+
+    /// <summary>A later repetition is probably meant to overwrite, so it must not look like a success.</summary>
+    private static readonly TimeSpan _retryTime = TimeSpan.FromHours(1);
+
+    private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(250);
+
+    /// <summary>Whether this run has the mark. If it has not, the restore overwrites a tree that is in use.</summary>
+    internal bool IsHeld { get; private set; }
+
+    /// <summary>Whether an earlier run has raised the fencing tokens for this backup.</summary>
+    internal bool HasRaisedTokens { get; private set; }
+
+    /// <summary>Returns whether this backup is restored already.</summary>
+    /// <param name="isClosed">Whether the restore of the whole ensemble is known to be unfinished.</param>
+    /// <param name="token">Cancels the requests.</param>
+    /// <exception cref="IOException">The tree has a part of another backup, or was restored long ago.</exception>
+    internal async Task<bool> IsFinishedAsync(bool isClosed, CancellationToken token)
+    {
+        if (await ReadAsync(token) is not ([var stage, var checksum, var tokens, var time], var written))
+        {
+            return false;
+        }
+
+        var isSame = checksum == backup.Checksum;
+        HasRaisedTokens = isSame && tokens == Raised;
+        if (overwrites || (stage != Founded && await IsEmptyAsync(token)))
+        {
+            return false;
+        }
+
+        if (!isSame && (stage == Begun || isClosed))
+        {
+            throw new IOException(
+                $"nothing was restored, because the restore of another backup, from {time}, is unfinished. Repeat it "
+                + "with that file, or begin again with empty data directories (after --only: delete that tree). "
+                + $"{Option} mixes both backups");
+        }
+
+        var isFinished = isSame && stage != Begun;
+        return isFinished && !isClosed && DateTimeOffset.UtcNow - written > _retryTime
+            ? throw new IOException($"nothing was changed, because {Repeated}")
+            : isFinished;
+    }
+
+    /// <summary>Takes the mark, if the tree is empty or its restore is unfinished.</summary>
+    /// <returns>False if this backup is restored already.</returns>
+    internal async Task<bool> BeginAsync(bool isClosed, CancellationToken token)
+    {
+        if (await IsFinishedAsync(isClosed, token))
+        {
+            return false;
+        }
+
+        var isBegun = await ReadAsync(token) is ([Begun, ..], _);
+        if (!isClosed && !isBegun && !await IsEmptyAsync(token))
+        {
+            return true;
+        }
+
+        try
+        {
+            await LockAsync(token);
+        }
+        catch (NoAuthException) when (!isBegun || overwrites)
+        {
+            // Servers up to 0.6.0 let only the administrator create the mark.
+            return true;
+        }
+        catch (NoAuthException e)
+        {
+            throw new IOException("the administrator has begun this restore: give those credentials in GK_AUTH", e);
+        }
+
+        // Another run may have ended during the wait.
+        IsHeld = !await IsFinishedAsync(isClosed, token);
+        await WriteAsync(Begun, token);
+        return IsHeld;
+    }
+
+    /// <summary>Before a tree in use is overwritten: removes the mark of another backup, if permitted.</summary>
+    internal async Task ForgetOtherAsync(CancellationToken token)
+    {
+        if (await ReadAsync(token) is ([_, var checksum, ..], _) && checksum != backup.Checksum)
+        {
+            await client.MultiAsync([new TreeOperation.SetData(Path, default)], token);
+        }
+    }
+
+    /// <summary>Records that all nodes are written.</summary>
+    internal async Task FinishAsync(bool isClosed, bool hasRaisedTokens, CancellationToken token)
+    {
+        HasRaisedTokens |= hasRaisedTokens;
+        await WriteAsync(isClosed ? Founded : Finished, token);
+        await (IsHeld ? client.SetAclAsync(Path, AclList.ReadOnly, cancellationToken: token) : Task.CompletedTask);
+    }
+
+    /// <summary>After a refusal: withdraws the mark if nothing was written.</summary>
+    internal async Task CancelAsync(CancellationToken token)
+    {
+        if (IsHeld && await IsEmptyAsync(token))
+        {
+            await client.SetDataAsync(Path, string.Empty, cancellationToken: token);
+        }
+    }
+
+    private async Task LockAsync(CancellationToken token)
+    {
+        // Another user than the administrator must be able to change the node until the end.
+        var isAdministrator = (await client.WhoAmIAsync(token)).Any(i => i.Scheme == "super");
+        if (!await TryCreateAsync(Path, CreateMode.Persistent, isAdministrator ? AclList.ReadOnly : AclList.Open, token)
+            && isAdministrator)
+        {
+            await client.SetAclAsync(Path, AclList.ReadOnly, cancellationToken: token);
+        }
+
+        // The session of a killed run must expire first.
+        var begun = Stopwatch.GetTimestamp();
+        while (!await TryCreateAsync(Path + "/running", CreateMode.Ephemeral, AclList.ReadOnly, token))
+        {
+            if (Stopwatch.GetElapsedTime(begun) > (2 * client.SessionTimeout) + TimeSpan.FromMinutes(1))
+            {
+                throw new IOException($"another 'gk restore' holds {Path}/running: wait for its end, or stop it");
+            }
+
+            await Task.Delay(_pause, token);
+        }
+    }
+
+    private async Task<bool> TryCreateAsync(string path, CreateMode mode, AclList acl, CancellationToken token)
+    {
+        try
+        {
+            // The servers check the permission before they look for the node.
+            if (await client.ExistsAsync(path, cancellationToken: token) is not null)
+            {
+                return false;
+            }
+
+            await client.CreateAsync(path, mode: mode, acl: acl, cancellationToken: token);
+            return true;
+        }
+        catch (NodeExistsException)
+        {
+            return false;
+        }
+    }
+
+    private Task WriteAsync(string stage, CancellationToken token)
+    {
+        var text = $"{stage} {backup.Checksum} {(HasRaisedTokens ? Raised : "kept")} {backup.Time}";
+        return IsHeld ? client.SetDataAsync(Path, text, cancellationToken: token) : Task.CompletedTask;
+    }
+
+    private async Task<(string[] Fields, DateTimeOffset Written)> ReadAsync(CancellationToken token)
+    {
+        await client.SyncAsync(cancellationToken: token);
+        return await client.ReadManyAsync([new TreeRead.Data(Path)], cancellationToken: token) is [{ Node: { } node }]
+            ? (Encoding.UTF8.GetString(node.Data.Span).Split(' ', 4),
+                DateTimeOffset.FromUnixTimeMilliseconds(node.Stat.Mtime))
+            : ([], default);
+    }
+
+    private async Task<bool> IsEmptyAsync(CancellationToken token)
+    {
+        try
+        {
+            return await client.ExistsAsync("/", cancellationToken: token) is { NumChildren: 1 }
+                && await client.ExistsAsync("/zookeeper/trees", cancellationToken: token) is not { NumChildren: > 0 };
+        }
+        catch (NoAuthException)
+        {
+            return false;
+        }
+    }
+}

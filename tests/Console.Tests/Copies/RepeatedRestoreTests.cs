@@ -1,0 +1,152 @@
+using System.Text;
+using GrainKeeper.Client;
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Tree;
+
+namespace GrainKeeper.Console.Tests.Copies;
+
+/// <summary>Tests what a restore must not change: later writes, other trees' tokens, and ACLs.</summary>
+[Trait("Tier", "Full")]
+public sealed class RepeatedRestoreTests : IAsyncLifetime
+{
+    public const string Notice = "gk: warning: New fencing tokens follow the clock, and exceed 2^53 in all trees\n";
+
+    private const string Mark = "/zookeeper/config/restore";
+    private const string Records = "/grainkeeper/transactions";
+
+    private TestSilo _from = null!;
+    private TestSilo _to = null!;
+
+    public async Task InitializeAsync() =>
+        (_from, _to) = (await TestSilo.StartNewAsync(), await TestSilo.StartNewAsync());
+
+    public async Task DisposeAsync()
+    {
+        await _from.DisposeAsync();
+        await _to.DisposeAsync();
+    }
+
+    [Fact]
+    public async Task Repetition_after_the_end_keeps_later_writes_also_without_the_administrator()
+    {
+        await RunAsync(_from, "create /invoice 100");
+        var backup = await RunAsync(_from, "backup -");
+        string[] restore = ["restore", "-", "--yes", "--timeout", "60"];
+        Assert.Equal((0, "2 nodes of 1 tree restored\n", Notice), await Gk.RunAsync(_to, restore, backup));
+        await RunAsync(_to, "set /invoice 101");
+
+        var (code, _, error) = await Gk.RunAsync(_to, restore, backup);
+
+        Assert.Contains("restored already", error, StringComparison.Ordinal);
+        Assert.Equal((0, "101\n"), (code, await RunAsync(_to, "get /invoice")));
+        Assert.Equal(1, (await Gk.RunAsync(_to, ["set", Mark, "x"])).Code);
+        Assert.Equal(1, (await Gk.RunAsync(_from, ["create", Mark])).Code);
+        await RunAsync(_to, "restore - --yes --overwrite", backup);
+        Assert.Equal("100\n", await RunAsync(_to, "get /invoice"));
+    }
+
+    [Theory]
+    [InlineData(false, "new\n")]
+    [InlineData(true, "later\n")]
+    public async Task Unfinished_restore_refuses_another_file_and_excludes_a_second_run(bool finishes, string value)
+    {
+        await RunAsync(_from, "create /job new");
+        var (monday, tuesday) = (await RunAsync(_from, "backup -"), await RunAsync(_from, "backup -"));
+        await RunAsync(_to, "restore - --yes", monday);
+        await using var first = await GrainKeeperClient.ConnectAsync(
+            _to.ClientOptions with { Credentials = [ClientCredentials.Parse(TestSilo.Administrator)] });
+        var finished = Encoding.UTF8.GetString((await first.GetDataAsync(Mark)).Data.Span);
+        await first.SetDataAsync(Mark, finished.Replace("finished", "begun", StringComparison.Ordinal));
+        await Eventually.Is(async () => await first.ExistsAsync(Mark + "/running") is null, "the end of the run");
+        await first.CreateAsync(Mark + "/running", mode: CreateMode.Ephemeral);
+        var aclChanges = (await first.SetAclAsync(Mark, AclList.ReadOnly)).AVersion;
+
+        var (code, _, error) = await Gk.RunAsync(_to, ["restore", "-", "--yes", "--timeout", "60"], tuesday);
+        Assert.Equal((1, true), (code, error.Contains("restore of another backup", StringComparison.Ordinal)));
+
+        var second = RunAsync(_to, "restore - --yes", monday);
+        await Eventually.Is(async () => (await first.ExistsAsync(Mark))?.AVersion > aclChanges, "the second run");
+        await first.SetDataAsync("/job", "later");
+        await (finishes ? first.SetDataAsync(Mark, finished) : Task.CompletedTask);
+        await first.DeleteAsync(Mark + "/running");
+        await second;
+        Assert.Equal(value, await RunAsync(_to, "get /job"));
+    }
+
+    [Fact]
+    public async Task Other_commands_are_not_mistaken_for_a_repetition()
+    {
+        await RunAsync(_from, "trees create t");
+        await RunAsync(_from, "create /day monday");
+        var monday = await RunAsync(_from, "backup -");
+        await RunAsync(_from, "set /day tuesday");
+        await RunAsync(_to, "restore - --yes --above 0x500000000", monday);
+
+        await RunAsync(_to, "restore - --yes --above 0x500000000000", monday);
+        await RunAsync(_to, "trees delete t --yes");
+        var (code, _, error) = await Gk.RunAsync(_to, ["restore", "-", "--yes", "--timeout", "60"], monday);
+        Assert.Equal((1, true), (code, error.EndsWith("add --only t\n", StringComparison.Ordinal)));
+        await RunAsync(_to, "restore - --yes --only t", monday);
+        await RunAsync(_to, "restore - --yes --keep-epoch", await RunAsync(_from, "backup -"));
+        await RunAsync(_to, "restore - --yes --keep-epoch", monday);
+
+        Assert.Equal("monday\n", await RunAsync(_to, "get /day"));
+        await using var client = await GrainKeeperClient.ConnectAsync(_to.ClientOptions);
+        Assert.InRange((await client.SetDataAsync("/", "x")).Mzxid, 0x500000000000, 1L << 53);
+    }
+
+    [Fact]
+    public async Task Deleted_tree_is_restored_once_with_rising_tokens_and_without_the_clock()
+    {
+        await RunAsync(_from, "trees create orders");
+        await RunAsync(_from, "--tree orders create /order old");
+        var backup = await RunAsync(_from, "backup -");
+        var before = await TokenAsync("orders");
+        await RunAsync(_from, "trees delete orders --yes");
+
+        await RunAsync(_from, "restore - --yes --only orders", backup);
+        await RunAsync(_from, "--tree orders set /order new");
+        await RunAsync(_from, "restore - --yes --only orders", backup);
+
+        Assert.InRange(await TokenAsync("orders"), before + (1L << 32), 1L << 53);
+        Assert.InRange(await TokenAsync("root"), 1, 1L << 53);
+        Assert.Equal("new\n", await RunAsync(_from, "--tree orders get /order"));
+
+        async Task<long> TokenAsync(string tree)
+        {
+            await using var client = await GrainKeeperClient.ConnectAsync(_from.ClientOptions with { Tree = tree });
+            return (await client.SetDataAsync("/", "x")).Mzxid;
+        }
+    }
+
+    [Theory]
+    [InlineData("backup -", "restore - --yes")]
+    [InlineData("export / -", "import - --existing replace")]
+    public async Task Parent_of_transaction_records_keeps_its_ACL_and_never_changes_its_prefix(string save, string load)
+    {
+        await RunAsync(_from, "create /grainkeeper");
+        await RunAsync(_from, $"create {Records} prefix ip:10.0.0.1:cdrwa");
+        await RunAsync(_from, $"create {Records}/record");
+        var (code, _, error) = await Gk.RunAsync(_from, save.Split(' '));
+        Assert.Equal((0, true), (code, error.Contains($"the ACL of {Records} is not kept", StringComparison.Ordinal)));
+        var copy = await RunAsync(_from, save);
+        await RunAsync(_from, $"setAcl {Records} world:anyone:cdrwa");
+
+        foreach (var (silo, data, records) in new[] { (_to, string.Empty, string.Empty), (_from, "prefix", "record") })
+        {
+            await RunAsync(silo, load, copy);
+
+            Assert.Equal("ip:10.0.0.1:cdrwa\n", await RunAsync(silo, $"getAcl {Records}"));
+            Assert.Equal(data, (await RunAsync(silo, $"get {Records}")).Trim());
+            Assert.Equal(records, (await RunAsync(silo, $"ls {Records}")).Trim());
+        }
+    }
+
+    private static async Task<string> RunAsync(TestSilo silo, string command, string input = "")
+    {
+        var (code, output, error) = await Gk.RunAsync(
+            silo, ["--auth", TestSilo.Administrator, "--timeout", "60", .. command.Split(' ')], input);
+        Assert.True(code == 0, error);
+        return output;
+    }
+}
