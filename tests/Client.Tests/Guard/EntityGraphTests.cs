@@ -40,7 +40,14 @@ public sealed class EntityGraphTests : RecipeTest
         }
 
         // The same change of an entity that the program has kept from a failed call is noticed too.
-        foreach (var change in (Action<Post>[])[post => post.Size!.Words = 7, post => post.PinnedId = 1])
+        var (note, own) = (new Note(), new List<Tag> { new() { Id = 9 } });
+        changes =
+        [
+            post => post.Size!.Words = 7, post => post.PinnedId = 1, post => post.Tags.Clear(),
+            post => post.Votes.Clear(), post => post.Note = note, post => post.Parts.Clear(),
+            post => post.Parts[0].Words = 7, post => post.Tags = own,
+        ];
+        foreach (var change in changes)
         {
             await using var other = new Blog(options.Options);
             Post? kept = null;
@@ -52,6 +59,8 @@ public sealed class EntityGraphTests : RecipeTest
             await RefusedAsync(
                 "read it again", () => client.RunAsync(["/l"], other, end => Task.Run(() => change(kept!), end)));
         }
+
+        Assert.Equal(9, Assert.Single(own).Id);
 
         // A new entity can refer to one that a call has detached.
         var earlier = await db.Set<Tag>().SingleAsync(tag => tag.Id == 1);
@@ -86,7 +95,7 @@ public sealed class EntityGraphTests : RecipeTest
 
         public int? PinnedId { get; set; }
 
-        public List<Tag> Tags { get; } = [];
+        public List<Tag> Tags { get; set; } = [];
 
         public List<int> Votes { get; set; } = [];
 

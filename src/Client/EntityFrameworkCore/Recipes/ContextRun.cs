@@ -1,8 +1,6 @@
 using System.Data.Common;
-using System.Reflection;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.ChangeTracking;
-using Microsoft.EntityFrameworkCore.Metadata;
 using Microsoft.EntityFrameworkCore.Storage;
 
 namespace GrainKeeper.Client.Recipes;
@@ -12,8 +10,7 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
     : GuardedRun(new ContextTarget(context, options.Schema), options)
 {
     private readonly GuardedContext _guard = GuardedContext.For(context);
-    private readonly List<(EntityEntry Entry, object?[] Values)> _read = [];
-    private readonly List<(object Owner, FieldInfo Field, object? Value)> _fields = [];
+    private ReadEntities _read = new();
     private Guid _transaction;
     private string? _unreadType;
 
@@ -90,7 +87,8 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
             (_guard.Run, context.Database.AutoTransactionBehavior) = (null, behavior);
             if (!HasCommitted)
             {
-                RevertEntities();
+                Detached.Take(context, _read.Revert(context));
+                _read = new();
             }
         }
     }
@@ -104,27 +102,6 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
             await context.Database.UseTransactionAsync(null).ConfigureAwait(false);
             await context.Database.CloseConnectionAsync().ConfigureAwait(false);
         }
-    }
-
-    // The program may keep an entity for the next attempt. With its old values, the same change is noticed again.
-    private void RevertEntities()
-    {
-        foreach (var (entry, values) in _read)
-        {
-            foreach (var (property, old) in entry.Properties.Zip(values))
-            {
-                if (!property.Metadata.IsKey() && !property.Metadata.IsForeignKey()
-                    && !Equals(property.CurrentValue, old))
-                {
-                    property.CurrentValue = old;
-                }
-            }
-        }
-
-        _fields.ForEach(each => each.Field.SetValue(each.Owner, each.Value));
-        _fields.Clear();
-        Detached.Take(context, _read.Select(each => each.Entry));
-        _read.Clear();
     }
 
     // The last save would repeat changes that the work has saved without accepting them.
@@ -150,29 +127,11 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
         return context.ChangeTracker.HasChanges();
     }
 
-    // Foreign keys and complex values are reverted without EF Core, which would also change related entities.
-    private void NoteFields(ITypeBase type, object owner)
-    {
-        var members = type.GetProperties().Where(property => type is IComplexType || property.IsForeignKey());
-        foreach (var member in members.Concat<IPropertyBase>(type.GetComplexProperties()))
-        {
-            if (member.FieldInfo is { } field && field.GetValue(owner) is var value)
-            {
-                _fields.Add((owner, field, value));
-                if (member is IComplexProperty { IsCollection: false } complex && value is not null)
-                {
-                    NoteFields(complex.ComplexType, value);
-                }
-            }
-        }
-    }
-
     private void NoteTracked(object? sender, EntityTrackedEventArgs e)
     {
         if (e.FromQuery)
         {
-            _read.Add((e.Entry, [.. e.Entry.Properties.Select(property => property.CurrentValue)]));
-            NoteFields(e.Entry.Metadata, e.Entry.Entity);
+            _read.Add(e.Entry);
         }
         else if (!e.Entry.Metadata.IsOwned()
             && (e.Entry.State != EntityState.Added || Detached.Contains(e.Entry.Entity)))
