@@ -222,8 +222,9 @@ def processors_text(runs, names):
 def machine_text(environments, lines):
     first, last = environments[0], environments[-1]
     versions = [f'GrainKeeper: commit {", ".join(dict.fromkeys(e["commit"] for e in environments))}, .NET SDK {last["dotnet"]}']
-    versions += [f'ZooKeeper {last["zookeeper"]}, {last["java"]}'] if ZOOKEEPER not in last['missing'] else ['ZooKeeper was not measured']
-    versions += [last['etcd']] if ETCD not in last['missing'] else ['etcd was not measured']
+    zookeeper, etcd = ([e for e in environments if side not in e['missing']][-1:] for side in (ZOOKEEPER, ETCD))
+    versions += [f'ZooKeeper {e["zookeeper"]}, {e["java"]}' for e in zookeeper] or ['ZooKeeper was not measured']
+    versions += [e['etcd'] for e in etcd] or ['etcd was not measured']
     others = [line['figures']['other_cores'] for line in lines if 'other_cores' in line.get('figures', {})]
     busy = f' Other processes used {median(others):.2f} cores, at most {max(others):.2f}.' if others else ''
     quick = '**From quick runs, which only show that everything works: these figures are not measurements.**\n\n' if any(e['quick'] for e in environments) else ''
