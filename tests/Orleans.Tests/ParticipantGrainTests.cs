@@ -189,7 +189,13 @@ public sealed class ParticipantGrainTests(ParticipantSilo silo) : IClassFixture<
     private async Task CommitAsync(Func<TransactionBuilder, TransactionBuilder> add)
     {
         var outcome = await add(await Transactions.BeginAsync()).CommitAsync();
-        Assert.True(outcome is TransactionOutcome.Committed, outcome.ToString());
+        if (outcome is not TransactionOutcome.Committed)
+        {
+            // The timelines of the waiter and the holder distinguish a stall from a slow queue.
+            var ids = outcome.ToString().Split(' ', ',').Where(w => w.StartsWith("root:", StringComparison.Ordinal));
+            var timelines = await Task.WhenAll(ids.Distinct().Select(id => Transactions.ShowAsync(id)));
+            Assert.Fail($"{outcome}\n{string.Join('\n', timelines.SelectMany(t => t.Lines))}");
+        }
     }
 
     private async Task<string> AbortAsync(Func<TransactionBuilder, TransactionBuilder> add) => Assert.Single(
@@ -243,7 +249,7 @@ public sealed class ParticipantSilo : IAsyncLifetime, IDisposable
         builder.Configuration["GrainKeeperServer:DigestAuthenticationProvider.superDigest"] =
             "super:cL126Z+IU/oqNpdKfBqjqSGtCms=";
 
-        // Other classes flood this process's thread pool. A deadlock still ends in an abort.
+        // The last of 16 waiters needs all writes of the others, on a machine that runs several test projects.
         builder.Configuration["GrainKeeperServer:transactions.lockWait"] = "20000";
         builder.Configuration["GrainKeeperServer:transactions.voteTimeout"] = "25000";
         builder.Configuration["gateway"] = $"{ports[1]}";

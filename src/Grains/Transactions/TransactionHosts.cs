@@ -86,7 +86,8 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     public bool AllowsWatermarks => Features.Allows(PeerFeature.GrainWatermarks);
 
     /// <summary>Whether all servers, also stopped ones, apply a grain's votes in their order. Thread-safe.</summary>
-    public bool OrdersVotes => Features.HaveAll(PeerFeature.LockOrder);
+    /// <remarks>The other ensemble of a pair may be older, and take over at any moment.</remarks>
+    public bool OrdersVotes => Features.HaveAll(PeerFeature.LockOrder) && !_trees.Standby.IsPaired;
 
     private PeerFeatures Features
     {

@@ -122,7 +122,7 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
             AskLeader();
             if (_isDeactivating && IsReady && _asking is null && _held.Count > 0)
             {
-                FailAll($"{name} is being deactivated while {Holder} has locked it: try again");
+                FailAll($"{name} is being deactivated while {Holder} has locked it: try again", NoCause.Conflict);
             }
         }
     }
@@ -522,9 +522,9 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
         FailAll(reason);
     }
 
-    private void FailAll(string problem)
+    private void FailAll(string problem, NoCause cause = NoCause.Other)
     {
-        FailWhere(_prepares, _ => problem);
+        FailWhere(_prepares, _ => problem, cause);
         FailWhere(_finishes, _ => problem);
         FailWhere(_reads, _ => problem);
     }

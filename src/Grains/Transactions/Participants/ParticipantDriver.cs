@@ -50,7 +50,7 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
         _logger = services.GetRequiredService<ILogger<TransactionHosts>>();
         _core = new ParticipantActivation(participant.Name, this, (int)_servers.CallTimeout.TotalMilliseconds);
         context.SetComponent(_check);
-        context.SetComponent(new DeactivationNotice(() => Step(new ActivationInput.Deactivating())));
+        context.SetComponent(new DeactivationNotice(OnDeactivating));
         EndWithLeadershipAsync(services.GetRequiredService<LeaderLocator>().TreeOf(context.GrainId.Type)).Ignore();
     }
 
@@ -148,6 +148,9 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
         Step(new ActivationInput.Read(caller));
         return caller.Task;
     }
+
+    /// <inheritdoc cref="ActivationInput.Deactivating"/>
+    public void OnDeactivating() => Step(new ActivationInput.Deactivating());
 
     private string Check(ParticipantCall call) =>
         _signer.IsProven(call) && call.Participant == _participant.Name && call.Transaction.Length > 0

@@ -29,6 +29,7 @@ public abstract class ParticipantGrain<TState, TOperation>
     private Serializer<TState> _serializer = null!;
     private string _name = string.Empty;
     private bool _isActivating;
+    private bool _isDeactivating;
 
     /// <summary>The last vote, if its change was too large for the log.</summary>
     private (string Transaction, EncodedState Before, EncodedState After)? _unlogged;
@@ -59,6 +60,12 @@ public abstract class ParticipantGrain<TState, TOperation>
     /// <inheritdoc/>
     async Task IGrainBase.OnActivateAsync(CancellationToken token)
     {
+        // The deactivation may begin before the first call that needs the driver.
+        GrainContext.SetComponent(new DeactivationNotice(() =>
+        {
+            _isDeactivating = true;
+            _driver?.OnDeactivating();
+        }));
         _isActivating = true;
         await OnActivateAsync(token);
         _isActivating = false;
@@ -133,7 +140,13 @@ public abstract class ParticipantGrain<TState, TOperation>
         _name = GrainKeys.NameOf(GrainContext.GrainId.Key.ToString() ?? string.Empty);
         _serializer = ServiceProvider.GetRequiredService<Serializer<TState>>();
         _storage = new(StateName, GrainContext, registration.FindStorage(ServiceProvider));
-        return new(GrainContext, new ParticipantId($"{Format.Kind}.{_name}"), _storage, this);
+        ParticipantDriver<EncodedState> driver = new(GrainContext, new($"{Format.Kind}.{_name}"), _storage, this);
+        if (_isDeactivating)
+        {
+            driver.OnDeactivating();
+        }
+
+        return driver;
     }
 }
 
