@@ -18,7 +18,8 @@ plaintext: null
 # True in a new ensemble, but false from "helm template".
 ownLabel: null
 # Whether each pod has its own copy of the settings, so that an invalid one stops only one server. Edits of the
-# ConfigMap NAME then have no effect. True, except from "helm template" or while that ConfigMap has edits.
+# ConfigMap NAME then have no effect. "helm upgrade" turns it on at the first change of a setting, unless that
+# ConfigMap has edits.
 settingsInPods: null
 # The number of the one revision that may stop a server while another is down. The refusal states it.
 forceRevision: 0
@@ -63,7 +64,7 @@ podSecurityContext:
 # A NetworkPolicy that admits only the ensemble's own pods and these sources, each in the form of its list "from".
 networkPolicy:
   enabled: false
-  # To the ports 2181, 2281 and 3888; by default all pods of the namespace.
+  # To the ports 2181, 2281 and 3888; by default all pods of the namespace. Write [] for none.
   clients: [{ podSelector: {} }]
   # To port 8080, for Prometheus and the dashboard.
   monitoring: []

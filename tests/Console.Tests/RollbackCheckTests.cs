@@ -1,10 +1,11 @@
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Console.Tests;
 
-/// <summary>The target revision has three servers. No server in these tests has a leader.</summary>
+/// <summary>The target revision has three servers.</summary>
 public sealed class RollbackCheckTests
 {
     private const string Votes = "server 3 still votes: first run 'gk reconfig --remove 3'";
@@ -31,6 +32,23 @@ public sealed class RollbackCheckTests
         "the voters of tree root are unknown, because no majority with data answers: start more servers",
         await CheckAsync(5, Answer(0, 3), Answer(1, 3) with { Condition = ReplicaCondition.Empty }, Answer(4, 3)));
 
+    [Fact]
+    public Task Rollback_that_drops_pods_needs_an_answer() =>
+        Assert.ThrowsAsync<ConnectionLossException>(() => CheckAsync(5));
+
+    [Theory]
+    [InlineData(0, true, true)]
+    [InlineData(1, true, true)]
+    [InlineData(2, true, false)]
+    [InlineData(0, false, false)]
+    public async Task Rollback_must_not_restart_a_server_that_the_majority_needs(int down, bool serves, bool isRefused)
+    {
+        var others = Enumerable.Range(0, 3).Except([down]).Select(n => Answer(n, 3) with { Serves = serves });
+        Assert.Equal(
+            isRefused ? $"a restart would end the majority, because server {down} does not serve" : null,
+            (await CheckAsync(3, [.. others]))?.Split(':')[0]);
+    }
+
     private static QuorumConfiguration Voters(int count) => new(
         Zxid.Zero,
         Enumerable.Range(0, 5)
@@ -43,10 +61,8 @@ public sealed class RollbackCheckTests
     {
         var variables = Enumerable.Range(0, lines).ToDictionary(n => $"GRAINKEEPER_SERVER_{n}", _ => "host:1:2");
         variables[RollbackCheck.Variable] = "3";
-        return RollbackCheck.FindObstacleAsync(variables.GetValueOrDefault, () =>
-        {
-            Assert.NotEmpty(answers);
-            return Task.FromResult(answers.Append(null).ToLookup(_ => "root"));
-        });
+        return RollbackCheck.FindObstacleAsync(variables.GetValueOrDefault, () => answers is []
+            ? throw new ConnectionLossException("no server answers")
+            : Task.FromResult(answers.Append(null).ToLookup(_ => "root")));
     }
 }

@@ -112,7 +112,8 @@ Takes a list of the values, the release, and the checksum of the new pods.
     {{- if not $isReady -}}
       {{- $down = $name -}}
     {{- else if and $down (ne $checksum (dig "metadata" "annotations" "checksum/pod" "" $pod)) -}}
-      {{- $remedy := printf "repair it first, or accept an outage with --set forceRevision=%d" $release.Revision -}}
+      {{- $force := printf "accept an outage with --set forceRevision=%d" $release.Revision -}}
+      {{- $remedy := print "repair it first (docs/use/kubernetes.md#undo-a-bad-upgrade), or " $force -}}
       {{- fail (printf "the upgrade would stop %s while %s is not ready: %s" $name $down $remedy) -}}
     {{- end -}}
   {{- end -}}

@@ -49,26 +49,34 @@ settings, if pods still read them from the ConfigMap.
   {{- range $key, $value := $map.data -}}
     {{- if not (regexMatch "^GRAINKEEPER_SERVER_[0-9]+$" $key) }}{{ $_ := set $installed $key $value }}{{ end -}}
   {{- end -}}
-  {{- $isLabelled := true -}}
+  {{- $isLabelled := true }}{{ $isUnedited := false -}}
   {{- $pods := list (dig "spec" "template" dict $set) -}}
   {{- range until (int $v.installed) -}}
     {{- $pods = lookup "v1" "Pod" $namespace (printf "%s-%d" $v.name .) | append $pods -}}
   {{- end -}}
   {{- range compact $pods -}}
     {{- if not (dig "metadata" "labels" "grainkeeper/ensemble" "" .) }}{{ $isLabelled = false }}{{ end -}}
-    {{- if dig "metadata" "annotations" "checksum/settings" "" . }}{{ $_ := set $v "shared" $installed }}{{ end -}}
+    {{- with dig "metadata" "annotations" "checksum/settings" "" . -}}
+      {{- $_ := set $v "shared" $installed -}}
+      {{- if eq . (toYaml $installed | sha256sum) }}{{ $isUnedited = true }}{{ end -}}
+    {{- end -}}
   {{- end -}}
 
+  {{- $_ := set $v "isEdited" (not (or $isUnedited (empty $v.shared))) -}}
+  {{- $_ = set $v "isDown" (and (not (empty $set)) (not (dig "status" "readyReplicas" 0 $set))) -}}
   {{- if kindIs "invalid" $v.ownLabel -}}
     {{- $_ := set $v "ownLabel" (and $isLabelled (or $isNew (eq (get $last "grainkeeper/ownLabel") "true"))) -}}
   {{- else if and $v.ownLabel (not $isLabelled) -}}
     {{- fail "ownLabel would hide the present pods: first upgrade without it, and wait for the rollout" -}}
   {{- end -}}
   {{- if kindIs "invalid" $v.settingsInPods -}}
-    {{- /* The pods would lose keys that a user or a post-renderer has written into the ConfigMap. */ -}}
-    {{- $checksum := dig "spec" "template" "metadata" "annotations" "checksum/settings" "" $set -}}
-    {{- $isUnedited := eq $checksum (toYaml $installed | sha256sum) -}}
-    {{- $_ := set $v "settingsInPods" (or $isNew $isUnedited (eq (get $last "grainkeeper/settingsInPods") "true")) -}}
+    {{- /*
+    The settings move at their first change. Only an installed ConfigMap shows whether a user or a post-renderer
+    edits it, and the pods would lose such keys. Without a ready pod, a correction must reach all pods at once.
+    */ -}}
+    {{- $changes := ne (toYaml $installed) (include "grainkeeper.settings" $v) -}}
+    {{- $moves := and $isUnedited $changes (not $v.isDown) -}}
+    {{- $_ := set $v "settingsInPods" (or $moves (eq (get $last "grainkeeper/settingsInPods") "true")) -}}
   {{- end -}}
 {{- end -}}
 
@@ -109,10 +117,16 @@ connection to a cluster, which an empty result of lookup shows, the release may 
     {{- $isTaken := lookup "v1" "ConfigMap" $namespace "grainkeeper" -}}
     {{- if and (lookup "v1" "Secret" $namespace "grainkeeper") (not $isTaken) }}{{ $name = "grainkeeper" }}{{ end -}}
   {{- end -}}
-  {{- /* Charts from "helm create" then use the release's name too, and Helm lets one Service replace the other. */ -}}
+  {{- /*
+  A parent from "helm create" may give its Service the same name, and Helm lets one replace the other. The empty block
+  calls the parent's helper only if that exists.
+  */ -}}
   {{- if and $maps (eq $name .Release.Name) (not (or .Values.name $installed)) -}}
     {{- range splitList "/charts/" .Template.BasePath | initial -}}
-      {{- if contains . $name -}}
+      {{- $parent := dict "Chart" (dict "Name" .) "Values" (pick $.Values.AsMap "global") -}}
+      {{- $parent = merge $parent (pick $ "Release" "Template") -}}
+      {{- $helper := contains . $name | ternary (printf "{{ block \"%s.fullname\" . }}{{ end }}" .) "-" -}}
+      {{- if eq (tpl $helper $parent) $name -}}
         {{- $remedy := printf "set %s.name to another name, or to %s if it has none" $.Chart.Name $name -}}
         {{- fail (printf "the chart %s probably has its own Service %s: %s" . $name $remedy) -}}
       {{- end -}}

@@ -1,12 +1,13 @@
 using System.Globalization;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Console.Commands;
 
 /// <summary>
-/// Decides whether <c>helm rollback</c> would delete the pod of a voter. A rollback repairs broken ensembles, so the
-/// check needs no leader, and no server at all if every pod stays.
+/// Decides whether <c>helm rollback</c> would delete the pod of a voter, or stop a majority that serves. A rollback
+/// repairs broken ensembles, so the check needs no leader, and no server at all if every pod stays.
 /// </summary>
 internal static class RollbackCheck
 {
@@ -31,17 +32,34 @@ internal static class RollbackCheck
         var all = Enumerable.Range(0, QuorumConfiguration.MaxServers).ToList();
         var pods = all.FindAll(id => environment($"GRAINKEEPER_SERVER_{id}") is not null);
         var dropped = (pods is [] ? all : pods).FindAll(id => id >= kept);
-        if (dropped is [])
+        try
+        {
+            return (await read()).Select(tree => (tree.Key, Answers: tree.OfType<ReplicaSummary>().ToList()))
+                .Select(tree => FindVoter(tree.Key, tree.Answers, dropped) ?? FindOutage(tree.Answers, kept))
+                .FirstOrDefault(obstacle => obstacle is not null);
+        }
+        catch (ConnectionLossException) when (dropped is [])
         {
             return null;
         }
-
-        return (await read())
-            .Select(tree => FindObstacle(tree.Key, [.. tree.OfType<ReplicaSummary>()], dropped))
-            .FirstOrDefault(obstacle => obstacle is not null);
     }
 
-    private static string? FindObstacle(string tree, List<ReplicaSummary> answers, List<int> dropped)
+    /// <summary>Kubernetes restarts the highest number first, even if a lower one is down.</summary>
+    private static string? FindOutage(List<ReplicaSummary> answers, int kept)
+    {
+        var serving = answers.Where(a => a.Serves).Select(a => a.Server).ToList();
+        var down = Enumerable.Range(0, kept).Select(id => new ServerId(id)).Except(serving).ToList();
+
+        // When a server restarts, those with higher numbers have been repaired.
+        return answers.Find(a => a.Serves)?.Configuration is { } list && down is [var first, ..]
+            && serving.Any(s => s.Value > first.Value && s.Value < kept
+                && !list.IsQuorum([.. serving.Except([s]), .. down.Where(d => d.Value > s.Value)]))
+            ? $"a restart would end the majority, because server {first.Value} does not serve: repair it first "
+                + "(docs/use/kubernetes.md#undo-a-bad-upgrade)"
+            : null;
+    }
+
+    private static string? FindVoter(string tree, List<ReplicaSummary> answers, List<int> dropped)
     {
         var lists = answers.SelectMany(a => new[] { a.Configuration, a.Proposed })
             .OfType<QuorumConfiguration>().ToList();
@@ -52,7 +70,7 @@ internal static class RollbackCheck
 
         // A committed change is in the log of a member of each quorum, unless that member has lost data.
         var intact = answers.Where(a => a.Condition == ReplicaCondition.Complete).Select(a => a.Server).ToList();
-        return lists.Count > 0 && lists.All(list => list.IsQuorum(intact)) ? null
+        return dropped is [] || (lists.Count > 0 && lists.All(list => list.IsQuorum(intact))) ? null
             : $"the voters of tree {tree} are unknown, because no majority with data answers: start more servers";
     }
 }
