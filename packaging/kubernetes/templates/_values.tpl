@@ -119,14 +119,12 @@ connection to a cluster, which an empty result of lookup shows, the release may 
   {{- end -}}
   {{- /*
   A parent from "helm create" may give its Service the same name, and Helm lets one replace the other. The empty block
-  calls the parent's helper only if that exists.
+  recognizes such a parent by one of its helpers.
   */ -}}
   {{- if and $maps (eq $name .Release.Name) (not (or .Values.name $installed)) -}}
     {{- range splitList "/charts/" .Template.BasePath | initial -}}
-      {{- $parent := dict "Chart" (dict "Name" .) "Values" (pick $.Values.AsMap "global") -}}
-      {{- $parent = merge $parent (pick $ "Release" "Template") -}}
-      {{- $helper := contains . $name | ternary (printf "{{ block \"%s.fullname\" . }}{{ end }}" .) "-" -}}
-      {{- if eq (tpl $helper $parent) $name -}}
+      {{- $helper := contains . $name | ternary (printf "{{ block \"%s.chart\" . }}{{ end }}" .) "" -}}
+      {{- if ne (tpl (print "-" $helper) $) "-" -}}
         {{- $remedy := printf "set %s.name to another name, or to %s if it has none" $.Chart.Name $name -}}
         {{- fail (printf "the chart %s probably has its own Service %s: %s" . $name $remedy) -}}
       {{- end -}}
