@@ -70,6 +70,9 @@ public enum Features
     /// <summary>A new, empty server has become a voter.</summary>
     NewServer = 1 << 20,
 
+    /// <summary>A server gets a disk on which a recovery or restore was tried.</summary>
+    TrialDisk = 1 << 21,
+
     /// <summary>Finished roles were kept without their state machines, and forgotten after the retention.</summary>
     PackedRoles = 1 << 24,
 }
@@ -84,6 +87,7 @@ public static class FeatureChoice
         (Features.Witness, 0.2), (Features.Reconfiguration, 0.45), (Features.Migration, 0.25),
         (Features.EmptiedDisk, 0.45), (Features.ForeignDisk, 0.2), (Features.RestoredDisk, 0.25),
         (Features.DamagedFiles, 0.45), (Features.ExplicitFounding, 0.4), (Features.Recovery, 0.25),
+        (Features.TrialDisk, 0.25),
     ];
 
     /// <summary>Returns a random set that includes the required features, and nothing that would exclude one.</summary>

@@ -320,7 +320,8 @@ public sealed class PairServer : SimServer
 
     /// <inheritdoc/>
     public override string? FalseAlarm => base.FalseAlarm is { } alarm
-        && !(_world.Used.HasFlag(Features.ForeignDisk) && alarm == ((Adapter)Replica!).Peer.Survey.Conflict)
+        && !((_world.Used & (Features.ForeignDisk | Features.TrialDisk | Features.RestoredDisk)) != 0
+            && alarm == ((Adapter)Replica!).Peer.Survey.Conflict)
         ? alarm
         : null;
 
@@ -373,12 +374,7 @@ public sealed class PairServer : SimServer
     public void Empty()
     {
         _world.Trace.Write(Name, $"gets an empty disk");
-        if (_removed is not null)
-        {
-            Disk.Image.Restore(_removed);
-            _removed = null;
-        }
-
+        Unmount();
         foreach (var replica in Replicas)
         {
             replica.Home.Checks.Broadcast.DiskReplaced(Id);
@@ -411,8 +407,25 @@ public sealed class PairServer : SimServer
         _world.Trace.Write(Name, $"returns with the abandoned history");
         foreach (var (replica, image) in Replicas.Zip(lost.Trees))
         {
-            replica._removed = replica.Image.Copy();
-            replica.Disk.Image.Restore(image);
+            replica.Mount(image);
+        }
+    }
+
+    /// <summary>Gives a replica that is down other files. The checks continue to see its own ones.</summary>
+    public void Mount(DiskImage other)
+    {
+        _world.Trace.Write(Name, $"gets a disk up to {other.Last}, with {other.Loss}");
+        _removed = Image.Copy();
+        Disk.Image.Restore(other);
+    }
+
+    /// <summary>Gives it its own files again.</summary>
+    public void Unmount()
+    {
+        if (_removed is not null)
+        {
+            Disk.Image.Restore(_removed);
+            _removed = null;
         }
     }
 

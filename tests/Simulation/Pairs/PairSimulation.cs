@@ -351,6 +351,12 @@ public sealed class PairSimulation
             Disks.MountLate();
         }
 
+        if (Has(Features.TrialDisk) && Ensembles[0].List.Count >= 3)
+        {
+            Settle();
+            new TrialDisk(this, Random.Fork()).Run();
+        }
+
         if (Has(Features.Pair))
         {
             Settle();
