@@ -69,29 +69,7 @@ public static class DamagedReplicaQuarantine
         OriginFiles.WriteLoss(files, options.Directory, default);
     }
 
-    /// <summary>Sets aside the files of a history that a recovery has replaced, unless that is done.</summary>
-    internal static void Abandon(IFileSystem files, StorageOptions options, Epoch recovered, ILogger logger)
-    {
-        var directory = options.Directory;
-        if (files.FileExists(Path.Combine(directory, FileNames.Lost)))
-        {
-            return;
-        }
-
-        var set = MoveHistory(files, directory, NullLogger.Instance);
-        var last = DurableExtent.Find(files, directory, set + FileNames.Extent)?.Last;
-        logger.LogCritical(
-            "The tree was recovered without this server. Its files are kept as {Files}*, and may have the only copy of "
-            + "acknowledged writes: save them with 'gk log export --all'",
-            Path.Combine(directory, set));
-        if (last?.Epoch >= recovered)
-        {
-            // The gaps of the new history show only the loss of earlier epochs.
-            new SetAsideRecords(files, directory, logger).RaiseAlarm(set, Zxid.Zero);
-        }
-    }
-
-    /// <summary>Finds the set that <see cref="Abandon"/> has left, until the replica has another history.</summary>
+    /// <summary>Finds the set that 0.6.0 has abandoned, until the replica has another history.</summary>
     internal static (RecordSet Set, DurableExtent Extent)? FindAbandoned(IFileSystem files, string directory)
     {
         if (OriginFiles.FindLoss(files, directory) is not { Stage: LossStage.Abandoned } loss)
@@ -107,18 +85,21 @@ public static class DamagedReplicaQuarantine
         return latest.Extent == default ? null : latest;
     }
 
-    /// <summary>Finds a set with data whose extent is missing or damaged, so that its history is unknown.</summary>
-    internal static RecordSet? FindUnidentified(IFileSystem files, string directory) =>
-        new SetAsideRecords(files, directory, NullLogger.Instance).List().Find(s => s.IsOfDamage
-            && s.Names.Any(n => FileNames.TryParseLogSegment(n, out _) || FileNames.TryParseSnapshot(n, out _))
-            && DurableExtent.Find(files, directory, s.Prefix + FileNames.Extent) is null);
-
-    /// <summary>Reverses <see cref="Abandon"/>. After a crash, the next load sets the files aside again.</summary>
-    /// <returns>False if the replica has no such files.</returns>
-    internal static bool TryBringBack(IFileSystem files, string directory, ILogger logger)
+    /// <summary>Makes abandoned files a copy that has stopped for its successor. May be repeated.</summary>
+    /// <returns>False if they are removed, or if another set may be the right one. The history stays lost.</returns>
+    internal static bool TryBringBack(IFileSystem files, string directory, ServerId self, ILogger logger)
     {
-        if (FindAbandoned(files, directory) is not var (set, extent) || !IsHistoryLost(files, directory))
+        if (!IsHistoryLost(files, directory))
         {
+            MoveHistory(files, directory, NullLogger.Instance);
+        }
+
+        var aside = new SetAsideRecords(files, directory, logger);
+        if (FindAbandoned(files, directory) is not var (set, extent) || aside.List().Exists(s => s.IsOfDamage
+            && s.Names.Any(n => FileNames.TryParseLogSegment(n, out _) || FileNames.TryParseSnapshot(n, out _))
+            && DurableExtent.Find(files, directory, s.Prefix + FileNames.Extent) is null))
+        {
+            logger.LogError("The abandoned files in {Directory} are removed, or their extent is damaged", directory);
             return false;
         }
 
@@ -131,7 +112,8 @@ public static class DamagedReplicaQuarantine
             files.FlushDirectory(directory);
         }
 
-        new SetAsideRecords(files, directory, logger).Remove(set);
+        aside.Remove(set);
+        OriginFiles.WriteRivals(files, directory, [new StoredRival(self, extent.Id, Prevails: true)]);
         OriginFiles.WriteLoss(files, directory, default);
         logger.LogWarning("{Directory} has its abandoned history again, up to zxid {Last}", directory, extent.Last);
         return true;
@@ -273,8 +255,7 @@ public static class DamagedReplicaQuarantine
         }
     }
 
-    /// <returns>The prefix of the set.</returns>
-    private static string MoveHistory(IFileSystem files, string directory, ILogger logger)
+    private static void MoveHistory(IFileSystem files, string directory, ILogger logger)
     {
         var set = NextSet(files, directory, logger);
         var isEmpty = !files.List(directory).Any(n => n == FileNames.CurrentEpoch || IsHistory(n));
@@ -293,8 +274,6 @@ public static class DamagedReplicaQuarantine
         {
             logger.LogWarning("The damaged files of {Directory} are kept as {Set}*; remove them when they are no longer needed for analysis", directory, set);
         }
-
-        return set;
     }
 
     private static RecoveredHistory? LoadIfIntact(

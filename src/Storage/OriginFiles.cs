@@ -75,15 +75,24 @@ internal static class OriginFiles
     }
 
     /// <summary>Replaces the last loss durably. The default value removes the file.</summary>
-    public static void WriteLoss(IFileSystem files, string directory, LossRecord loss) =>
+    public static void WriteLoss(IFileSystem files, string directory, LossRecord loss)
+    {
+        SmallFiles.Branch.Write(files, directory, FormatTag(loss));
         SmallFiles.Loss.Write(files, directory, Format(loss));
+    }
+
+    /// <summary>The tag has its own file, because 0.6.0 refuses a longer record. The epoch relates the two.</summary>
+    public static string? FormatTag(LossRecord loss) =>
+        loss.Tag == default ? null : Format(new LossRecord(loss.Tag, loss.Epoch, default));
 
     /// <summary>Reads the last loss: the default value without a file, and null if the file is damaged.</summary>
     public static LossRecord? FindLoss(IFileSystem files, string directory)
     {
         try
         {
-            return SmallFiles.Loss.Read(files, directory) is { } text ? ParseLoss(text) : default(LossRecord);
+            var loss = SmallFiles.Loss.Read(files, directory) is { } text ? ParseLoss(text) : default(LossRecord);
+            var tag = ParseLoss(SmallFiles.Branch.Read(files, directory) ?? string.Empty);
+            return loss is { } known && tag?.Epoch == known.Epoch ? known with { Tag = tag.Value.History } : loss;
         }
         catch (Exception e) when (e is StorageException or IOException)
         {

@@ -25,11 +25,6 @@ internal static class ReplicaSalvage
         var directory = options.Directory;
         using var held = files.Lock(directory);
         _ = ServerIdentity.IsSound(files, options);
-        if (DamagedReplicaQuarantine.TryBringBack(files, directory, logger))
-        {
-            return;
-        }
-
         var prefix = FindPrefix(files, directory);
         var history = Describe(files, directory, prefix.Last);
 
@@ -39,7 +34,8 @@ internal static class ReplicaSalvage
         ExtentFile.Delete(files, directory);
         files.Delete(Path.Combine(directory, FileNames.Lost));
         files.Delete(Path.Combine(directory, FileNames.Foreign));
-        OriginFiles.WriteLoss(files, directory, default);
+        var loss = OriginFiles.FindLoss(files, directory) ?? default;
+        OriginFiles.WriteLoss(files, directory, loss.Stage == LossStage.Abandoned ? default : loss);
         Epoch[] promised =
         [
             EpochFile.Find(files, directory, FileNames.AcceptedEpoch) ?? Epoch.None,

@@ -223,6 +223,7 @@ internal sealed class StorageEngine : IDisposable
             [SmallFiles.CurrentEpoch] = () => AtLeast(FileNames.CurrentEpoch, _currentEpoch),
             [SmallFiles.History] = () => _id == HistoryId.None ? null : _id.ToString(),
             [SmallFiles.Loss] = () => OriginFiles.Format(_loss),
+            [SmallFiles.Branch] = () => OriginFiles.FormatTag(_loss),
             [SmallFiles.Identity] = () => ServerIdentity.Format(_options),
         };
 

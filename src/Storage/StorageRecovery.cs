@@ -70,9 +70,10 @@ internal sealed class StorageRecovery
             0,
             "it is not a record with a valid checksum",
             StorageCorruptException.TakeFromLeader);
-        if (loss.Stage == LossStage.Abandoned)
+        if (loss.Stage == LossStage.Abandoned
+            && DamagedReplicaQuarantine.TryBringBack(_files, directory, _options.Server, _logger))
         {
-            DamagedReplicaQuarantine.Abandon(_files, _options, loss.Epoch, _logger);
+            loss = default;
         }
 
         if (DamagedReplicaQuarantine.IsHistoryLost(_files, directory))

@@ -225,28 +225,29 @@ public sealed class FileFaultTests
         AssertHistory(files, 40);
     }
 
-    [Fact]
-    public void Abandoned_history_comes_back_whole_despite_a_crash_at_any_point()
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Abandoned_history_comes_back_whole_and_stopped_despite_a_crash_at_any_point(bool wasMoved)
     {
         var files = new SimFileSystem();
         for (var at = 1; at == 1 || files.FaultTriggered; at++)
         {
             files = Stopped();
             OriginFiles.WriteLoss(files, StorageHarness.Directory, new(Id, new Epoch(9), LossStage.Abandoned));
-            Open(files).Dispose();
+            if (wasMoved)
+            {
+                DamagedReplicaQuarantine.SetAside(files, Options, Epoch.None, NullLogger.Instance);
+            }
+
             files.InjectFault(new SimFault(at));
-            var error = Record.Exception(() => ReplicaSalvage.Keep(files, Options, NullLogger.Instance));
+            var error = Record.Exception(() => Open(files).Dispose());
             Assert.True(error is null or SimulatedCrashException, $"{error}");
 
             var disk = files.LosePower(new Random(at));
-            Open(disk).Dispose();
-            if (error is not null && DamagedReplicaQuarantine.FindAbandoned(disk, StorageHarness.Directory) is not null)
-            {
-                ReplicaSalvage.Keep(disk, Options, NullLogger.Instance);
-            }
-
             AssertHistory(disk, 40);
-            Assert.Equal(Names, disk.List(StorageHarness.Directory));
+            Assert.Equal(Names, disk.List(StorageHarness.Directory).Where(name => name != FileNames.Foreign));
+            Assert.Equal([new(Options.Server, Id, true)], OriginFiles.ReadRivals(disk, StorageHarness.Directory));
         }
     }
 
@@ -261,9 +262,6 @@ public sealed class FileFaultTests
         }
 
         OriginFiles.WriteLoss(files, StorageHarness.Directory, new(Id, new Epoch(9), LossStage.Abandoned));
-        Open(files).Dispose();
-
-        ReplicaSalvage.Keep(files, Options, NullLogger.Instance);
 
         AssertHistory(files, 40);
     }

@@ -28,20 +28,17 @@ public sealed class OriginFilesTests
         Assert.Equal((true, HistoryId.None), (Load(files).IsLost, Load(files).Id));
     }
 
-    [Theory]
-    [InlineData(false)]
-    [InlineData(true)]
-    public void Loss_survives_a_power_failure_and_the_load_sets_abandoned_files_aside(bool isAbandoned)
+    [Fact]
+    public void Loss_survives_a_power_failure()
     {
-        var stage = isAbandoned ? LossStage.Abandoned : LossStage.Declared;
-        var loss = new LossRecord(new HistoryId(0xabc), new Epoch(221_000_000), stage);
+        var loss = new LossRecord(new HistoryId(0xabc), new Epoch(221_000_000), LossStage.Declared) { Tag = new(7) };
         using (var storage = Open(_files))
         {
             storage.Execute(new ZabEffect.WriteLoss(loss, storage.NextToken()));
         }
 
         var files = _files.LosePower(new Random(1));
-        Assert.Equal((loss, stage == LossStage.Abandoned), (Load(files).Loss, Load(files).IsLost));
+        Assert.Equal((loss, false), (Load(files).Loss, Load(files).IsLost));
 
         var path = StorageHarness.Path(FileNames.Loss);
         files.FlipBit(path, 15);

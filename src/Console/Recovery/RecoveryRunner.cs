@@ -74,7 +74,7 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
     /// <summary>Runs <c>gk recover</c>. With <paramref name="isSure"/> it does not ask.</summary>
     internal async Task<int> RecoverAsync(RecoveryRequest request, bool isSure, CancellationToken token)
     {
-        var procedure = new RecoveryProcedure(request);
+        var procedure = new RecoveryProcedure(request, () => DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
         while (true)
         {
             var all = await ReadAsync(onlyRoot: false, mayWait: !request.IsDryRun, token);

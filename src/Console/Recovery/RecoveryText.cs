@@ -49,6 +49,10 @@ internal static class RecoveryText
         if (request.Above == Zxid.Zero && losing.Exists(t => t.Plan.Source is { Clock: not 0, IsPaired: false }))
         {
             terminal.Line($"{HighestToken.Notice}.");
+            if (losing.Select(t => t.Plan.Source).Any(s => LossEpoch.TimeOf(s.LastZxid.Epoch) > s.Clock))
+            {
+                terminal.Line("The copy is ahead of the clock, so only --above makes sure that the tokens rise.");
+            }
         }
     }
 
@@ -63,16 +67,14 @@ internal static class RecoveryText
         var replica = status.Summary;
         var data = $"up to {replica.LastZxid}, {(status.IsWitness ? "witness" : $"{status.Nodes} nodes")}"
             + (replica.History == HistoryId.None ? string.Empty : $", history {replica.History}")
+            + (replica.Loss == default ? string.Empty : $", recovered in epoch {replica.Loss.Epoch}")
             + (replica.Serves ? ", serves" : string.Empty);
         return replica.Condition switch
         {
             ReplicaCondition.Complete when replica.IsFuzzy => $"an unfinished copy {data}",
             ReplicaCondition.Complete or ReplicaCondition.Foreign => $"complete {data}",
-            _ when replica.Abandoned.Last != Zxid.Zero =>
-                $"has missed a recovery or restore, and has set aside its copy up to {replica.Abandoned.Last}",
-            _ when replica.IsAbandonedUnreadable =>
-                "has missed a recovery or restore, and cannot read the copy that it has set aside",
-            _ when replica.Loss.Stage == LossStage.Abandoned => "needs a copy (it has missed a recovery)",
+            _ when replica.Loss.Stage == LossStage.Abandoned =>
+                "has missed a recovery or restore, and has set its copy aside (a start with 0.7.0 tries to load it)",
             ReplicaCondition.Empty or ReplicaCondition.HistoryLost => "needs a copy (empty)",
             ReplicaCondition.Diverged => $"needs a copy (differs from the majority; up to {replica.LastZxid})",
             ReplicaCondition.Damaged => $"needs a copy (damaged; readable up to {replica.LastZxid}"
@@ -105,21 +107,20 @@ internal static class RecoveryText
             yield return $"Lost: all writes of the history of server {string.Join(", ", others)}.";
         }
 
-        if (plan.GoesBack)
+        if (plan.Situation == TreeSituation.GoesBack)
         {
-            yield return "Lost: all writes on the servers of the recovery or restore that this copy has missed.";
+            yield return "Lost: all writes of the history for which a server has stopped. Keep its machines OFF.";
         }
 
-        if (plan.BestAbandoned is { } earlier && earlier.Abandoned != source.Abandoned)
+        if (plan.Predecessor is { Server: var earlier })
         {
-            yield return $"Lost: the copy that server {earlier.Server} has set aside, up to {earlier.Abandoned.Last}. "
-                + $"If the recovery or restore was only a trial, do NOT continue: use --from {earlier.Server}.";
+            yield return $"If the recovery or restore was only a trial, do NOT continue: use --from {earlier}.";
         }
 
-        foreach (var server in plan.UnreadableAbandoned)
+        if (plan.IsServed && plan.SetAside.FirstOrDefault(r => r.Loss.Epoch > source.AcceptedEpoch) is { } later)
         {
-            yield return $"Lost: the unreadable copy that server {server} has set aside. If the recovery or restore "
-                + "was only a trial, that copy may be the best one: first check the log and the disk of that server.";
+            yield return $"Fencing tokens rise above those of server {later.Server}, perhaps above 2^53. If its disk "
+                + "is from a trial, stop that server and empty its dataDir instead.";
         }
 
         if (plan.MayLoseWrites)
@@ -130,7 +131,7 @@ internal static class RecoveryText
                 + (end > source.LastZxid ? $" (known to reach {end})" : string.Empty)
                 + $" that only server {string.Join(", ", plan.Lacking)} had.";
         }
-        else if (others.Count == 0)
+        else if (others.Count == 0 && plan.Situation != TreeSituation.GoesBack)
         {
             yield return "No acknowledged write is lost.";
         }

@@ -30,8 +30,11 @@ public enum PeerFeature
     /// <summary>Since 0.7.0: its participants report conflicts and withdraw votes, which prevents deadlocks.</summary>
     LockOrder = 64,
 
+    /// <summary>Since 0.7.0: as a leader, it refuses learners whose last recovery or restore is another one.</summary>
+    Branches = 128,
+
     /// <summary>The features of this version.</summary>
-    All = Extensions | LoggedAttaches | PackedRoles | Inspection | GrainWatermarks | Losses | LockOrder,
+    All = Extensions | LoggedAttaches | PackedRoles | Inspection | GrainWatermarks | Losses | LockOrder | Branches,
 }
 
 /// <summary>The other servers' features at one moment, and which servers prevent the use of each. Immutable.</summary>
@@ -87,7 +90,7 @@ public sealed class PeerFeatures
         PeerFeature.GrainWatermarks => peer.HasTrees,
 
         // It is used with each server that has it.
-        PeerFeature.Losses => true,
+        PeerFeature.Losses or PeerFeature.Branches => true,
         _ => throw new ArgumentOutOfRangeException(nameof(feature)),
     };
 

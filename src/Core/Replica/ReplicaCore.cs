@@ -126,6 +126,8 @@ public sealed class ReplicaCore : IZabApplication
         {
             IsCopy = () => !_listsTrees && _standby!.Pair.Role == PairRole.Standby,
             KnowsLosses = server => !_host.Peers.Lacking(PeerFeature.Losses).Contains(server),
+            KnowsBranches = server => !_host.Peers.Lacking(PeerFeature.Branches).Contains(server)
+                || (!_host.Peers.IsKnown(server) && Peer.History.Loss != default),
         };
         _lineage = new TreeLineage(state, _peer, _listsTrees, () => _standby!.Epochs, ProposeOwn);
         _standby = new StandbyCoordinator(
@@ -263,7 +265,7 @@ public sealed class ReplicaCore : IZabApplication
         _isServing,
         _options.Zab.IsWitness,
         _isShuttingDown,
-        _peer.IsExcluded || _lineage.IsAbandoned);
+        _peer.IsExcluded);
 
     /// <summary>The replica's part in ZAB. Only tests that simulate a faulty server change it.</summary>
     internal ZabPeer Peer => _peer;
@@ -798,8 +800,8 @@ public sealed class ReplicaCore : IZabApplication
         _leader?.Hold(_standby.IsHolding);
     }
 
-    private bool MayServe(bool isServing) => !_lineage.IsAbandoned
-        && (isServing || (_lineage.Unmet is null && !_lineage.MustStore)) && _standby.MayServe(isServing);
+    private bool MayServe(bool isServing) =>
+        (isServing || (_lineage.Unmet is null && !_lineage.MustStore)) && _standby.MayServe(isServing);
 
     private void ContinueStandby(List<Effect> effects)
     {

@@ -72,7 +72,7 @@ internal sealed class Discovery(
         }
 
         origins.Announce(link, effects);
-        peer.Losses.Announce(learner, link.Channel, effects);
+        peer.Losses.Announce(learner, link.Channel, effects, canRead: info.Branch is not null);
         emptyVoters.NoteOrigin(info.Origin);
         peer.NoteAcceptedEpoch(info.AcceptedEpoch);
         if (choice.Chosen is { } chosen && info.AcceptedEpoch > chosen)
@@ -178,7 +178,8 @@ internal sealed class Discovery(
         {
             var graver = loss.Stage > _loss.Stage ? loss : _loss;
             var history = graver.Stage == LossStage.Restoring ? graver.History : History.Id;
-            _loss = new(history, Epoch.Max(_loss.Epoch, loss.Epoch), graver.Stage);
+            var later = (loss.Epoch, loss.Tag.Value).CompareTo((_loss.Epoch, _loss.Tag.Value)) > 0 ? loss : _loss;
+            _loss = later with { History = history, Stage = graver.Stage };
         }
     }
 
@@ -217,6 +218,7 @@ internal sealed class Discovery(
         // The leader's whole history is durable: the promise was written after it, and nothing has been appended since.
         Invariant.That(History.IsDiskIdle, $"server {peer.Self} ends discovery with disk effects in progress");
         origins.OnDiscoveryEnded(emptyVoters.IsFirstEpoch, effects);
+        _loss = _loss.Tag == default ? _loss with { Tag = peer.Options.NewHistoryId } : _loss;
         if (_loss.IsDueAfter(History.LastLogged) && _loss != History.Loss)
         {
             History.StoreLoss(_loss, effects);

@@ -283,8 +283,11 @@ internal sealed class LeaderRole : PeerRole
             case ZabMessage.Ack m when link.HasAcknowledgedEpoch && m.UpTo <= link.Sent:
                 Commits.OnDurable(link, m.UpTo, now, effects);
                 break;
+            case ZabMessage.LossInfo m
+                when link.Origin?.HasTransactions == true && Peer.Losses.IsOfOtherBranch(m.Loss, effects):
+                Learners.Drop(link, "it has taken part in a recovery that the leader lacks", now, effects);
+                break;
             case ZabMessage.LossInfo m:
-                Peer.Losses.Compare(link.Id, m.Loss, effects);
                 _discovery.NoteLoss(m.Loss);
                 break;
             case ZabMessage.AckHistoryInfo:

@@ -37,6 +37,7 @@ internal sealed class LearnerRole : PeerRole
     private long _progressAt;
     private long _nextTick;
     private string? _refusal;
+    private LossRecord _leaderLoss;
     private bool _isLeaderUnresponsive;
 
     /// <param name="peer">This server.</param>
@@ -91,7 +92,8 @@ internal sealed class LearnerRole : PeerRole
         _nextTick = now.Monotonic + Options.HeartbeatInterval;
         var info = new ZabMessage.FollowerInfo(
             History.AcceptedEpoch, _label == ReplicaRole.Observing, Peer.Configuration.Version, Options.IsWitness);
-        Send(Options.ChecksOrigin ? info with { Origin = Peer.ReportedOrigin } : info, effects);
+        var branch = Peer.KnowsBranches(_leader) ? Peer.Branch : (Branch?)null;
+        Send(Options.ChecksOrigin ? info with { Origin = Peer.ReportedOrigin, Branch = branch } : info, effects);
     }
 
     public override void Exit(string reason, List<Effect> effects)
@@ -313,8 +315,14 @@ internal sealed class LearnerRole : PeerRole
             case ZabMessage.HistoryInfo m:
                 OnHistoryInfo(m, effects);
                 break;
+            case ZabMessage.OtherBranch m:
+                OnOtherBranch(m.Branch, effects);
+                break;
+            case ZabMessage.LossInfo({ Epoch: var first } loss) when Peer.Losses.IsOfOtherBranch(loss, effects):
+                OnOtherBranch(new(first, first, first, Serves: false), effects);
+                break;
             case ZabMessage.LossInfo m:
-                Peer.Losses.Follow(_leader, m.Loss, effects);
+                Peer.Losses.Follow(_leaderLoss = m.Loss, effects);
                 break;
             case ZabMessage.ConfigurationInfo m when _stage == Stage.AwaitingEpoch:
                 OnConfigurationInfo(m);
@@ -402,6 +410,15 @@ internal sealed class LearnerRole : PeerRole
         }
     }
 
+    private void OnOtherBranch(Branch branch, List<Effect> effects)
+    {
+        Peer.Losses.Recognize(branch.Loss, effects);
+        Peer.Survey.NoteBranch(_leader, branch);
+        Peer.CompareHistories();
+        Peer.LeadershipObstacle = _refusal =
+            $"a recovery separates this server from server {_leader}: start all voting servers, or run 'gk recover'";
+    }
+
     private void OnConfigurationInfo(ZabMessage.ConfigurationInfo m)
     {
         if (m.Version != Peer.Configuration.Version)
@@ -437,6 +454,9 @@ internal sealed class LearnerRole : PeerRole
         {
             History.AcceptEpoch(m.NewEpoch, effects);
         }
+
+        // A leader without a loss has sent no record.
+        Peer.Losses.Follow(_leaderLoss, effects);
 
         // Promise and history may be reported only when they are durable, including the disk effects of earlier roles.
         _awaitedToken = History.LastToken;
@@ -581,6 +601,7 @@ internal sealed class LearnerRole : PeerRole
             _stage = Stage.MakingEpochDurable;
             if (History.CurrentEpoch < History.AcceptedEpoch)
             {
+                Peer.Losses.Enter(_leader, _leaderLoss, effects);
                 _awaitedToken = History.EnterEpoch(History.AcceptedEpoch, effects);
                 return;
             }

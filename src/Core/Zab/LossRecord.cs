@@ -9,16 +9,15 @@ namespace GrainKeeper.Core.Zab;
 /// <param name="Stage">How far the event has come.</param>
 internal readonly record struct LossRecord(HistoryId History, Epoch Epoch, LossStage Stage)
 {
-    /// <summary>Whether a quorum has continued after the loss, so that the earlier history is abandoned.</summary>
+    /// <summary>A random number of its first leader, because a trial can choose the same epoch. Since 0.7.0.</summary>
+    public HistoryId Tag { get; init; }
+
+    /// <summary>Whether a quorum has continued after the loss.</summary>
     public bool IsFinal => Stage is LossStage.Recorded or LossStage.Abandoned;
 
     /// <summary>Whether a leader whose log ends with a zxid must still record the loss.</summary>
     public bool IsDueAfter(Zxid last) =>
         !IsFinal && last.Epoch < Epoch && (Stage != LossStage.Restoring || last == Zxid.Zero);
-
-    /// <summary>Whether a replica with this record has no data from after another replica's loss.</summary>
-    public bool Precedes(LossRecord other) => other.IsFinal && History == other.History && History != HistoryId.None
-        && (Epoch < other.Epoch || Stage == LossStage.Abandoned);
 
     internal static LossRecord Read(ref FixedWidthReader reader)
     {
@@ -54,57 +53,69 @@ internal enum LossStage
     /// <summary>That transaction is committed.</summary>
     Recorded = 4,
 
-    /// <summary>Other servers have recorded the loss. This one's files are older, and a load sets them aside.</summary>
+    /// <summary>Only from 0.6.0: this server has missed the loss, and has set its files aside.</summary>
     Abandoned = 5,
 }
 
 /// <summary>
 /// Exchanges the <see cref="LossRecord"/> with peers. A server stores a declared loss before it enters the epoch, so
-/// each later leader knows it. A server that has missed a recorded loss sets its data aside: its log may have other
-/// transactions under the same zxids, and it lacks what a replacement with its id has acknowledged.
+/// each later leader knows it.
 /// </summary>
 internal sealed class LossExchange(ZabPeer peer)
 {
-    /// <summary>Whether the core must end, so that the next load sets the files aside.</summary>
-    public bool MustReload { get; private set; }
-
     private LossRecord Own => peer.History.Loss;
 
-    private bool IsOfOtherHistory => Own.Stage == LossStage.Recorded && Own.History != peer.HistoryId;
-
     /// <summary>Sends the record, if there is one and the peer can read it.</summary>
-    public void Announce(ServerId to, ZabChannel channel, List<Effect> effects)
+    public void Announce(ServerId to, ZabChannel channel, List<Effect> effects, bool canRead = false)
     {
-        if (Own != default && peer.KnowsLosses(to))
+        if (Own != default && (canRead || peer.KnowsLosses(to)))
         {
-            channel.Send(new ZabMessage.LossInfo(Own), effects);
+            var readable = canRead || peer.KnowsBranches(to) ? Own : Own with { Tag = default };
+            channel.Send(new ZabMessage.LossInfo(readable), effects);
         }
     }
 
-    /// <summary>Stops this replica if it belongs to the history that a peer has abandoned.</summary>
-    public void Compare(ServerId other, LossRecord loss, List<Effect> effects)
+    /// <summary>Stores a peer's loss if the state has it, but the record is missing, as after version 0.5.0.</summary>
+    public void Recognize(Epoch loss, List<Effect> effects)
     {
-        // A leader of 0.5.0 sends no record. The transaction is then in the state, or may not be applied yet.
-        var mayBeInLog = peer.History.LastApplied.Epoch < loss.Epoch && loss.Epoch <= peer.LastLogged.Epoch;
-        if (peer.Condition is ReplicaCondition.Complete or ReplicaCondition.Foreign && !peer.Options.IsWitness
-            && new LossRecord(peer.HistoryId, IsOfOtherHistory ? default : Own.Epoch, default).Precedes(loss)
-            && !mayBeInLog && !peer.Application.HasRecordedLoss(loss.Epoch))
+        if (loss > Own.Epoch && peer.Application.HasRecordedLoss(loss))
         {
-            peer.History.StoreLoss(loss with { Stage = LossStage.Abandoned }, effects);
-            MustReload = true;
-            peer.Leave($"server {other} reports that the tree was recovered without this server in epoch {loss.Epoch}");
+            Store(new(peer.HistoryId, loss, LossStage.Recorded), effects);
+            if (peer is { Role: ReplicaRole.Leading, Phase: ZabPhase.Discovery })
+            {
+                peer.Leave("it stores a missing record, and discovery needs an idle disk");
+            }
         }
     }
 
-    /// <summary>On a learner: handles the record of its leader.</summary>
-    public void Follow(ServerId leader, LossRecord loss, List<Effect> effects)
+    /// <summary>Whether a record proves another branch. A server of 0.6.0 neither reports nor checks one.</summary>
+    public bool IsOfOtherBranch(LossRecord loss, List<Effect> effects)
     {
-        Compare(leader, loss, effects);
-        var isNewer = loss.Epoch > Own.Epoch || (IsOfOtherHistory && loss.History != Own.History)
-            || (loss.Epoch == Own.Epoch && loss.Stage > Own.Stage);
-        if (isNewer && !MustReload)
+        Recognize(loss.Epoch, effects);
+        return loss.Stage == LossStage.Recorded && loss.Epoch > Own.Epoch && peer.Branch.HasBegun
+            && peer.LastLogged != Zxid.Zero && peer.CurrentEpoch != Epoch.None;
+    }
+
+    /// <summary>On a learner: stores the record of its leader, unless its own declaration is still needed.</summary>
+    public void Follow(LossRecord loss, List<Effect> effects)
+    {
+        if (loss.IsFinal && peer.CurrentEpoch != Epoch.None && peer.CurrentEpoch < loss.Epoch)
         {
-            peer.History.StoreLoss(loss.IsFinal ? loss with { Stage = LossStage.Recorded } : loss, effects);
+            Store(loss with { Stage = LossStage.Declared }, effects);
+        }
+        else if ((loss.Epoch, loss.Stage).CompareTo((Own.Epoch, Own.Stage)) > 0 || peer.History.IsLost
+            || (loss.Epoch == Own.Epoch && loss.Tag != Own.Tag))
+        {
+            Store(loss, effects);
+        }
+    }
+
+    /// <summary>On a learner that enters an epoch: its data is now that of the leader's branch.</summary>
+    public void Enter(ServerId leader, LossRecord loss, List<Effect> effects)
+    {
+        if (Own.Epoch != loss.Epoch && Own.Epoch <= peer.AcceptedEpoch && peer.KnowsLosses(leader))
+        {
+            Store(loss, effects);
         }
     }
 
@@ -112,10 +123,19 @@ internal sealed class LossExchange(ZabPeer peer)
     public void Continue(List<Effect> effects)
     {
         if (Own is { Stage: not LossStage.None, IsFinal: false } && peer.Phase == ZabPhase.Broadcast
-            && !peer.IsLeaving && peer.Application.HasRecordedLoss(Own.Epoch))
+            && !peer.IsLeaving && (peer.Application.HasRecordedLoss(Own.Epoch)
+                || (peer.Options.IsWitness && peer.LastCommitted.Epoch >= Own.Epoch)))
         {
             var history = Own.History == HistoryId.None ? peer.HistoryId : Own.History;
-            peer.History.StoreLoss(new(history, Own.Epoch, LossStage.Recorded), effects);
+            peer.History.StoreLoss(Own with { History = history, Stage = LossStage.Recorded }, effects);
+        }
+    }
+
+    private void Store(LossRecord loss, List<Effect> effects)
+    {
+        if (loss != Own)
+        {
+            peer.History.StoreLoss(loss.IsFinal ? loss with { Stage = LossStage.Recorded } : loss, effects);
         }
     }
 }

@@ -51,6 +51,13 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
             return false;
         }
 
+        peer.Losses.Recognize(info.Branch?.Loss ?? default, effects);
+        if (info.Branch is { } branch && (origin.HasTransactions || origin.Id == own) && peer.Branch.Excludes(branch))
+        {
+            new ZabChannel(learner, first.Channel).Send(new ZabMessage.OtherBranch(peer.Branch), effects);
+            return false;
+        }
+
         if (own == HistoryId.None && origin.Id != HistoryId.None)
         {
             // The learner has no transactions if its identity is original, and this leader's are older than that.

@@ -10,20 +10,25 @@ namespace GrainKeeper.Core.Zab;
 /// A server stops if the servers of other histories are a quorum of its list. With different lists, each history can
 /// have a quorum. A server then stops for a serving history with a newer list; then with more voters; then with later
 /// transactions. It continues only when those servers report that they have discarded that history, not when they are
-/// merely unreachable.
+/// merely unreachable. If a loss separates two histories, lists do not count: a server stops for a successor that
+/// serves at an address in its own list, and continues only at the operator's order.
 /// </remarks>
 internal sealed class PeerSurvey(ZabPeer peer)
 {
     private readonly SortedDictionary<ServerId, ReplicaSummary> _connected = [];
     private readonly SortedDictionary<ServerId, Rival> _rivals = [];
+    private readonly HashSet<ServerId> _elsewhere = [];
 
     /// <summary>The last report of each connected server.</summary>
     public IEnumerable<ReplicaSummary> Connected => _connected.Values;
 
     /// <summary>Names the servers of another history, with the remedy; null if none is known.</summary>
-    public string? Conflict => _rivals.Count == 0 ? null
-        : $"two histories have met: server {string.Join(", ", _rivals.Keys)} has data of another origin than server "
-            + $"{peer.Self}. Run 'gk recover' to choose one (docs/use/recovery.md)";
+    public string? Conflict => _rivals.Count == 0 || Rivals is not [_, ..] rivals ? null
+        : $"two histories have met: server {string.Join(", ", rivals.Select(r => r.Server))} has data of another "
+            + $"origin than server {peer.Self}. Run 'gk recover' to choose one (docs/use/recovery.md)";
+
+    private List<Rival> Rivals => [.. _rivals.Values.Where(r =>
+        r.History != peer.HistoryId || (r.Branch is { } branch ? peer.Branch.Excludes(branch) : r.IsRecalled))];
 
     private bool HasStopped => peer.Condition == ReplicaCondition.Foreign;
 
@@ -54,8 +59,9 @@ internal sealed class PeerSurvey(ZabPeer peer)
         && (other.Configuration is null || (other.History == peer.HistoryId && other.History != HistoryId.None));
 
     /// <summary>Records a report; null if the server has disconnected.</summary>
-    public void Note(ServerId server, ReplicaSummary? other)
+    public void Note(ServerId server, ReplicaSummary? other, bool isElsewhere)
     {
+        _ = isElsewhere && peer.Configuration.Contains(server) ? _elsewhere.Add(server) : _elsewhere.Remove(server);
         if (other is null)
         {
             _connected.Remove(server);
@@ -68,7 +74,7 @@ internal sealed class PeerSurvey(ZabPeer peer)
         if (other is { Serves: true } && other.History == peer.HistoryId && other.History != HistoryId.None)
         {
             // The files are back in their own ensemble, where servers of the other one may never report.
-            _rivals.Values.Where(r => r.IsRecalled && !peer.Configuration.Contains(r.Server)).ToList()
+            _rivals.Values.Where(r => r.IsRecalled && !r.Succeeds && !peer.Configuration.Contains(r.Server)).ToList()
                 .ForEach(r => _rivals.Remove(r.Server));
         }
 
@@ -80,21 +86,28 @@ internal sealed class PeerSurvey(ZabPeer peer)
     }
 
     /// <summary>Returns the servers of other histories, for <see cref="Recall"/>.</summary>
-    public StoredRival[] ToStored() =>
-        [.. _rivals.Values.Select(r => new StoredRival(r.Server, r.History, r.HasServed && Outranks(r.Summary)))];
+    public StoredRival[] ToStored() => [.. Rivals.Select(r => new StoredRival(r.Server, r.History, Prevails(r)))];
 
     /// <summary>Restores the servers for which this one had stopped before its restart.</summary>
     public void Recall(IEnumerable<StoredRival> stored)
     {
         foreach (var (server, history, prevails) in stored)
         {
-            _rivals[server] = new Rival(server, history, prevails, Summary: null) { IsRecalled = true };
+            var succeeds = prevails && history == peer.HistoryId;
+            _rivals[server] = new Rival(server, history, prevails, Summary: null, null, succeeds) { IsRecalled = true };
         }
     }
 
     /// <summary>Records that ZAB has met a server whose history is another one, and has a quorum.</summary>
     public void NoteQuorumOf(ServerId server, HistoryId history) =>
         _rivals[server] = new Rival(server, history, HasServed: true, _rivals.GetValueOrDefault(server)?.Summary);
+
+    /// <summary>Records the branch of a leader that has refused this server.</summary>
+    public void NoteBranch(ServerId server, Branch branch) => _rivals[server] = RivalOf(server, branch);
+
+    /// <summary>Records a <see cref="ZabInput.LossReported"/>.</summary>
+    public void NoteSuccessor(ServerId server, Epoch loss) =>
+        _rivals[server] = RivalOf(server, new(loss, loss, loss, Serves: true)) with { Succeeds = true };
 
     /// <summary>Keeps only what the connected servers report now.</summary>
     public void ForgetEarlierReports()
@@ -109,10 +122,20 @@ internal sealed class PeerSurvey(ZabPeer peer)
     /// <summary>Returns a server for whose history this one must stop, or null.</summary>
     public Rival? FindPrevailing()
     {
-        var rivals = _rivals.Values.Where(r => r.History != peer.HistoryId).ToList();
-        return !Serves && peer.History.Configurations.IsQuorum([.. rivals.Select(r => r.Server)])
-            ? rivals[0]
-            : rivals.Find(r => r.HasServed && Outranks(r.Summary));
+        var rivals = Rivals;
+        var isOutvoted = !Serves && peer.History.Configurations.IsQuorum([.. rivals.Select(r => r.Server)]);
+        return rivals.Find(r => r.Succeeds) ?? (isOutvoted ? rivals[0] : rivals.Find(Prevails));
+    }
+
+    private bool Prevails(Rival rival) => rival.Succeeds || (rival.HasServed && Outranks(rival.Summary)
+        && !(Serves && _elsewhere.Contains(rival.Server))
+        && (peer.History.Loss == default || rival.History != peer.History.Loss.History));
+
+    private Rival RivalOf(ServerId server, Branch branch)
+    {
+        var succeeds = branch is { Serves: true, HasBegun: true } && branch.Loss > peer.Branch.Loss
+            && peer.Configuration.Contains(server) && !_elsewhere.Contains(server);
+        return new(server, peer.HistoryId, HasServed: false, Summary: null, branch, succeeds);
     }
 
     private Rival? Judge(ReplicaSummary? other, Rival? before)
@@ -120,6 +143,18 @@ internal sealed class PeerSurvey(ZabPeer peer)
         if (other is null or { Condition: ReplicaCondition.Unknown })
         {
             return before;
+        }
+
+        // Lost machines that return to the successor's addresses must not release each other.
+        if (before is { Succeeds: true } && before.Branch?.Loss != peer.Branch.Loss)
+        {
+            return before;
+        }
+
+        if (other.History == peer.HistoryId && !other.Condition.NeedsCopy() && peer.KnowsLosses(other.Server)
+            && peer.Branch.Excludes(Branch.Of(other)))
+        {
+            return RivalOf(other.Server, Branch.Of(other));
         }
 
         if (other.Condition.NeedsCopy() || (other.LastZxid == Zxid.Zero && !other.Serves))
@@ -136,7 +171,10 @@ internal sealed class PeerSurvey(ZabPeer peer)
         // A server without transactions adopts another identity when it follows.
         var mayAdopt = peer.LastLogged == Zxid.Zero && !Serves && !HasStopped;
         var hasServed = other.Serves || (before?.HasServed == true && other.Condition != ReplicaCondition.Foreign);
-        return other.History == peer.HistoryId || mayAdopt ? null : new(other.Server, other.History, hasServed, other);
+        return other.History == peer.HistoryId || mayAdopt ? null
+            : other.Loss.History != peer.HistoryId ? new(other.Server, other.History, hasServed, other)
+            : RivalOf(other.Server, Branch.Of(other)) is { Succeeds: true } restored ? restored
+            : new(other.Server, other.History, HasServed: false, other);
     }
 
     private bool Outranks(ReplicaSummary? other)
@@ -152,8 +190,14 @@ internal sealed class PeerSurvey(ZabPeer peer)
             .CompareTo((own.Version, own.Participants.Count, peer.LastLogged, peer.HistoryId.Value)) > 0;
     }
 
-    /// <summary>A server with another history.</summary>
-    internal sealed record Rival(ServerId Server, HistoryId History, bool HasServed, ReplicaSummary? Summary)
+    /// <summary>A server with another history or branch. It succeeds this server's if it serves after a loss.</summary>
+    internal sealed record Rival(
+        ServerId Server,
+        HistoryId History,
+        bool HasServed,
+        ReplicaSummary? Summary,
+        Branch? Branch = null,
+        bool Succeeds = false)
     {
         /// <summary>Whether it is known only from before this server's restart.</summary>
         public bool IsRecalled { get; init; }

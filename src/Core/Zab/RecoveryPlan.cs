@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Zab;
@@ -20,12 +21,21 @@ public sealed class RecoveryPlan
         (Replicas, Source, _list) = (replicas, source, list);
         IsServed = replicas.Any(r => r.Serves && !IsOfOtherHistory(r));
         _proposed = source.Proposed ?? list;
-        ServerId[] complete = [.. replicas.Where(r => IsIntact(r) && !MustGiveWay(r)).Select(r => r.Server)];
-        NeedsConsent = !IsServed && !(source.Condition == ReplicaCondition.Complete && IsQuorum(complete));
-        SetAside = [.. replicas.Where(r => r != source
-            && (MustGiveWay(r) || (NeedsConsent && r.Condition.NeedsCopy() && !r.IsLoaded)))];
-        Lacking = [.. Voters.Except(complete)];
+        var kept = replicas.Where(r => IsIntact(r) && !MustGiveWay(r)).ToList();
+        Lacking = [.. Voters.Except(kept.Select(r => r.Server))];
         Absent = [.. Voters.Except(replicas.Select(r => r.Server))];
+        NeedsConsent = !IsServed && !(source.Condition == ReplicaCondition.Complete
+            && IsQuorum([.. kept.Where(r => r.Condition == ReplicaCondition.Complete).Select(r => r.Server)]));
+        Situation = Classify();
+        (SetAside, Doubt) = Situation switch
+        {
+            TreeSituation.Healthy => ([], null),
+            TreeSituation.Obstructed => (Discarded(withDamaged: false), null),
+            TreeSituation.LacksCopies => (Discarded(withDamaged: true), FindDoubt()),
+            TreeSituation.GoesBack => (Discarded(withDamaged: true), "a copy that has stopped for another history"),
+            TreeSituation.TwoHistories => (Discarded(withDamaged: NeedsConsent), "two histories"),
+            _ => throw new UnreachableException(),
+        };
     }
 
     /// <summary>The reports of the running servers.</summary>
@@ -45,7 +55,9 @@ public sealed class RecoveryPlan
     public ILookup<string, ServerId> DroppedTrees => (
         from replica in Replicas
         from tree in replica.StoredTrees
-        where IsOfOtherHistory(replica) || (!IsServed && tree.Created > Source.LastZxid)
+        where IsOfOtherHistory(replica)
+            ? replica.History != Source.History || !Source.StoredTrees.Contains(tree)
+            : !IsServed && tree.Created > Source.LastZxid
         select (tree.Name, replica.Server)).Distinct().ToLookup(t => t.Name, t => t.Server, StringComparer.Ordinal);
 
     /// <summary>The voters that contribute no complete copy.</summary>
@@ -61,13 +73,13 @@ public sealed class RecoveryPlan
     public bool NeedsConsent { get; }
 
     /// <summary>Whether the servers need orders. Otherwise they serve, or elect a leader by themselves.</summary>
-    public bool IsNeeded => NeedsConsent || SetAside.Count > 0;
+    public bool IsNeeded => Situation != TreeSituation.Healthy;
 
     /// <summary>Whether no running server has a trace of data.</summary>
     public bool IsFounding => !Replicas.Any(r => r.ProvesHistory(_list));
 
-    /// <summary>Whether intact copies of several histories exist. Only the operator knows the right one.</summary>
-    public bool HasSeveralHistories => Replicas.Any(r => IsIntact(r) && IsOfOtherHistory(r));
+    /// <summary>Whether copies of several histories exist. Only the operator knows the right one.</summary>
+    public bool HasSeveralHistories => Situation == TreeSituation.TwoHistories;
 
     /// <summary>Whether a promotion of the standby may keep writes that this plan would lose.</summary>
     public bool StandbyMayHaveMore => MayLoseWrites && Replicas.Any(r => r.HasStandby);
@@ -76,9 +88,7 @@ public sealed class RecoveryPlan
     public bool KeepsPartialWrites => MayLoseWrites && Source.IsFuzzy;
 
     /// <summary>Whether the operator must name the source, because another copy or a backup may be better.</summary>
-    public bool NeedsChoice => HasSeveralHistories || StandbyMayHaveMore || KeepsPartialWrites
-        || BestAbandoned is not null || UnreadableAbandoned.Count > 0
-        || (Source.LastZxid == Zxid.Zero && Source.Condition.NeedsCopy());
+    public bool NeedsChoice => Doubt is not null;
 
     /// <summary>Whether a server has not loaded the tree yet. It may have the best copy.</summary>
     public bool AwaitsReports => Replicas.Any(r => r.Condition == ReplicaCondition.Unknown);
@@ -100,6 +110,8 @@ public sealed class RecoveryPlan
             ? $"server {Source.Server} cannot lead: make it a participant in the server list, or choose another copy"
         : !IsServed && !IsQuorum([.. Replicas.Select(r => r.Server)])
             ? $"no majority runs: start server {string.Join(", ", Absent)}, with an empty dataDir if its disk is lost"
+        : NeedsConsent && IsAbandoned(Source) && Replicas.Any(r => r.LastZxid != Zxid.Zero)
+            ? $"server {Source.Server} has set its copy aside: upgrade it to 0.7.0, and check its log"
         : _grows && MayLoseWrites
             ? "a voter does not answer, or has had data: start all servers, or omit --new-servers"
         : SetAside.FirstOrDefault(HasListOfOtherHistory) is { } other
@@ -110,32 +122,22 @@ public sealed class RecoveryPlan
         : null;
 
     /// <summary>The next orders. Files are set aside only when the source is loaded, and before any vote.</summary>
-    /// <remarks>An abandoned source is loaded later, because the copy that has displaced it would win again.</remarks>
     public IReadOnlyList<(ReplicaSummary Replica, RecoveryStep Step)> NextOrders =>
         !IsNeeded || Obstacle is not null || AwaitsReports ? []
-        : GoesBack && Displacing.Any() ? [.. Displacing.Select(r => (r, RecoveryStep.SetAside))]
         : !Source.IsLoaded
             ? [(Source, Source.LastZxid == Zxid.Zero ? RecoveryStep.SetAside : RecoveryStep.Salvage)]
         : SetAside.Count > 0 ? [.. SetAside.Select(r => (r, RecoveryStep.SetAside))]
         : [.. Replicas.Where(r => Voters.Contains(r.Server)).Select(r => (r, RecoveryStep.Elect))];
 
-    /// <summary>Whether the source is a copy that an earlier recovery or restore has set aside.</summary>
-    internal bool GoesBack => !Source.IsLoaded && HasAbandonedCopy(Source);
+    internal TreeSituation Situation { get; }
 
-    /// <summary>The server with the best such copy. Only the operator knows whether that event was a trial.</summary>
-    internal ReplicaSummary? BestAbandoned =>
-        NeedsConsent && FindBestAbandoned(Replicas, _list) is { } best && !HasGoneBackTo(best) ? best : null;
+    /// <summary>The reason for <see cref="NeedsChoice"/>, or null.</summary>
+    internal string? Doubt { get; }
 
-    /// <summary>Whether the source has only a part of that copy, and nothing from after the event.</summary>
-    internal bool IsPartOfAbandoned => !GoesBack && BestAbandoned is { } best && Source.LastZxid < best.Abandoned.Last
-        && (Source.LastZxid == Zxid.Zero || IsPartOf(Source, best));
-
-    /// <summary>The servers that cannot read such a copy. It may be better than every other one.</summary>
-    internal IReadOnlyList<ServerId> UnreadableAbandoned =>
-        [.. Replicas.Where(r => NeedsConsent && r.IsAbandonedUnreadable).Select(r => r.Server)];
-
-    /// <summary>Omits damaged parts of the abandoned source, because that may turn out to be shorter.</summary>
-    private IEnumerable<ReplicaSummary> Displacing => SetAside.Where(r => r.IsLoaded || !IsPartOf(r, Source));
+    /// <summary>The best copy from before the source's last loss, which may have been a trial.</summary>
+    internal ReplicaSummary? Predecessor => SetAside
+        .Where(r => IsOfOtherHistory(r) && r.History == Source.Loss.History && r.Loss.Epoch < Source.Loss.Epoch)
+        .MaxBy(r => (_list.CanLead(r.Server), r.LastZxid, r.Server));
 
     private IEnumerable<ServerId> Voters => _list.Participants.Union(_proposed.Participants);
 
@@ -152,36 +154,30 @@ public sealed class RecoveryPlan
         }
 
         var source = from is null ? FindBest(replicas, newest) : replicas.FirstOrDefault(r => r.Server == from);
-        if (from is null && source is { Serves: false, LastZxid.Value: 0 })
-        {
-            source = FindBestAbandoned(replicas, newest) ?? source;
-        }
+        var plan = source is null ? null : new RecoveryPlan(replicas, source, source.Configuration ?? newest, grows);
 
-        if (source is not null && HasAbandonedCopy(source)
-            && !replicas.Any(r => r.Serves && (from is null || r.History == source.Loss.History)))
-        {
-            source = AsSalvageable(source);
-            replicas = [.. replicas.Select(r => r.Server == source.Server ? source : r)];
-        }
-
-        return source is null ? null : new RecoveryPlan(replicas, source, source.Configuration ?? newest, grows);
+        // A stopped server whose history serves without it only needs a copy.
+        return plan is { IsServed: true, Source: { Condition: ReplicaCondition.Foreign, Serves: false } }
+            ? For(replicas, replicas.First(r => r.Serves && !plan.IsOfOtherHistory(r)).Server, grows)
+            : plan;
     }
 
-    /// <summary>Whether a replica has data of another history than <see cref="Source"/>.</summary>
+    /// <summary>Whether a replica has data of another history or branch than <see cref="Source"/>.</summary>
     public bool IsOfOtherHistory(ReplicaSummary replica) =>
-        (replica.LastZxid != Zxid.Zero || replica.Serves || replica.Condition == ReplicaCondition.Foreign)
-        && (replica.History != HistoryId.None && Source.History != HistoryId.None
-            ? replica.History != Source.History
-            : (replica.Condition == ReplicaCondition.Foreign) != (Source.Condition == ReplicaCondition.Foreign));
+        replica.History == Source.History && replica.History != HistoryId.None
+            ? replica.Clock != 0 && Source.Clock != 0 && Branch.Of(Source).Excludes(Branch.Of(replica))
+            : (replica.LastZxid != Zxid.Zero || replica.Serves || IsStopped(replica))
+                && ((replica.History != HistoryId.None && Source.History != HistoryId.None)
+                    || IsStopped(replica) != IsStopped(Source));
 
     /// <summary>Whether the consent to an earlier plan covers this one, because it discards nothing more.</summary>
     public bool IsCoveredBy(RecoveryPlan confirmed) =>
         Source.LastZxid >= confirmed.Source.LastZxid
-        && (Source.Server == confirmed.Source.Server || !confirmed.IsOfOtherHistory(Source))
+        && (Source.Server == confirmed.Source.Server || !confirmed.IsOfOtherHistory(Source)
+            || Replicas.Any(r => r.Server == confirmed.Source.Server && IsIntact(r) && !IsOfOtherHistory(r)))
         && (!MayLoseWrites || confirmed.MayLoseWrites)
         && (!KeepsPartialWrites || confirmed.KeepsPartialWrites)
-        && (BestAbandoned is null || confirmed.BestAbandoned is not null)
-        && UnreadableAbandoned.All(confirmed.UnreadableAbandoned.Contains)
+        && (!NeedsChoice || confirmed.NeedsChoice)
         && SetAside.All(r => !r.ProvesHistory(_list) || confirmed.SetAside.Any(c => c.Server == r.Server));
 
     private static bool IsIntact(ReplicaSummary replica) =>
@@ -189,26 +185,9 @@ public sealed class RecoveryPlan
 
     private static (Epoch, Zxid) Position(ReplicaSummary replica) => (replica.CurrentEpoch, replica.LastZxid);
 
-    private static bool HasAbandonedCopy(ReplicaSummary replica) => replica.Abandoned.Last != Zxid.Zero;
+    private static bool IsStopped(ReplicaSummary replica) => replica.Condition == ReplicaCondition.Foreign;
 
-    private static bool IsPartOf(ReplicaSummary replica, ReplicaSummary abandoned) =>
-        !IsIntact(replica) && PrecedesLoss(replica, abandoned);
-
-    private static bool PrecedesLoss(ReplicaSummary replica, ReplicaSummary abandoned) =>
-        replica.History == abandoned.Loss.History
-        && Epoch.Max(replica.CurrentEpoch, replica.Extent.Epoch) < abandoned.Loss.Epoch;
-
-    private static ReplicaSummary? FindBestAbandoned(IEnumerable<ReplicaSummary> replicas, QuorumConfiguration list) =>
-        replicas.Where(HasAbandonedCopy).MaxBy(r => (list.CanLead(r.Server), r.Abandoned, r.Server));
-
-    private static ReplicaSummary AsSalvageable(ReplicaSummary replica) => replica with
-    {
-        Condition = ReplicaCondition.Damaged,
-        IsLoaded = false,
-        History = replica.Loss.History,
-        CurrentEpoch = replica.Abandoned.Epoch,
-        LastZxid = replica.Abandoned.Last,
-    };
+    private static bool IsAbandoned(ReplicaSummary replica) => replica.Loss.Stage == LossStage.Abandoned;
 
     private static ReplicaSummary FindBest(IReadOnlyList<ReplicaSummary> replicas, QuorumConfiguration list)
     {
@@ -237,22 +216,54 @@ public sealed class RecoveryPlan
         return longer is not null && new RecoveryPlan(replicas, best, list).MayLoseWrites ? longer : best;
     }
 
-    /// <summary>Whether the source is that copy, or another one from before the event that has all of it.</summary>
-    private bool HasGoneBackTo(ReplicaSummary abandoned) => IsIntact(Source)
-        ? (Source.History == abandoned.Loss.History && Position(Source) == abandoned.Abandoned)
-            || (PrecedesLoss(Source, abandoned) && Position(Source).CompareTo(abandoned.Abandoned) > 0)
-        : !GoesBack && PrecedesLoss(Source, abandoned) && Source.LastZxid >= abandoned.Abandoned.Last;
+    private TreeSituation Classify() => NeedsConsent switch
+    {
+        _ when Replicas.Any(r => IsOfOtherHistory(r) && (IsIntact(r) || NeedsConsent)) => TreeSituation.TwoHistories,
+        true when Replicas.Any(r => IsStopped(r) || IsAbandoned(r)) => TreeSituation.GoesBack,
+        true => TreeSituation.LacksCopies,
+        false => Replicas.Any(MustGiveWay) ? TreeSituation.Obstructed : TreeSituation.Healthy,
+    };
+
+    private ReplicaSummary[] Discarded(bool withDamaged) => [.. Replicas.Where(r =>
+        MustGiveWay(r) || (withDamaged && r != Source && r.Condition.NeedsCopy() && !r.IsLoaded))];
+
+    private string? FindDoubt() =>
+        StandbyMayHaveMore ? "a standby, which may have a better copy"
+        : KeepsPartialWrites ? "an unfinished copy"
+        : Source.LastZxid == Zxid.Zero && Source.Condition.NeedsCopy() ? "no copy with data"
+        : null;
 
     private bool IsQuorum(ServerId[] servers) => _list.IsQuorum(servers) && _proposed.IsQuorum(servers);
 
     /// <summary>Whether a loaded replica cannot follow the source, or would win the election against it.</summary>
     private bool MustGiveWay(ReplicaSummary replica) => replica.IsLoaded && (IsOfOtherHistory(replica)
+        || (IsServed && IsStopped(replica) && replica != Source)
         || (!IsServed && Position(replica).CompareTo(Position(Source)) > 0
             && (!_list.IsWitness(replica.Server) || Source.IsBehindWitness)));
 
     private bool HasListOfOtherHistory(ReplicaSummary replica) =>
         replica.Created == Zxid.Zero && IsOfOtherHistory(replica)
-        && replica.Configuration is { } own && own.Version != Zxid.Zero && own.Version >= _list.Version;
+        && replica.Configuration is { } own && own.Version != Zxid.Zero && own.Version >= _list.Version
+        && (own.Version > _list.Version || replica.History != Source.History);
+}
+
+/// <summary>What the reports of a tree show, given the copy that is to continue.</summary>
+internal enum TreeSituation
+{
+    /// <summary>A quorum serves, or elects a leader by itself.</summary>
+    Healthy,
+
+    /// <summary>A quorum exists, but a further copy of its history cannot follow it.</summary>
+    Obstructed,
+
+    /// <summary>The complete copies are no quorum.</summary>
+    LacksCopies,
+
+    /// <summary>The same, and a server has stopped for another history, which may still serve elsewhere.</summary>
+    GoesBack,
+
+    /// <summary>Another history or branch has a copy that could continue instead.</summary>
+    TwoHistories,
 }
 
 /// <summary>An order of a <see cref="RecoveryPlan"/> for one replica. The values are sent to servers.</summary>

@@ -8,17 +8,22 @@ namespace GrainKeeper.Core.Zab;
 /// decides by the present reports, so orders may be lost, and an interrupted command can be repeated.
 /// </summary>
 /// <param name="request">The options of the command.</param>
-internal sealed class RecoveryProcedure(RecoveryRequest request)
+/// <param name="readClock">The wall-clock time of the host in ms, which must agree with the servers'.</param>
+internal sealed class RecoveryProcedure(RecoveryRequest request, Func<long>? readClock = null)
 {
     /// <summary>The time in ms after which a standby is assumed to refuse its permission.</summary>
     private const int PermissionTimeout = 15_000;
 
+    /// <summary>The time in ms in which all servers of an election learn of the branch that it has begun.</summary>
+    private const int BranchTimeout = 3_000;
+
     private readonly Dictionary<string, RecoveryPlan> _confirmed = new(StringComparer.Ordinal);
     private readonly Dictionary<string, Epoch> _beforeRollback = new(StringComparer.Ordinal);
+    private readonly HashSet<string> _ordered = new(StringComparer.Ordinal);
     private Epoch _next;
-    private bool _hasOrdered;
     private bool _isRollbackConfirmed;
     private long? _unpermittedSince;
+    private long? _splitSince;
 
     /// <summary>Records the operator's consent. It is asked again if a later plan would discard more.</summary>
     public void Confirm(RecoveryAction.Ask question)
@@ -33,7 +38,7 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
     /// <summary>A step that founds the root tree, when all voters have reported that they are empty.</summary>
     /// <param name="reports">The reports of the root tree.</param>
     /// <param name="restoredIn">For a backup: the first epoch. Clients then wait for <see cref="Admit"/>.</param>
-    /// <param name="replaces">The history of that backup. Its servers stop when they meet the new ones.</param>
+    /// <param name="replaces">The history of that backup. Its servers stop if the new ones serve in their place.</param>
     public RecoveryAction Found(TreeReports reports, Epoch? restoredIn = null, HistoryId replaces = default)
     {
         if (Plan(reports, isRoot: true) is not { Plan: var plan } root)
@@ -41,9 +46,9 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
             return new RecoveryAction.Unanswered(reports.Tree);
         }
 
-        if (_hasOrdered ? IsFinished(plan) : plan.IsServed)
+        if (_ordered.Count > 0 ? IsFinished(plan) : plan.IsServed)
         {
-            return new RecoveryAction.Done([root], _hasOrdered);
+            return new RecoveryAction.Done([root], _ordered.Count > 0);
         }
 
         if (!plan.IsFounding && plan.IsNeeded)
@@ -68,7 +73,7 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
 
         var closed = reports.Replicas.Where(r => r is { Serves: true, IsRestoring: true }).ToList();
         return closed.Count == 0 && reports.Replicas.Any(r => r.Serves && r.Configuration?.IsWitness(r.Server) != true)
-            ? new RecoveryAction.Done([root], _hasOrdered)
+            ? new RecoveryAction.Done([root], _ordered.Count > 0)
             : Send(root, closed.Select(r => new PlannedOrder(root.Tree, r, RecoveryStep.AdmitClients, new(r.Server))));
     }
 
@@ -90,6 +95,7 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
         }
 
         var open = trees.FindAll(t => t.Plan.IsNeeded || !t.Plan.IsServed);
+        _splitSince = open.Exists(t => IsOwnSplit(t) && NeedsConfirmation(t)) ? _splitSince ?? now : null;
         if (open.Count == 0)
         {
             return Finish(all, trees, now);
@@ -103,6 +109,7 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
         // The root tree lists the others, so a server starts them only when it has the root tree.
         var due = open[0].Tree == all[0].Tree ? [open[0]] : open;
         return due.Find(t => t.Plan.AwaitsReports) is { } loading ? new RecoveryAction.Wait(loading)
+            : now - _splitSince < BranchTimeout ? new RecoveryAction.Wait(due[0])
             : request.Grows && due.Find(t => t.Plan.Absent.Count > 0) is { } starting ? AwaitAbsent(starting)
             : due.Exists(t => Loses(t.Plan)) && FindClockProblem(all) is { } problem
                 ? new RecoveryAction.Refuse(due, problem)
@@ -166,6 +173,10 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
     private bool NeedsConfirmation(TreePlan tree) =>
         tree.Plan.IsNeeded && !(_confirmed.TryGetValue(tree.Tree, out var earlier) && tree.Plan.IsCoveredBy(earlier));
 
+    /// <summary>Whether this command has begun a branch that a running server has missed.</summary>
+    private bool IsOwnSplit(TreePlan tree) => tree.Plan.HasSeveralHistories && _ordered.Contains(tree.Tree)
+        && _next != Epoch.None && tree.Plan.Replicas.Any(r => r.Loss.Epoch >= _next);
+
     private RecoveryAction Ask(List<TreePlan> trees)
     {
         var decided = trees.FindAll(t => !IsUndecided(t.Plan));
@@ -174,57 +185,19 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
             return new RecoveryAction.Refuse(trees, $"tree {blocked.Tree} is not recovered: {blocked.Plan.Obstacle}");
         }
 
-        // An abandoned copy is read only when it comes back, and may have been damaged or removed by then.
-        if (decided.Find(t => _confirmed.TryGetValue(t.Tree, out var before) && before.GoesBack
-            && t.Plan.Source.LastZxid < before.Source.LastZxid) is { } shorter)
-        {
-            return new RecoveryAction.Refuse(
-                trees, $"the chosen copy of tree {shorter.Tree} is incomplete: run 'gk recover' again without --from");
-        }
-
-        // The operator means the copy that is set aside, not the empty tree that has replaced it.
-        if (decided.Find(t => t.Plan.Source is { IsAbandonedUnreadable: true, LastZxid.Value: 0 }
-            && t.Plan.Source.Server == request.From && t.Plan.Replicas.Any(r => r.LastZxid != Zxid.Zero)) is { } unread)
-        {
-            return new RecoveryAction.Refuse(
-                trees,
-                $"server {request.From} cannot read the copy of tree {unread.Tree} that it has set aside: check its "
-                + "log and its disk, save what is readable with 'gk log export --all', or name another server");
-        }
-
-        // A repeated command does not know what that copy had announced.
-        if (decided.Find(t => t.Plan.IsPartOfAbandoned) is { } part)
-        {
-            return new RecoveryAction.Refuse(
-                trees,
-                $"server {part.Plan.BestAbandoned!.Server} has set aside a better copy of tree {part.Tree}: name that "
-                + $"server by --from, or first remove its copy there with 'gk --tree {part.Tree} log export DATADIR "
-                + "FILE --all --remove'");
-        }
-
-        if (decided.Find(t => t.Plan.NeedsChoice && t.Plan.Source.Server != request.From) is not var (tree, plan))
+        var doubtful = decided.Find(t => t.Plan.NeedsChoice && t.Plan.Source.Server != request.From
+            && !(IsOwnSplit(t) && t.Plan.IsServed && t.Plan.Source.Loss.Epoch >= _next));
+        if (doubtful is not var (tree, plan))
         {
             return new RecoveryAction.Ask(trees);
         }
 
-        if (plan is { GoesBack: false, BestAbandoned.Server: var earlier })
-        {
-            return new RecoveryAction.Refuse(
-                trees,
-                $"tree {tree} has copies from before and after a recovery or restore. If that was only a trial, add "
-                + $"{Options(earlier)}. If it was real, add {Options(plan.Source.Server)}");
-        }
-
-        var found = plan.UnreadableAbandoned.Count > 0 ? "an unreadable copy from before a recovery or restore"
-            : plan.GoesBack ? "only a copy from before a recovery or restore"
-            : plan.HasSeveralHistories ? "two histories"
-            : plan.StandbyMayHaveMore ? "a standby, which may have a better copy"
-            : plan.KeepsPartialWrites ? "an unfinished copy"
-            : "no copy with data";
-        var advice = request with { Tree = tree, From = plan.Source.Server };
-        var options = Options(plan.Source.Server);
-        return new RecoveryAction.Refuse(
-            trees, $"tree {tree} has {found}: to continue as shown, add {options}; or name another server", advice);
+        var reason = plan.Predecessor is { Server: var earlier }
+            ? $"tree {tree} has two histories, from before and after a recovery or restore. If that was only a trial, "
+                + $"add {Options(earlier)}. If it was real, add {Options(plan.Source.Server)}"
+            : $"tree {tree} has {plan.Doubt}: to continue as shown, add {Options(plan.Source.Server)}; or name another "
+                + "server";
+        return new RecoveryAction.Refuse(trees, reason, request with { Tree = tree, From = plan.Source.Server });
 
         string Options(ServerId server) => request.Tree is null ? $"--tree {tree} --from {server}" : $"--from {server}";
     }
@@ -232,7 +205,8 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
     private string? FindClockProblem(IReadOnlyList<TreeReports> all) =>
         request.Above != Zxid.Zero || all[0].Clocks is not [_, ..] clocks || all[0].Replicas.Any(r => r.IsPaired)
             ? null
-            : LossEpoch.FindClockProblem(clocks, all.SelectMany(t => t.Replicas).Max(r => r.LastWrite));
+            : LossEpoch.FindClockProblem(
+                [.. clocks, readClock?.Invoke() ?? clocks[0]], all.SelectMany(t => t.Replicas).Max(r => r.LastWrite));
 
     /// <summary>Applies the rule to all trees, because a participant compares its epochs with other trees'.</summary>
     private Epoch ChooseEpoch(IReadOnlyList<TreeReports> all) => LossEpoch.Choose(
@@ -262,7 +236,7 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
     private RecoveryAction.Wait Send(TreePlan awaited, IEnumerable<PlannedOrder> orders)
     {
         var wait = new RecoveryAction.Wait(awaited) { Orders = [.. orders] };
-        _hasOrdered |= wait.Orders.Count > 0;
+        _ordered.UnionWith(wait.Orders.Select(order => order.Tree));
         return wait;
     }
 
@@ -299,17 +273,19 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
             return new RecoveryAction.Wait(late);
         }
 
+        if (all[0].Replicas.Any(r => r.IsRestoring))
+        {
+            return new RecoveryAction.Refuse([], RestoreSession.Unfinished);
+        }
+
         // A pair chooses its own epochs, and a tree that needed no order has not skipped the lost ones.
         var above = request.Above;
-        return all[0].Replicas.Any(r => r.IsRestoring)
-            ? new RecoveryAction.Refuse([], RestoreSession.Unfinished)
-            : trees.Find(t => (_confirmed.Count == 0 || _confirmed.ContainsKey(t.Tree))
-                && above != Zxid.Zero && t.Plan.Source.CurrentEpoch <= above.Epoch) is { } low
-            ? new RecoveryAction.Refuse(
-                [],
-                $"tree {low.Tree} is in epoch {low.Plan.Source.CurrentEpoch}, so its tokens may not exceed {above}: "
-                + $"run 'gk raise-epoch --above {above}' before clients start")
-            : new RecoveryAction.Done(trees, acts);
+        var low = trees.Find(t => (_confirmed.Count == 0 || _confirmed.ContainsKey(t.Tree))
+            && above != Zxid.Zero && t.Plan.Source.CurrentEpoch <= above.Epoch);
+        return low is null ? new RecoveryAction.Done(trees, acts) : new RecoveryAction.Refuse(
+            [],
+            $"tree {low.Tree} is in epoch {low.Plan.Source.CurrentEpoch}, so its tokens may not exceed {above}: "
+            + $"run 'gk raise-epoch --above {above}' before clients start");
     }
 
     /// <returns>Null when all trees have recorded the rollback.</returns>
@@ -421,5 +397,6 @@ internal static class RestoreSession
 
     /// <summary>The refusal of other clients.</summary>
     public const string Unfinished =
-        "the ensemble serves no clients until its backup is restored: if 'gk restore' has ended, run it again";
+        "the ensemble serves no clients until its backup is restored: if 'gk restore' has ended, run it again. "
+        + "In a new standby, repeat 'gk standby follow'";
 }

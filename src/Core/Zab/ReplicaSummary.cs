@@ -98,7 +98,7 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
     /// <summary>The wall-clock time of its last transaction; 0 if that is unknown.</summary>
     public long LastWrite { get; init; }
 
-    /// <summary>The last loss that it knows, if it is loaded.</summary>
+    /// <summary>The last loss that it knows.</summary>
     internal LossRecord Loss { get; init; }
 
     /// <summary>The first epoch after the last <see cref="LossStage.RolledBack"/>.</summary>
@@ -118,12 +118,6 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
 
     /// <summary>For the root tree: the other trees of which the server has files, even if they do not run.</summary>
     public IReadOnlyList<(string Name, Zxid Created)> StoredTrees { get; init; } = [];
-
-    /// <summary>With <see cref="LossStage.Abandoned"/>: the end of the copy that is set aside, if it exists.</summary>
-    internal (Epoch Epoch, Zxid Last) Abandoned { get; init; }
-
-    /// <summary>Whether such a copy may exist, although the server cannot read how far it reaches.</summary>
-    internal bool IsAbandonedUnreadable { get; init; }
 
     /// <summary>Decodes a summary. Later versions may append fields.</summary>
     /// <exception cref="FormatException">The bytes are malformed.</exception>
@@ -150,7 +144,7 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
             IsFuzzy = reader.Bool("is fuzzy"),
             Proposed = DecodeList(reader.Bytes("proposed server list")),
         };
-        return reader.Remaining == 0 ? summary : summary with
+        summary = reader.Remaining == 0 ? summary : summary with
         {
             Clock = reader.Long("clock"),
             LastWrite = reader.Long("last write"),
@@ -161,9 +155,13 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
             IsPaired = reader.Bool("is paired"),
             IsStandby = reader.Bool("is a standby"),
             StoredTrees = ReadTrees(ref reader),
-            Abandoned = (new Epoch(reader.Int("abandoned epoch")), new Zxid(reader.Long("abandoned zxid"))),
-            IsAbandonedUnreadable = reader.Bool("abandoned copy is unreadable"),
         };
+        if (reader.Remaining > 0)
+        {
+            _ = (reader.Int("abandoned epoch"), reader.Long("abandoned zxid"), reader.Bool("is unreadable"));
+        }
+
+        return summary with { Loss = summary.Loss with { Tag = new(reader.Remaining == 0 ? 0 : reader.Long("tag")) } };
     }
 
     /// <summary>Encodes the summary.</summary>
@@ -210,9 +208,11 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
             writer.Long(created.Value);
         }
 
-        writer.Int(Abandoned.Epoch.Value);
-        writer.Long(Abandoned.Last.Value);
-        writer.Bool(IsAbandonedUnreadable);
+        // Version 0.6.0 expects the description of an abandoned copy.
+        writer.Int(0);
+        writer.Long(0);
+        writer.Bool(false);
+        writer.Long(Loss.Tag.Value);
         writer.Flush();
         return output.WrittenSpan.ToArray();
     }

@@ -61,6 +61,7 @@ public static class ZabEnvelopeCodec
         ConfigurationInfo = 27,
         AckHistoryInfo = 28,
         LossInfo = 29,
+        OtherBranch = 30,
     }
 
     /// <summary>Appends the bytes of an envelope.</summary>
@@ -78,6 +79,15 @@ public static class ZabEnvelopeCodec
                 w.Int(m.AcceptedEpoch.Value);
                 w.Byte((byte)((m.Observer ? ObserverFlag : 0) | (m.Witness ? WitnessFlag : 0)));
                 w.Long(m.Origin is { } origin ? Pack(origin) : m.ConfigurationVersion.Value);
+                if (m.Branch is { } branch)
+                {
+                    w.Branch(branch);
+                }
+
+                break;
+            case ZabMessage.OtherBranch m:
+                w.Header(envelope, Tag.OtherBranch);
+                w.Branch(m.Branch);
                 break;
             case ZabMessage.HistoryInfo m:
                 w.Header(envelope, Tag.HistoryInfo);
@@ -95,6 +105,11 @@ public static class ZabEnvelopeCodec
             case ZabMessage.LossInfo m:
                 w.Header(envelope, Tag.LossInfo);
                 m.Loss.Write(ref w);
+                if (m.Loss.Tag != default)
+                {
+                    w.Long(m.Loss.Tag.Value);
+                }
+
                 break;
             case ZabMessage.LeaderInfo m:
                 w.Header(envelope, Tag.LeaderInfo);
@@ -243,7 +258,9 @@ public static class ZabEnvelopeCodec
         {
             Tag.FollowerInfo => DecodeFollowerInfo(ref r),
             Tag.ConfigurationInfo => new ZabMessage.ConfigurationInfo(r.Zxid()),
-            Tag.LossInfo => new ZabMessage.LossInfo(LossRecord.Read(ref r)),
+            Tag.LossInfo => new ZabMessage.LossInfo(
+                LossRecord.Read(ref r) with { Tag = r.Remaining > 0 ? r.Identity() : default }),
+            Tag.OtherBranch => new ZabMessage.OtherBranch(r.Branch()),
             Tag.LeaderInfo => new ZabMessage.LeaderInfo(r.Epoch()),
             Tag.AckEpoch => new ZabMessage.AckEpoch(r.Epoch(), r.Zxid(), r.Zxid(), r.Bool("newlyAccepted"), r.Epoch()),
             Tag.SyncDiff => new ZabMessage.SyncDiff(r.Zxid()),
@@ -294,8 +311,20 @@ public static class ZabEnvelopeCodec
         var origin = new HistoryOrigin(new HistoryId(packed), (bits & TransactionsFlag) != 0, reason);
         origin = (bits & EvidenceFlag) == 0 ? origin : origin with { Id = HistoryId.None, Evidence = origin.Id };
         return Pack(origin) == packed
-            ? info with { ConfigurationVersion = default, Origin = origin }
+            ? info with { ConfigurationVersion = default, Origin = origin, Branch = r.Remaining > 0 ? r.Branch() : null }
             : throw r.CreateError("origin", $"0x{packed:x} has unknown flags");
+    }
+
+    private static Branch Branch(this ref FixedWidthReader r) =>
+        new(r.Epoch(), r.Epoch(), r.Epoch(), r.Bool("serves"), new HistoryId(r.Long("tag")));
+
+    private static void Branch(this ref FixedWidthWriter w, Branch branch)
+    {
+        w.Int(branch.Loss.Value);
+        w.Int(branch.Current.Value);
+        w.Int(branch.Accepted.Value);
+        w.Bool(branch.Serves);
+        w.Long(branch.Tag.Value);
     }
 
     private static long Pack(HistoryOrigin origin) =>

@@ -83,7 +83,11 @@ public abstract record ZabInput
     /// </summary>
     /// <param name="Peer">The peer.</param>
     /// <param name="Summary">Its report; null if it has disconnected.</param>
-    public sealed record PeerSurveyed(ServerId Peer, ReplicaSummary? Summary) : ZabInput;
+    public sealed record PeerSurveyed(ServerId Peer, ReplicaSummary? Summary) : ZabInput
+    {
+        /// <summary>Whether the peer does not answer at its address in this server's list.</summary>
+        internal bool IsElsewhere { get; init; }
+    }
 
     /// <summary>
     /// The operator lets a server lead with the voters that run, even if they need a copy. The order is not stored. It
@@ -108,7 +112,7 @@ public abstract record ZabInput
         public bool AreEmptyVotersNew { get; init; }
     }
 
-    /// <summary>A server has reported a loss while it connected, even if it has then refused the connection.</summary>
+    /// <summary>The server at a listed address serves after a loss. It may have refused the connection.</summary>
     /// <param name="Peer">The server.</param>
     /// <param name="Loss">Its record.</param>
     internal sealed record LossReported(ServerId Peer, LossRecord Loss) : ZabInput;

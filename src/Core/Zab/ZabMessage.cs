@@ -24,7 +24,13 @@ public abstract record ZabMessage
     {
         /// <summary>The origin of the learner's data. Null from servers up to 0.3.0.</summary>
         public HistoryOrigin? Origin { get; init; }
+
+        /// <summary>Its branch. Needs <see cref="PeerFeature.Branches"/>.</summary>
+        internal Branch? Branch { get; init; }
     }
+
+    /// <summary>Phase 1: refuses a learner that has reported another branch than this one.</summary>
+    internal sealed record OtherBranch(Branch Branch) : ZabMessage;
 
     /// <summary>
     /// In any phase: the identity of the leader's history. Sent only to a learner that has reported its origin. The

@@ -37,6 +37,7 @@ public sealed class ZabPeer
     private bool _failedToLead;
     private bool _restarting;
     private bool _isWithdrawn;
+    private bool _isSucceeded;
     private (ReplicaCondition Condition, string Reason)? _exclusion;
     private (ZabInput.RecoveryOrdered Given, long Until)? _order;
     private CopiedState? _copiedState;
@@ -234,6 +235,11 @@ public sealed class ZabPeer
     /// <summary>Whether a server has <see cref="PeerFeature.Losses"/>.</summary>
     internal Func<ServerId, bool> KnowsLosses { get; init; } = static _ => true;
 
+    /// <summary>Whether a server has <see cref="PeerFeature.Branches"/>.</summary>
+    internal Func<ServerId, bool> KnowsBranches { get; init; } = static _ => false;
+
+    internal Branch Branch => Branch.Of(Summary);
+
     /// <summary>Whether the operator has ordered that the tree continues with this server's data.</summary>
     internal bool IsOrderedToLead => OwnOrder is not null;
 
@@ -315,7 +321,7 @@ public sealed class ZabPeer
 
         if (_leaving is { } reason && !_restarting)
         {
-            if (History.IsReloadNeeded || Application.IsStateReleased || Losses.MustReload)
+            if (History.IsReloadNeeded || Application.IsStateReleased)
             {
                 var hasServed = Phase == ZabPhase.Broadcast;
                 Restart(reason, effects);
@@ -604,12 +610,17 @@ public sealed class ZabPeer
         switch (input)
         {
             case ZabInput.PeerSurveyed surveyed:
-                Survey.Note(surveyed.Peer, surveyed.Summary);
-                Losses.Compare(surveyed.Peer, surveyed.Summary?.Loss ?? default, effects);
+                Losses.Recognize(surveyed.Summary?.Loss.Epoch ?? default, effects);
+                Survey.Note(surveyed.Peer, surveyed.Summary, surveyed.IsElsewhere);
                 Reconsider(now, effects);
                 break;
-            case ZabInput.LossReported reported:
-                Losses.Compare(reported.Peer, reported.Loss, effects);
+            case ZabInput.LossReported(var server, var loss):
+                if (loss.History == HistoryId && Losses.IsOfOtherBranch(loss, effects))
+                {
+                    Survey.NoteSuccessor(server, loss.Epoch);
+                    CompareHistories();
+                }
+
                 break;
             case ZabInput.RecoveryOrdered order:
                 if (Phase != ZabPhase.Broadcast)
@@ -617,6 +628,10 @@ public sealed class ZabPeer
                     SetOrder((order, now.Monotonic + Options.InitTimeout), now, effects);
                     Survey.ForgetEarlierReports();
                     Reconsider(now, effects);
+                    if (AwaitsVoters && order.Leader != Self)
+                    {
+                        Leave($"the operator orders server {order.Leader} to lead");
+                    }
                 }
 
                 break;
@@ -707,14 +722,19 @@ public sealed class ZabPeer
     }
 
     /// <summary>Excludes this server while another history prevails.</summary>
-    private void CompareHistories()
+    internal void CompareHistories()
     {
         var rival = Survey.FindPrevailing();
-        if (rival is not null && !IsExcluded)
+        var mustStoreAgain = Condition == ReplicaCondition.Foreign && rival?.Succeeds != _isSucceeded;
+        if (rival is not null && (!IsExcluded || mustStoreAgain))
         {
-            _leaving = $"{HistoryOrigin.Conflict} (history {History.Id}) than that of server {rival.Server} "
-                + $"(history {rival.History}), so it keeps its files and copies nothing. Run 'gk recover' to choose "
-                + "one (docs/use/recovery.md)";
+            _isSucceeded = rival.Succeeds;
+            var cause = rival.History != History.Id
+                ? $"(history {History.Id}) than that of server {rival.Server} (history {rival.History})"
+                : rival.Succeeds ? "than that of the others, which were recovered or restored without this server"
+                : $"than that of server {rival.Server}, because only one of them has taken part in a recovery";
+            _leaving = $"{HistoryOrigin.Conflict} {cause}, so it keeps its files and copies nothing. "
+                + "Run 'gk recover' to choose one (docs/use/recovery.md)";
             _exclusion = (ReplicaCondition.Foreign, _leaving);
         }
         else if (rival is null && Condition == ReplicaCondition.Foreign)

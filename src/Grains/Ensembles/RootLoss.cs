@@ -1,3 +1,4 @@
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Grains.Ensembles;
@@ -9,20 +10,22 @@ namespace GrainKeeper.Grains.Ensembles;
 internal sealed class RootLoss
 {
     private readonly Lock _gate = new();
-    private Func<bool> _isLoaded = static () => false;
+    private Func<bool> _serves = static () => false;
     private Action<ZabInput>? _post;
     private ZabInput.LossReported? _early;
 
     /// <summary>Reads the record from the disk. Without a loss, it has only the identity of the history.</summary>
     public Func<LossRecord> Read { get; set; } = static () => default;
 
-    /// <summary>Returns the record for a peer, which must not abandon its files for some that may be damaged.</summary>
-    public LossRecord Announce() => Read() is var loss && loss.Stage == LossStage.Recorded && !_isLoaded()
-        ? loss with { Stage = LossStage.Declared }
-        : loss;
+    /// <inheritdoc cref="ZabInput.PeerSurveyed.IsElsewhere"/>
+    public Func<ServerId, bool> IsElsewhere { get; set; } = static _ => false;
+
+    /// <summary>Returns the record for a peer. A final one can stop that peer, so it needs a serving quorum.</summary>
+    public LossRecord Announce() =>
+        Read() is var loss && loss.IsFinal && !_serves() ? loss with { Stage = LossStage.Declared } : loss;
 
     /// <summary>Connects the replica, and passes it a report that has arrived earlier.</summary>
-    public void Attach(Func<bool> isLoaded, Action<ZabInput> post)
+    public void Attach(Func<bool> serves, Action<ZabInput> post)
     {
         lock (_gate)
         {
@@ -31,7 +34,7 @@ internal sealed class RootLoss
                 post(_early);
             }
 
-            (_isLoaded, _post, _early) = (isLoaded, post, null);
+            (_serves, _post, _early) = (serves, post, null);
         }
     }
 

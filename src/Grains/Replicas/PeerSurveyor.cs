@@ -54,8 +54,8 @@ internal sealed class PeerSurveyor(
         }
     }
 
-    private void Report(ServerId peer, ReplicaSummary? summary) =>
-        step(new ReplicaInput.Zab(new ZabInput.PeerSurveyed(peer, summary)));
+    private void Report(ServerId peer, ReplicaSummary? summary) => step(new ReplicaInput.Zab(
+        new ZabInput.PeerSurveyed(peer, summary) { IsElsewhere = context.Ensemble.Loss.IsElsewhere(peer) }));
 
     private async Task AskAsync(PeerQuery query)
     {

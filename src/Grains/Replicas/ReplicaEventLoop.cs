@@ -177,11 +177,11 @@ internal sealed class ReplicaEventLoop : CoreEventLoop<object>, IDeferredOutput
         _loader.OnLoaded(_core.Summary, _core.Status.StateDifference);
         _ensemble.Begin();
         _leadership.HandleInput(new QuorumPeerInput.Loaded(_loaded.Storage.Recovered.LastLogged, _loaded.Storage.Recovered.CurrentEpoch, _core.Status.IsHistoryLost));
-        if (_context.IsRoot && _context.Standby.State is { IsAbandoned: true } or { IsRestoring: true }
+        if (_context.IsRoot && _context.Standby.State.IsRestoring
             && _core.Summary is { Loss.Stage: LossStage.None, Condition: not ReplicaCondition.Complete })
         {
             // The operator has discarded that history, and an empty root tree reports no state.
-            _context.Standby.Set(_context.Standby.State with { IsAbandoned = false, IsRestoring = false });
+            _context.Standby.Set(_context.Standby.State with { IsRestoring = false });
         }
 
         if (_context.Standby.State.IsNeededAfterLoad(_context.IsRoot))

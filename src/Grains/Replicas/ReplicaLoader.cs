@@ -31,7 +31,6 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     private RecoveryOrder? _order;
     private RecoveryOrder? _logged;
     private long _stamp;
-    private string? _unreadable;
 
     /// <summary>The problem with the replica's data; null if the data is intact. From any thread.</summary>
     public string? Damage => _state.Problem;
@@ -99,10 +98,6 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     public void OnLoaded(ReplicaSummary loaded, string? difference) => Set(
         loaded.Condition,
         loaded.Condition != ReplicaCondition.HistoryLost ? difference
-        : loaded.Loss.Stage == LossStage.Abandoned
-            ? "the tree was recovered without this server, so its files are set aside. If another machine has "
-                + "replaced it, stop it, and save its writes with 'gk log export --all'. If that recovery or restore "
-                + "was only a trial, run 'gk recover' (docs/use/recovery.md)"
         : Damage ?? "its history is lost and must be copied from a leader");
 
     /// <summary>Stores an exclusion or its end, so that a restart does not change it.</summary>
@@ -145,8 +140,7 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     {
         var state = _state;
         var summary = ofCore ?? (state.IsWaiting ? state.Files : new(context.Self, ReplicaCondition.Unknown));
-        summary = summary with { Created = context.Created, Stamp = _stamp ^ summary.CurrentEpoch.Value };
-        return summary.Loss.Stage == LossStage.Abandoned ? WithAbandoned(summary) : summary;
+        return summary with { Created = context.Created, Stamp = _stamp ^ summary.CurrentEpoch.Value };
     }
 
     /// <summary>Accepts an order for the present state. The next load carries out a change of files.</summary>
@@ -179,37 +173,6 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         return begun?.DisposeAsync() ?? ValueTask.CompletedTask;
     }
 
-    /// <summary>Reads the disk each time, because <c>gk log export</c> can remove these files.</summary>
-    private ReplicaSummary WithAbandoned(ReplicaSummary summary)
-    {
-        var (files, directory) = (DiskFileSystem.Instance, context.Directory);
-        string? problem;
-        try
-        {
-            if (DamagedReplicaQuarantine.FindAbandoned(files, directory) is var (_, extent))
-            {
-                summary = summary with { Abandoned = (extent.Epoch, extent.Last) };
-            }
-
-            // The readable set may be from an earlier damage.
-            problem = DamagedReplicaQuarantine.FindUnidentified(files, directory) is { } set
-                ? $"{Path.Combine(directory, set.Prefix + FileNames.Extent)} is missing or damaged"
-                : null;
-        }
-        catch (Exception e) when (e is StorageException or IOException or UnauthorizedAccessException)
-        {
-            problem = e.Message;
-        }
-
-        // The summary is read for each status query.
-        if (problem is not null && Interlocked.Exchange(ref _unreadable, problem) != problem)
-        {
-            logger.LogWarning("The abandoned files of tree {Tree} cannot be read: {Reason}", context.Tree, problem);
-        }
-
-        return summary with { IsAbandonedUnreadable = problem is not null };
-    }
-
     private void Set(ReplicaCondition condition, string? problem) =>
         _state = new State(new ReplicaSummary(context.Self, condition), problem);
 
@@ -228,6 +191,7 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
             CurrentEpoch = readable.CurrentEpoch,
             LastZxid = readable.Readable,
             Extent = readable.Extent,
+            Loss = OriginFiles.FindLoss(DiskFileSystem.Instance, options.Directory) ?? default,
         };
     }
 

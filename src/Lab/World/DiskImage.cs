@@ -108,16 +108,6 @@ public sealed class DiskImage
         return found;
     }
 
-    /// <summary>Before a load: sets aside the files of a history that a recovery has replaced.</summary>
-    public void SetAsideIfAbandoned()
-    {
-        if (Loss.Stage == LossStage.Abandoned)
-        {
-            Lose();
-            IsReplaced = false;
-        }
-    }
-
     /// <summary>Damages the disk: only the promised epoch remains.</summary>
     public void Lose()
     {
@@ -346,7 +336,6 @@ public static class DiskImageRecovery
     /// </summary>
     public static RecoveredHistory Begin(DiskImage image, int recent)
     {
-        image.SetAsideIfAbandoned();
         var isLost = image is { Lost: not null, IsReplaced: false };
         if (isLost)
         {

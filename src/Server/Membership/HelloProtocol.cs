@@ -143,8 +143,8 @@ internal sealed record HelloIdentity(string ClusterId, ServerId From, ServerId T
         new Epoch(BinaryPrimitives.ReadInt32LittleEndian(Nonce.Span[(LossOffset + 1)..])),
         (LossStage)Nonce.Span[LossOffset]);
 
-    /// <summary>Whether the server has missed a recovery. Its server list may then be of a lost transaction.</summary>
-    public bool IsAbandoned { get; init; }
+    /// <summary>Whether its server list may be that of a lost transaction, or of a trial.</summary>
+    public bool HasOtherList { get; init; }
 
     /// <summary>Writes <see cref="Loss"/> into a nonce, of which 13 bytes stay random.</summary>
     public static void WriteLoss(Span<byte> nonce, LossRecord loss)

@@ -23,7 +23,7 @@ internal sealed class HelloSession
     private readonly HelloConnection _connection;
     private readonly PeerSocket _socket;
     private HistoryId? _origin;
-    private bool _isAbandoned;
+    private bool _hasOtherList;
 
     private HelloSession(PeerTracker peers, HelloConnection connection, PeerSocket socket) => (_peers, _connection, _socket) = (peers, connection, socket);
 
@@ -50,7 +50,7 @@ internal sealed class HelloSession
 
         (context as DirectConnection)?.ConfigureForPeer();
         var socket = peers.Transport.PeerOf(identity.From).AddSocket(identity.Silo.Generation, context.Transport.Output, context.Abort);
-        await new HelloSession(peers, connection, socket) { _isAbandoned = identity.IsAbandoned }.RunAsync(context);
+        await new HelloSession(peers, connection, socket) { _hasOtherList = identity.HasOtherList }.RunAsync(context);
     }
 
     private async Task RunAsync(ConnectionContext context)
@@ -114,7 +114,7 @@ internal sealed class HelloSession
             case HelloFrameType.Ping:
                 _origin = BinaryPrimitives.TryReadInt64BigEndian(body.Span, out var id) ? new HistoryId(id) : _origin;
                 return null;
-            case HelloFrameType.ServerList when _isAbandoned:
+            case HelloFrameType.ServerList when _hasOtherList:
                 return null;
             case HelloFrameType.ServerList:
                 // Runs on another thread, because storing the server list writes a file, and the receiving thread must not block.
@@ -221,37 +221,40 @@ internal sealed class PeerAdmission(PeerTracker peers, AddressConflict conflict,
     }
 
     /// <summary>
-    /// After a recovery, a lost machine may return beside its replacement. So a server that has missed
-    /// the recovery is admitted only if it answers at the address in this server's list.
+    /// A lost machine may return beside its replacement, and a trial may run beside its original. So a server with
+    /// another loss is admitted only if it answers at the address in this server's list.
     /// </summary>
     private async Task<HelloIdentity> CompareLossesAsync(
         HelloPipe pipe, HelloIdentity peer, bool dialled, CancellationToken closed)
     {
         var own = peers.Ensemble.Loss.Read();
-        if (peer.Loss.IsFinal && peer.Loss != own && peer.Loss.History == peers.Ensemble.ReadOrigin())
+        var isOther = peer.Loss.History != HistoryId.None
+            && (peer.Loss.History == own.History || peer.Loss.History == peers.Ensemble.ReadOrigin())
+            && (peer.Loss.Epoch != own.Epoch || peer.Loss.Stage == LossStage.Abandoned);
+        var succeeds = isOther && dialled && peer.Loss.Stage == LossStage.Recorded && peer.Loss.Epoch > own.Epoch;
+        if (succeeds)
         {
             peers.Ensemble.Loss.Report(new ZabInput.LossReported(peer.From, peer.Loss));
         }
 
-        var isAbandoned = peer.Loss.Precedes(own);
-        if (!dialled && own.IsFinal && peers.Ensemble.List.Find(peer.From) is not null && IsElsewhere())
+        if (!dialled && (own.IsFinal || isOther) && peers.Ensemble.List.Find(peer.From) is not null && IsElsewhere())
         {
             // This server's own attempt may be due.
             await Task.Delay(2 * HelloProtocol.LastRedial, closed);
             if (IsElsewhere())
             {
-                var reason = $"the ensemble was recovered without this server {peer.From}, and lists another address "
-                    + "for it: stop it (docs/use/recovery.md)";
+                var reason = $"the ensemble was recovered without this server {peer.From}, or that server belongs to "
+                    + "a trial. The list has another address for it: stop it (docs/use/recovery.md)";
                 await pipe.WriteRefusalAsync(reason, closed);
                 throw new HelloException(reason, refused: true);
             }
         }
 
-        return peer with { IsAbandoned = isAbandoned };
+        return peer with { HasOtherList = isOther && !succeeds };
 
         // A server of another history or of an earlier version may be a replacement, but displaces none.
         bool IsElsewhere() => peers.FindDialled(peer.From) is { } listed
-            ? !listed.Equals(peer.Silo) && (isAbandoned || peer.Loss.History != own.History)
-            : isAbandoned;
+            ? !listed.Equals(peer.Silo) && (isOther || peer.Loss.History != own.History)
+            : isOther;
     }
 }

@@ -42,6 +42,7 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
         _table = table;
         _logger = logger;
         Ensemble = ensemble;
+        ensemble.Loss.IsElsewhere = peer => FindDialled(peer) is null;
         Transport = transport;
         _dispatcher = Task.Run(DispatchAsync);
     }

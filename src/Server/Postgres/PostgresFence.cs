@@ -31,6 +31,10 @@ internal sealed class PostgresFence(string participant, string? former = null)
     /// <summary>The keys of the rows. They also begin the ids of the ensemble's prepared transactions.</summary>
     public string[] Keys { get; } = former is null ? [participant] : [participant, former];
 
+    /// <summary>Whether the database has no table for fences yet.</summary>
+    public static Task<bool> IsMissingAsync(NpgsqlConnection connection, CancellationToken token) =>
+        PostgresCommands.QueryScalarAsync<bool>(connection, "SELECT to_regclass('grainkeeper.fence') IS NULL", token);
+
     /// <summary>Writes the epoch, after all preparations of earlier epochs have ended.</summary>
     /// <returns>The reason why the database cannot participate, or null.</returns>
     public async Task<string?> ClaimAsync(NpgsqlConnection connection, long epoch, CancellationToken token)
@@ -45,7 +49,7 @@ internal sealed class PostgresFence(string participant, string? former = null)
             return PostgresErrors.Disabled;
         }
 
-        if (await PostgresCommands.QueryScalarAsync<bool>(connection, "SELECT to_regclass('grainkeeper.fence') IS NULL", token))
+        if (await IsMissingAsync(connection, token))
         {
             try
             {
@@ -76,7 +80,7 @@ internal sealed class PostgresFence(string participant, string? former = null)
         return rows == Keys.Length
             ? null
             : $"a later leader than that of epoch {epoch} has claimed the database. If no such leader exists, for "
-                + $"example because the tree was recreated, delete the row '{string.Join("' and '", Keys)}' from "
+                + $"example because it belonged to a trial, delete the row '{string.Join("' and '", Keys)}' from "
                 + "grainkeeper.fence";
     }
 

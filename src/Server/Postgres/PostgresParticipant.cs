@@ -183,7 +183,7 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
         {
             try
             {
-                await leadership.Claimed.WaitAsync(TimeSpan.FromMilliseconds(ResourceTimeout), leadership.Ended);
+                await leadership.Claim().WaitAsync(TimeSpan.FromMilliseconds(ResourceTimeout), leadership.Ended);
             }
             catch (TimeoutException)
             {
@@ -239,7 +239,7 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
         var until = Environment.TickCount64 + lockWait;
         try
         {
-            await leadership.Claimed.WaitAsync(TimeSpan.FromMilliseconds(lockWait), token);
+            await leadership.Claim().WaitAsync(TimeSpan.FromMilliseconds(lockWait), token);
         }
         catch (TimeoutException)
         {

@@ -20,6 +20,7 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
     private const int MaxPause = 1_000;
     private readonly HashSet<string> _returned = new(StringComparer.Ordinal);
     private long _nextWarning;
+    private bool _defersClaim;
 
     /// <summary>Runs until the leadership has ended.</summary>
     public async Task RunAsync()
@@ -50,7 +51,8 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
             }
 
             pause = problem is null ? 100 : Math.Min(pause * 2, MaxPause);
-            await Task.Delay(problem is null ? database.Options.ResolveInterval : pause, leadership.Ended).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            var delay = Task.Delay(problem is null ? database.Options.ResolveInterval : pause, leadership.Ended);
+            await Task.WhenAny(delay, _defersClaim && problem is null ? leadership.Needed : delay);
         }
     }
 
@@ -94,7 +96,9 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
         timeout.CancelAfter(database.StatementTimeout * 2);
         await using var connection = await database.OpenAsync(timeout.Token);
         leadership.MaxPrepared = await PostgresCommands.QueryScalarAsync<int>(connection, "SELECT current_setting('max_prepared_transactions')::int", timeout.Token);
-        if (!leadership.Claimed.IsCompleted || await fence.EpochAsync(connection, timeout.Token) != leadership.Epoch)
+        _defersClaim = await MayBelongToOriginalAsync(connection, timeout.Token);
+        if (!_defersClaim && (!leadership.Claimed.IsCompleted
+            || await fence.EpochAsync(connection, timeout.Token) != leadership.Epoch))
         {
             if (await fence.ClaimAsync(connection, leadership.Epoch, timeout.Token) is { } problem)
             {
@@ -113,6 +117,16 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
 
         return null;
     }
+
+    /// <summary>
+    /// A restore may be a trial beside its original, whose transactions a claim would abort. So the claim waits for the
+    /// first transaction that needs it. A promoted standby must exclude the other ensemble at once.
+    /// </summary>
+    private async Task<bool> MayBelongToOriginalAsync(NpgsqlConnection connection, CancellationToken token) =>
+        !leadership.Needed.IsCompleted && !leadership.Claimed.IsCompleted
+        && leadership.Host.Incarnation?.Lineage is { Id: 0, CompleteFrom.Value: > 0 } lineage
+        && !await PostgresFence.IsMissingAsync(connection, token)
+        && await fence.EpochAsync(connection, token) is { } claimed && lineage.MayHaveLost(claimed);
 
     private static async Task ListAsync(
         NpgsqlConnection connection, string key, List<PostgresPreparedTransaction> found, CancellationToken token)
@@ -146,6 +160,10 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
         var mark = prepared.Mark;
         switch (part)
         {
+            case { Finished: true, Decision: Decision.Abort } when _defersClaim:
+                // A rollback waits for the claim, which the next check makes.
+                _ = leadership.Claim();
+                return false;
             case { Finished: true, Decision: Decision.Abort }:
                 await database.RollbackAsync(mark);
                 return true;
@@ -196,6 +214,7 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
 internal sealed class PostgresLeadership : IDisposable
 {
     private readonly CancellationTokenSource _ended = new();
+    private readonly TaskCompletionSource _needed = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private TaskCompletionSource _claimed = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
     public PostgresLeadership(long epoch, TransactionHost host) => (Epoch, Host, Ended) = (epoch, host, _ended.Token);
@@ -221,6 +240,16 @@ internal sealed class PostgresLeadership : IDisposable
 
     /// <summary>Completes when transactions of earlier leaderships can no longer be prepared.</summary>
     public Task Claimed => Volatile.Read(ref _claimed).Task;
+
+    /// <summary>Completes with the first call of <see cref="Claim"/>.</summary>
+    public Task Needed => _needed.Task;
+
+    /// <summary>Requests the claim, and returns <see cref="Claimed"/>.</summary>
+    public Task Claim()
+    {
+        _needed.TrySetResult();
+        return Claimed;
+    }
 
     public void SetClaimed()
     {

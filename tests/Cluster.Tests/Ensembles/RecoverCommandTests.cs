@@ -1,3 +1,4 @@
+using System.Numerics;
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Trees;
@@ -114,6 +115,9 @@ public sealed class RecoverCommandTests
         await cluster.WaitForFullMeshAsync();
         await ExpectAsync(cluster, 0, "serve: root", ["recover", "--yes", .. Administrator]);
         await cluster.StartAsync(3);
+        await WaitUntilStoppedAsync(cluster, 3);
+        await ExpectAsync(cluster, 1, "only a trial, add --tree root --from 3", ["recover", "-y", .. Administrator]);
+        await ExpectAsync(cluster, 0, "serve: root", ["recover", "--yes", "--from", "1", .. Administrator]);
         var trees = cluster.Running.Single(s => s.Id == 3).Services.GetRequiredService<TreeHosts>();
 
         await WaitForAlarmAsync(true);
@@ -162,9 +166,11 @@ public sealed class RecoverCommandTests
         await ExpectAsync(cluster, 0, "Tokens are ahead of the clock: a restore before 2054", "status");
     }
 
-    [Fact]
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
     [Trait("Tier", "Full")]
-    public async Task Ensemble_that_has_met_a_disk_of_a_trial_restore_goes_back_to_its_own_data()
+    public async Task Ensemble_that_has_met_a_disk_of_a_trial_restore_keeps_its_own_data(bool wasAbandoned)
     {
         await using var cluster = await StartAsync(isExplicit: true);
         await ExpectAsync(cluster, 0, "is founded", ["init", .. Administrator]);
@@ -184,31 +190,27 @@ public sealed class RecoverCommandTests
         await cluster.StartAsync(1, 2, 3);
         await ExpectAsync(cluster, 0, "of 2 trees restored", ["restore", backup, "--yes", .. Administrator]);
         await cluster.WaitUntilSynchronizedAsync("root");
+        await cluster.KillAsync(3);
         for (var id = 1; id <= 2; id++)
         {
             await EmptyAsync(cluster, id);
             Directory.Move(DataOf(id) + ".original", DataOf(id));
+            if (wasAbandoned)
+            {
+                var root = Path.Combine(DataOf(id), "trees", "root");
+                var history = (await File.ReadAllTextAsync(Path.Combine(root, "history"))).Split(' ')[1];
+                var line = $"GKRECOVERY1 {history} 900 5";
+                var checksum = ~line.Aggregate(uint.MaxValue, (sum, c) => BitOperations.Crc32C(sum, (byte)c));
+                await File.WriteAllTextAsync(Path.Combine(root, "recovery"), $"{line} {checksum:x8}\n");
+            }
         }
 
-        await cluster.StartAsync(1, 2);
-        await cluster.WaitForFullMeshAsync();
-        await Eventually.Is(
-            async () => (await cluster.StatusAsync()).Count(s => s.Summary.Loss.Stage == LossStage.Abandoned) == 2,
-            () => cluster.Describe(),
-            Ensemble.TimeoutMilliseconds);
-
-        // Copies that cannot be identified must not count as absent.
+        await cluster.StartAsync(1, 2, 3);
+        await WaitUntilStoppedAsync(cluster, 3);
         string[] recover = ["recover", "--yes", .. Administrator];
-        var extents = new[] { DataOf(1), DataOf(2) }
-            .SelectMany(data => Directory.GetFiles(data, "damaged-*.extent", SearchOption.AllDirectories))
-            .ToDictionary(path => path, File.ReadAllBytes);
-        extents.Keys.ToList().ForEach(path => File.WriteAllText(path, "damaged"));
-        await ExpectAsync(cluster, 1, "tree root has an unreadable copy from before a recovery or restore", recover);
-        await ExpectAsync(cluster, 2, "Lost: the unreadable copy that server 2", "recover", "--from", "3");
-        extents.ToList().ForEach(extent => File.WriteAllBytes(extent.Key, extent.Value));
-
-        await ExpectAsync(cluster, 1, "If that was only a trial, add --tree root --from 2.", recover);
-        await ExpectAsync(cluster, 2, "only a trial, do NOT continue: use --from 2", "recover", "--from", "3");
+        await (wasAbandoned
+            ? ExpectAsync(cluster, 1, "If that was only a trial, add --tree root --from", recover)
+            : ExpectAsync(cluster, 0, string.Empty, "set", "/paid", "again"));
         await ExpectAsync(cluster, 0, "serve: root", [.. recover, "--tree", "root", "--from", "2"]);
 
         await cluster.WaitForLeaderAsync("orders");
@@ -261,6 +263,16 @@ public sealed class RecoverCommandTests
         Assert.True(
             actual == code && (output + error).Contains(text, StringComparison.Ordinal),
             $"gk {string.Join(' ', args)} exits with {actual}:\n{output}{error}");
+    }
+
+    private static async Task WaitUntilStoppedAsync(MiniCluster cluster, int server)
+    {
+        await cluster.WaitForFullMeshAsync();
+        var trees = cluster[server].Services.GetRequiredService<TreeHosts>();
+        await Eventually.Is(
+            () => Task.FromResult(trees.GetCondition("root") == ReplicaCondition.Foreign),
+            () => cluster.Describe(),
+            Ensemble.TimeoutMilliseconds);
     }
 
     private static Task WaitForReadinessAsync(MiniCluster cluster, params string?[] expected)

@@ -95,7 +95,7 @@ public sealed class HelloSessionTests
         peers.SetSelfActive();
         var (session, peer, sent) = StartSession(peers);
         var active = (await peer.ReadAsync(CancellationToken.None))!.Value;
-        Assert.Equal(Convert.ToHexString([PeerTransport.Version, 127]), Convert.ToHexString(active.Body));
+        Assert.Equal(Convert.ToHexString([PeerTransport.Version, 255]), Convert.ToHexString(active.Body));
 
         await peer.WriteAsync(HelloFrameType.Active, announcement, CancellationToken.None);
         await up.Task.WaitAsync(Timeout);

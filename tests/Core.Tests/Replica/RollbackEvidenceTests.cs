@@ -75,6 +75,17 @@ public class RollbackEvidenceTests
     }
 
     [Fact]
+    public void Client_of_another_ensemble_with_the_same_secret_raises_no_alarm()
+    {
+        var stranger = new TestClient(new TestEnsemble(3)[2]).Connect();
+
+        var refused = Attach(stranger, _last.Next());
+
+        Assert.Contains("has seen changes", refused.CloseReason, StringComparison.Ordinal);
+        Assert.Null(Alarm);
+    }
+
+    [Fact]
     public void Claim_without_the_password_has_no_effect()
     {
         new TestClient(_ensemble[1]).BeginConnect(session: _client.SessionId, seen: long.MaxValue);

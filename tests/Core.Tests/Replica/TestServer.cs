@@ -178,7 +178,6 @@ internal sealed class TestServer : ReplicaHarness
         _token = 0;
         Clients.Clear();
         State = new ReplicaState();
-        _disk.Image.SetAsideIfAbandoned();
         DiskImageRecovery.Load(_disk.Image, State.BeginRestore, State.Replay);
         IsDown = false;
         Core = Build(Options ?? Ensemble.Options);

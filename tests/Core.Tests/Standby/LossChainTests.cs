@@ -27,59 +27,122 @@ public sealed class LossChainTests
     }
 
     [Theory]
-    [InlineData(false)]
-    [InlineData(true)]
-    public void Returned_majority_stops_at_the_first_contact_even_if_its_epoch_is_later(bool isSurveyed)
+    [InlineData("recovered")]
+    [InlineData("interrupted")]
+    [InlineData("marked")]
+    [InlineData("restored")]
+    public void Disk_of_a_trial_does_not_disturb_a_serving_quorum(string kind)
     {
-        Token();
-        var old = _ensemble[3].Image.Copy();
-        Start(old, null, null);
-        Recover(new());
-        var (kept, recovered) = (Token(), _ensemble[1].Image.Copy());
-        Start(recovered, old, old);
-        _ensemble.Kill(_ensemble[1]);
-        _ensemble[3].Peer.NoteAcceptedEpoch(kept.Epoch.Next());
-        _ensemble.Elect(3);
-        var client = new TestClient(_ensemble[3]).Connect();
-        _ensemble[1].Restart();
+        var (original, trial) = Fork(kind);
+        Start(trial, original, original);
+        Elect(new(3), 2, 3);
+        var (client, epoch) = (new TestClient(_ensemble[2]).Connect(), _ensemble[3].Peer.AcceptedEpoch);
 
-        (isSurveyed ? _ensemble[3] : _ensemble[1]).Run(new ReplicaInput.Zab(
-            isSurveyed ? new ZabInput.PeerSurveyed(new(1), _ensemble[1].Core.Summary) : new ZabInput.Elected(new(3))));
-        _ensemble[2].Run(new ReplicaInput.Zab(new ZabInput.LossReported(new(3), _ensemble[3].Image.Loss)));
+        Elect(new(3), 1);
+        SurveyAll();
 
-        Assert.NotNull(client.CloseReason);
-        Assert.Equal([false, true, true], _ensemble.Servers.Select(s => s.Peer.IsHistoryLost));
-        Assert.Equal(kept, _ensemble[1].Image.Last);
-        Assert.True(_ensemble[3].StandbyEffects.OfType<ReplicaEffect.StandbyChanged>().Last().State.IsAbandoned);
+        Assert.Equal("/later", client.Create("/later"));
+        Assert.Equal([true, false, false], _ensemble.Servers.Select(s => s.Peer.IsExcluded));
+        Assert.Equal((epoch, trial.Last), (_ensemble[3].Peer.AcceptedEpoch, _ensemble[1].Image.Last));
     }
 
     [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public void Restore_of_a_backup_abandons_only_the_history_that_has_made_it(bool isOwn)
+    [InlineData("recovered", false)]
+    [InlineData("recovered", true)]
+    [InlineData("interrupted", false)]
+    [InlineData("restored", false)]
+    public void Disk_of_a_trial_gets_no_promise_if_it_wins_an_election(string kind, bool runsOldVersion)
     {
-        var (old, procedure) = (new DiskImage(), new RecoveryProcedure(new()));
-        Token();
-        old.Restore(_ensemble[3].Image);
-        old.HistoryId = new HistoryId(77);
-        Start(null, null, null);
-        Finish(procedure, root => procedure.Found(root, new Epoch(500), new HistoryId(isOwn ? 77 : 78)));
-        Start(_ensemble[1].Image.Copy(), null, old);
+        var (original, trial) = Fork(kind);
+        Start(trial, original, original);
+        var features = new PeerFeatures.Peer(new(1), runsOldVersion ? PeerFeature.Losses : PeerFeature.All);
+        _ensemble[2].Step(new ReplicaInput.PeersChanged(new(features)));
 
-        _ensemble[3].Run(new ReplicaInput.Zab(new ZabInput.LossReported(new(1), _ensemble[1].Image.Loss)));
+        Elect(new(1));
 
-        Assert.Equal(isOwn, _ensemble[3].Peer.IsHistoryLost);
+        Assert.All([2, 3], id => Assert.Equal(original.AcceptedEpoch, _ensemble[id].Peer.AcceptedEpoch));
+    }
+
+    [Theory]
+    [InlineData("recovered", false)]
+    [InlineData("recovered", true)]
+    [InlineData("restored", false)]
+    [InlineData("restored", true)]
+    public void Quorum_stops_only_for_a_successor_that_serves_at_a_listed_address(string kind, bool isElsewhere)
+    {
+        var (original, _) = Fork(kind);
+        var successor = _ensemble[1].Core.Summary;
+        Start(original, original, original);
+        Elect(new(3), 2, 3);
+
+        _ensemble[3].Run(
+            new ReplicaInput.Zab(new ZabInput.PeerSurveyed(new(1), successor) { IsElsewhere = isElsewhere }));
+
+        Assert.Equal(isElsewhere ? ReplicaCondition.Complete : ReplicaCondition.Foreign, _ensemble[3].Peer.Condition);
     }
 
     [Fact]
-    public void Other_tree_of_an_abandoned_server_serves_no_client()
+    public void Trial_and_real_recovery_with_the_same_epoch_do_not_mix()
     {
-        var server = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }).Leader;
-        var client = new TestClient(server).Connect();
+        var (original, trial) = Fork("recovered");
+        Start(null, original, null);
+        Recover(new());
+        var real = _ensemble[3].Image.Copy();
+        trial.Loss = trial.Loss with { Tag = new(99) };
+        Start(trial, real, real);
 
-        server.Run(new ReplicaInput.RootStandbyChanged(new RootStandbyState(null, 0, 0) { IsAbandoned = true }));
+        Elect(new(1));
+        SurveyAll();
 
-        Assert.Equal((false, true), (server.Core.Status.Serving, client.CloseReason is not null));
+        Assert.Equal((trial.Loss.Epoch, real.AcceptedEpoch), (real.Loss.Epoch, _ensemble[2].Peer.AcceptedEpoch));
+        Assert.Equal([true, false, false], _ensemble.Servers.Select(s => s.Peer.IsExcluded));
+        Assert.Equal(real.Loss, ReplicaSummary.Decode(_ensemble[2].Core.Summary.Encode()).Loss);
+    }
+
+    [Fact]
+    public void Returned_majority_stays_stopped_when_its_successor_no_longer_serves()
+    {
+        var (lost, recovered) = Fork("recovered");
+        Start(recovered, lost, lost);
+        _ensemble[3].Peer.NoteAcceptedEpoch(recovered.AcceptedEpoch.Next());
+        Elect(new(3), 2, 3);
+        var client = new TestClient(_ensemble[3]).Connect();
+
+        _ensemble[3].Run(new ReplicaInput.Zab(new ZabInput.LossReported(new(1), recovered.Loss)));
+        SurveyAll();
+        SurveyAll();
+
+        Assert.NotNull(client.CloseReason);
+        Assert.Equal([true, false, true], _ensemble.Servers.Select(s => s.Peer.IsExcluded));
+        Assert.Equal([new StoredRival(new(1), lost.HistoryId, Prevails: true)], _ensemble[3].Peer.Survey.ToStored());
+    }
+
+    [Theory]
+    [InlineData(-3)]
+    [InlineData(3)]
+    public void Copy_that_is_marked_as_restored_joins_the_others_late(int seconds)
+    {
+        var (late, recovered) = Fork("recovered");
+        late.AcceptedEpoch = new(recovered.Loss.Epoch.Value + seconds);
+        late.Loss = new(late.HistoryId, late.AcceptedEpoch, LossStage.Declared);
+        Start(late, recovered, recovered);
+        Elect(new(3), 2, 3);
+
+        Elect(new(3));
+        Elect(new(3));
+
+        Assert.All(_ensemble.Servers, s => Assert.Equal((true, recovered.Loss), (s.Core.Status.Serving, s.Image.Loss)));
+    }
+
+    [Fact]
+    public void Recovery_without_any_readable_record_records_a_loss()
+    {
+        var token = Token();
+        Start(null, null, null);
+
+        Recover(new(From: new(3)));
+
+        Assert.True(LineageNode.Read(_ensemble[1].State.Tree).MayHaveLost(token.Epoch.Value));
     }
 
     [Fact]
@@ -91,14 +154,12 @@ public sealed class LossChainTests
         var interrupted = _ensemble[2].Image.Copy();
         interrupted.Truncate(token);
         interrupted.Loss = interrupted.Loss with { Stage = LossStage.Declared };
-        var unmarked = interrupted.Copy();
-        unmarked.Loss = default;
-        Start(null, interrupted, unmarked);
+        Start(null, interrupted, interrupted);
         _ensemble.Kill(_ensemble[1]);
 
         _ensemble.Elect(3);
 
-        Assert.Equal(new LossRecord(interrupted.HistoryId, new(1_001), LossStage.Recorded), _ensemble[3].Image.Loss);
+        Assert.Equal(interrupted.Loss with { Epoch = new(1_001), Stage = LossStage.Recorded }, _ensemble[3].Image.Loss);
         Assert.True(_ensemble[3].State.IsCutOff(new Zxid(token.Value + 1)));
     }
 
@@ -107,11 +168,12 @@ public sealed class LossChainTests
     {
         Token();
         Start(_ensemble[3].Image.Copy(), null, null);
-        _ensemble[1].Step(new ReplicaInput.PeersChanged(new(new PeerFeatures.Peer(new(2), PeerFeature.Extensions))));
         Recover(new());
-        Assert.Equal(default, _ensemble[2].Image.Loss);
+        _ensemble[2].Image.Loss = default;
+        Start([.. _ensemble.Servers.Select(s => s.Image.Copy())]);
 
         _ensemble[2].Run(new ReplicaInput.Zab(new ZabInput.LossReported(new(1), _ensemble[1].Image.Loss)));
+        Elect(new(1));
 
         Assert.True(_ensemble[2].Core.Status.Serving);
     }
@@ -230,6 +292,30 @@ public sealed class LossChainTests
         }
     }
 
+    /// <summary>Returns a disk, and what a recovery or restore has made of it.</summary>
+    private (DiskImage Original, DiskImage Later) Fork(string kind)
+    {
+        Token();
+        var (original, procedure) = (_ensemble[3].Image.Copy(), new RecoveryProcedure(new()));
+        original.HistoryId = new HistoryId(77);
+        Start(kind == "restored" ? null : original, null, null);
+        Finish(procedure, root => kind == "restored"
+            ? procedure.Found(root, new Epoch(500), original.HistoryId)
+            : procedure.Recover([root], 0));
+        var later = _ensemble[1].Image.Copy();
+        if (kind is "interrupted" or "marked")
+        {
+            later.Truncate(original.Last);
+            later.Loss = later.Loss with { Stage = LossStage.Declared };
+            later.CurrentEpoch = kind == "marked" ? original.CurrentEpoch : later.CurrentEpoch;
+        }
+
+        return (original, later);
+    }
+
+    private void SurveyAll() => _ensemble.Servers.ForEach(server => _ensemble.Servers.FindAll(s => s != server)
+        .ForEach(s => server.Run(new ReplicaInput.Zab(new ZabInput.PeerSurveyed(s.Peer.Self, s.Core.Summary)))));
+
     private Zxid Token()
     {
         Assert.NotEqual(0, new TestClient(_ensemble.Leader).Connect().SessionId);
@@ -247,9 +333,10 @@ public sealed class LossChainTests
         }
     }
 
-    private void Elect(ServerId leader)
+    private void Elect(ServerId leader, params int[] only)
     {
-        _ensemble.Servers.ForEach(s => s.Step(new ReplicaInput.Zab(new ZabInput.Elected(leader))));
+        _ensemble.Servers.FindAll(s => only.Length == 0 || only.Contains(s.Peer.Self.Value))
+            .ForEach(s => s.Step(new ReplicaInput.Zab(new ZabInput.Elected(leader))));
         _ensemble.Run();
     }
 

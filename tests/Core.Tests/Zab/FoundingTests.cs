@@ -24,6 +24,17 @@ public sealed class FoundingTests
     }
 
     [Fact]
+    public void Waiting_leader_steps_down_for_the_ordered_one()
+    {
+        var net = Start(3, isExplicit: true);
+        AssertWaits(net, 2, "run 'gk init'");
+
+        Order(net, 3, 2);
+
+        Assert.Equal(ReplicaRole.Looking, net[2].Peer.Role);
+    }
+
+    [Fact]
     public void Ordered_leader_waits_for_a_connected_voter()
     {
         var net = Start(3, isExplicit: true);

@@ -9,7 +9,8 @@ public sealed class RecoveryPlanTests
     /// <summary>
     /// Each word is a server. C: complete; S: serves; F: serves another history; D: damaged; V: diverged; E: empty;
     /// L: has set its files aside; U: not loaded; -: down; W: a witness; B: behind it. A digit is the last transaction.
-    /// P: has parts of later transactions.
+    /// P: has parts of later transactions. O: an observer. X: has stopped for another history. After a recovery, T is
+    /// complete, and R serves.
     /// </summary>
     [Theory]
     [InlineData("C5 C4 -", 0, "from 1:")]
@@ -32,6 +33,13 @@ public sealed class RecoveryPlanTests
     [InlineData("C5 - W9", 0, "from 1:")]
     [InlineData("B5 - W9", 0, "from 1, loss: SetAside 3")]
     [InlineData("E - W9", 3, "from 3, loss, obstacle:")]
+    [InlineData("C5 E O6", 0, "from 1: SetAside 3")]
+    [InlineData("S5 S5 T1", 0, "from 2, choice: SetAside 3")]
+    [InlineData("X5 R1 R1", 0, "from 3, choice: SetAside 1")]
+    [InlineData("X5 R1 R1", 1, "from 1, loss, choice: SetAside 2, SetAside 3")]
+    [InlineData("X5 S5 S5", 1, "from 2: SetAside 1")]
+    [InlineData("X5 X5 L", 0, "from 2, choice: Elect 1, Elect 2, Elect 3")]
+    [InlineData("D5 D5 T1", 0, "from 3, loss, choice: SetAside 1, SetAside 2")]
     public void Plan_keeps_the_best_copy_and_states_a_possible_loss(string servers, int from, string expected)
     {
         var plan = Plan(servers, from);
@@ -85,18 +93,85 @@ public sealed class RecoveryPlanTests
         Assert.Equal((isNeeded, loses, isBlocked), (plan.IsNeeded, plan.MayLoseWrites, plan.Obstacle is not null));
     }
 
-    private static RecoveryPlan Plan(string servers, int from, bool grows = false)
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Plans_of_all_combinations_of_three_replicas_are_safe_and_end(bool hasWitness)
+    {
+        string[] kinds = ["-", "U", "E", "L", "C4", "C5", "S5", "P5", "D3", "D6", "V6", "X5", "F1", "T1", "R1"];
+        var plans =
+            from first in hasWitness ? [.. kinds, "B4"] : kinds
+            from second in kinds
+            from third in kinds.Where(k => !hasWitness || k[0] is not ('E' or 'P' or 'V'))
+            from named in Enumerable.Range(0, 4)
+            let servers = $"{first} {second} {third}"
+            select (servers, named, plan: Plan(servers, named, hasWitness: hasWitness));
+        HashSet<TreeSituation> seen = [];
+
+        foreach (var (servers, named, plan) in plans.Where(p => p.plan is not null))
+        {
+            seen.Add(plan.Situation);
+            var broken = FindBrokenRule(plan, isNamed: named != 0);
+            Assert.True(broken is null, $"{servers}, from {named}: {broken}");
+        }
+
+        Assert.Equal(Enum.GetValues<TreeSituation>(), seen.Order());
+    }
+
+    private static string? FindBrokenRule(RecoveryPlan plan, bool isNamed)
+    {
+        var (source, list) = (plan.Source, plan.Source.Configuration!);
+        var intact = plan.Replicas.Where(r => !r.Condition.NeedsCopy() && r.IsLoaded).ToList();
+        var own = intact.FindAll(r => (r.History, r.Loss) == (source.History, source.Loss));
+        var (rivals, hasData) = (intact.Except(own).ToList(), source.LastZxid != Zxid.Zero);
+        var kept = own.Except(plan.SetAside).ToList();
+        (string Rule, bool IsBroken)[] rules =
+        [
+            ("the source stays", plan.SetAside.Contains(source)),
+            ("histories never mix", hasData && rivals.Except(plan.SetAside).Any()),
+            ("the operator chooses a history", rivals.Count > 0 && plan.NextOrders.Count > 0 && !plan.NeedsChoice),
+            ("a serving quorum stays", plan.NextOrders.Any(o => o.Replica.Serves) && !plan.NeedsChoice),
+            ("a loss is stated", plan.MayLoseWrites != (!plan.IsServed && kept.Count < 2)),
+            ("the best copy continues",
+                !isNamed && own.Exists(r => r.LastZxid > source.LastZxid && list.CanLead(r.Server))),
+            ("no order precedes a report", plan.AwaitsReports && plan.NextOrders.Count > 0),
+            ("a witness never leads", plan.NextOrders.Count > 0 && !plan.IsServed && !list.CanLead(plan.Leader)),
+            ("the orders end", plan is { Obstacle: null, AwaitsReports: false } && !Ends(plan, steps: 2)),
+        ];
+        return Array.Find(rules, r => r.IsBroken).Rule;
+    }
+
+    /// <summary>Carries out the changes of files, until at most an election remains.</summary>
+    private static bool Ends(RecoveryPlan plan, int steps)
+    {
+        var changes = plan.NextOrders.Where(o => o.Step != RecoveryStep.Elect).ToDictionary();
+        var after = plan.Replicas.Select(r => !changes.TryGetValue(r, out var step) ? r
+            : step == RecoveryStep.Salvage ? r with { Condition = ReplicaCondition.Complete, IsLoaded = true }
+            : new(r.Server, ReplicaCondition.HistoryLost) { IsLoaded = true, Configuration = r.Configuration });
+        return changes.Count == 0
+            ? plan.IsNeeded == plan.NextOrders.Count > 0
+            : steps > 0 && Ends(RecoveryPlan.For([.. after], plan.Source.Server)!, steps - 1);
+    }
+
+    private static RecoveryPlan Plan(string servers, int from, bool grows = false, bool hasWitness = false)
     {
         var words = servers.Split(' ');
         var list = new QuorumConfiguration(Zxid.Zero, ZabNetwork.Majority(words.Length).Members
-            .Select(m => words[m.Id.Value - 1][0] == 'W' ? m with { Role = MemberRole.Witness } : m));
+            .Select(m => words[m.Id.Value - 1][0] switch
+            {
+                'O' => new Member(m.Id, MemberRole.Observer),
+                var kind when kind == 'W' || (hasWitness && m.Id.Value == 3) => m with { Role = MemberRole.Witness },
+                _ => m,
+            }));
         var replicas = words.Select((word, i) => new ReplicaSummary(new ServerId(i + 1), ConditionOf(word[0]))
         {
             History = new HistoryId(word.Length == 1 ? 0 : word[0] == 'F' ? 2 : 1),
-            CurrentEpoch = new Epoch(word.Length - 1),
-            LastZxid = word.Length == 1 ? Zxid.Zero : Zxid.Of(new Epoch(1), (uint)(word[1] - '0')),
+            CurrentEpoch = EpochOf(word),
+            Loss = word[0] is 'T' or 'R' ? new(new(1), EpochOf(word), LossStage.Recorded) : default,
+            Clock = 1,
+            LastZxid = word.Length == 1 ? Zxid.Zero : Zxid.Of(EpochOf(word), (uint)(word[1] - '0')),
             IsLoaded = word[0] is not ('D' or 'V' or 'U'),
-            Serves = word[0] is 'S' or 'F',
+            Serves = word[0] is 'S' or 'F' or 'R',
             IsBehindWitness = word[0] == 'B',
             IsFuzzy = word[0] == 'P',
             Configuration = list,
@@ -107,12 +182,15 @@ public sealed class RecoveryPlanTests
             grows)!;
     }
 
+    private static Epoch EpochOf(string word) => new(word[0] is 'T' or 'R' ? 9 : word.Length - 1);
+
     private static ReplicaCondition ConditionOf(char letter) => letter switch
     {
         'D' => ReplicaCondition.Damaged,
         'V' => ReplicaCondition.Diverged,
         'E' => ReplicaCondition.Empty,
         'L' => ReplicaCondition.HistoryLost,
+        'X' => ReplicaCondition.Foreign,
         'U' => ReplicaCondition.Unknown,
         _ => ReplicaCondition.Complete,
     };

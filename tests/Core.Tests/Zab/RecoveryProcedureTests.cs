@@ -64,9 +64,9 @@ public sealed class RecoveryProcedureTests
         var (restored, old) = (Copy(1, 9) with { History = new(7) }, Copy(2, 4) with { History = new(6) });
         TreeReports[] trees = [new("root", [Copy(1, 9), abandoned]), new("a", [restored, old with { Serves = true }])];
 
-        var question = Assert.IsType<RecoveryAction.Ask>(new RecoveryProcedure(new()).Recover(trees, 0));
+        var refusal = Assert.IsType<RecoveryAction.Refuse>(new RecoveryProcedure(new()).Recover(trees, 0));
 
-        Assert.Equal(restored, question.Trees[1].Plan.Source);
+        Assert.Equal(restored, refusal.Trees[1].Plan.Source);
     }
 
     [Theory]
@@ -74,8 +74,8 @@ public sealed class RecoveryProcedureTests
     [InlineData(6)]
     public void Only_the_operator_chooses_between_the_copies_from_before_and_after_a_loss(int history)
     {
-        var (later, procedure) = (Copy(3, 9) with { History = new(history) }, new RecoveryProcedure(new()));
-        TreeReports[] met = [new("root", [Abandoned(1, 4), Abandoned(2, 3), later])];
+        var (later, procedure) = (Recovered(3, 9) with { History = new(history) }, new RecoveryProcedure(new()));
+        TreeReports[] met = [new("root", [Stopped(1, 4), Stopped(2, 3), later])];
         TreeReports[] before = [new("root", [Copy(1, 0), later])];
         procedure.Confirm(Assert.IsType<RecoveryAction.Ask>(procedure.Recover(before, 0)));
 
@@ -83,122 +83,42 @@ public sealed class RecoveryProcedureTests
             "only a trial, add --tree root --from 1. If it was real, add --tree root --from 3",
             Assert.IsType<RecoveryAction.Refuse>(procedure.Recover(met, 0)).Reason,
             StringComparison.Ordinal);
-        Assert.Equal([(1, RecoveryStep.Elect), (2, RecoveryStep.Elect), (3, RecoveryStep.Elect)], Steps(3, later));
-        Assert.Equal([(3, RecoveryStep.SetAside)], Steps(1, later));
-        Assert.Equal([(1, RecoveryStep.Salvage)], Steps(1, Copy(3, 0)));
-
-        static IEnumerable<(int, RecoveryStep)> Steps(int source, ReplicaSummary third) =>
-            RecoveryPlan.For([Abandoned(1, 4), Abandoned(2, 3), third], new ServerId(source))!.NextOrders
-                .Select(o => (o.Replica.Server.Value, o.Step));
-    }
-
-    [Fact]
-    public void Abandoned_copy_is_preferred_to_an_empty_tree_but_not_to_one_that_serves()
-    {
-        TreeReports[] alone = [new("root", [Abandoned(1, 4), Abandoned(2, 3), Copy(3, 0)])];
-        var serving = Healthy("root", 9, r => r with { History = new(5) }).Replicas;
-
-        var refusal = Assert.IsType<RecoveryAction.Refuse>(new RecoveryProcedure(new()).Recover(alone, 0));
-
-        Assert.Equal(new RecoveryRequest("root", new ServerId(1)), refusal.Advice);
-        Assert.Equal(Copy(1, 4).LastZxid, refusal.Trees[0].Plan.Source.LastZxid);
-        Assert.False(RecoveryPlan.For([.. serving, Abandoned(3, 12)])!.IsNeeded);
-    }
-
-    [Theory]
-    [InlineData(0)]
-    [InlineData(3)]
-    public void Choice_of_an_abandoned_copy_does_not_cover_less_than_it_has_announced(int epoch)
-    {
-        var procedure = new RecoveryProcedure(new("root", new ServerId(1)));
-        TreeReports[] before = [new("root", [Abandoned(1, 4), Abandoned(2, 4), Copy(3, 0)])];
-        TreeReports[] after = [new("root", [Copy(1, epoch), Abandoned(2, 4), Copy(3, 0)])];
-        procedure.Confirm(Assert.IsType<RecoveryAction.Ask>(procedure.Recover(before, 0)));
-
-        Assert.Equal(
-            "the chosen copy of tree root is incomplete: run 'gk recover' again without --from",
-            Assert.IsType<RecoveryAction.Refuse>(procedure.Recover(after, 0)).Reason);
-    }
-
-    [Theory]
-    [InlineData(0)]
-    [InlineData(3)]
-    public void Repeated_command_does_not_continue_with_a_part_of_an_abandoned_copy(int epoch)
-    {
-        var part = Copy(1, epoch) with { Condition = ReplicaCondition.Damaged, History = new(5), IsLoaded = false };
-        TreeReports[] trees = [new("root", [part, Abandoned(2, 4), Copy(3, 0)])];
-
-        var refusal = Assert.IsType<RecoveryAction.Refuse>(Recover(from: 1));
-
-        Assert.StartsWith("server 2 has set aside a better copy", refusal.Reason, StringComparison.Ordinal);
-        Assert.IsType<RecoveryAction.Ask>(Recover(from: 2));
-
-        RecoveryAction Recover(int from) => new RecoveryProcedure(new("root", new ServerId(from))).Recover(trees, 0);
-    }
-
-    [Fact]
-    public void Part_of_an_abandoned_copy_is_kept_until_another_copy_proves_to_be_longer()
-    {
-        var (displacing, whole) = (Part(3, 9), Copy(1, 4) with { History = new(5) });
-
-        Assert.Equal([(3, RecoveryStep.SetAside)], Orders(from: 1, Abandoned(1, 4), Part(2, 3), displacing));
-        Assert.Equal([(1, RecoveryStep.Salvage)], Orders(from: 1, Abandoned(1, 4), Part(2, 3), Copy(3, 0)));
-        Assert.Equal([(2, RecoveryStep.Salvage)], Orders(from: null, Part(1, 2), Part(2, 3), Copy(3, 0)));
-        Assert.Equal([(2, RecoveryStep.SetAside)], Orders(from: 1, whole, Part(2, 3), Copy(3, 0)));
-
-        static ReplicaSummary Part(int server, int epoch) =>
-            Copy(server, epoch) with { Condition = ReplicaCondition.Damaged, History = new(5), IsLoaded = false };
-
-        static IEnumerable<(int, RecoveryStep)> Orders(int? from, params ReplicaSummary[] replicas) =>
-            RecoveryPlan.For(replicas, from is { } id ? new ServerId(id) : null)!.NextOrders
-                .Select(order => (order.Replica.Server.Value, order.Step));
-    }
-
-    [Theory]
-    [InlineData(ReplicaCondition.Complete)]
-    [InlineData(ReplicaCondition.Damaged)]
-    public void Repeated_command_continues_with_a_returned_copy_that_is_longer_than_an_abandoned_one(
-        ReplicaCondition condition)
-    {
-        var isLoaded = condition == ReplicaCondition.Complete;
-        var returned = Copy(2, 4) with { Condition = condition, History = new(5), IsLoaded = isLoaded };
-        TreeReports[] trees = [new("root", [Abandoned(1, 3), returned, Copy(3, 0)])];
-
-        var question = Assert.IsType<RecoveryAction.Ask>(new RecoveryProcedure(new()).Recover(trees, 0));
-
-        var plan = Assert.Single(question.Trees).Plan;
-        Assert.Equal((returned, null), (plan.Source, plan.BestAbandoned));
-    }
-
-    [Fact]
-    public void Naming_an_unreadable_copy_is_not_answered_by_advice_to_remove_the_readable_one()
-    {
-        var unreadable = Abandoned(2, 0) with { IsAbandonedUnreadable = true };
-        TreeReports[] trees = [new("root", [Abandoned(1, 4), unreadable, Copy(3, 9)])];
-        var procedure = new RecoveryProcedure(new("root", new(2)));
-
-        var refusal = Assert.IsType<RecoveryAction.Refuse>(procedure.Recover(trees, 0));
-
-        Assert.StartsWith("server 2 cannot read the copy", refusal.Reason, StringComparison.Ordinal);
     }
 
     [Fact]
     public void Only_the_operator_gives_up_an_unreadable_abandoned_copy()
     {
-        var unreadable = ReplicaSummary.Decode((Abandoned(1, 0) with { IsAbandonedUnreadable = true }).Encode());
-        TreeReports[] before = [new("root", [Abandoned(1, 0), Copy(3, 9)])];
-        TreeReports[] after = [new("root", [unreadable, Copy(3, 9)])];
+        var unreadable = Copy(1, 0) with { Loss = new(new(5), new(9), LossStage.Abandoned) };
+        TreeReports[] trees = [new("root", [unreadable, Recovered(3, 9)])];
+
+        var refusal = Assert.IsType<RecoveryAction.Refuse>(new RecoveryProcedure(new()).Recover(trees, 0));
+
+        Assert.IsType<RecoveryAction.Ask>(new RecoveryProcedure(refusal.Advice!).Recover(trees, 0));
+        Assert.IsType<RecoveryAction.Refuse>(new RecoveryProcedure(new("root", new(1))).Recover(trees, 0));
+    }
+
+    [Fact]
+    public void Command_needs_no_choice_for_a_server_that_has_missed_its_own_recovery()
+    {
         var procedure = new RecoveryProcedure(new());
-        procedure.Confirm(Assert.IsType<RecoveryAction.Ask>(procedure.Recover(before, 0)));
+        procedure.Confirm(Assert.IsType<RecoveryAction.Ask>(procedure.Recover([Lost("root", 4)], 0)));
+        var serving = Recovered(1, Ordered(procedure, Lost("root", 4)).Epoch) with { Serves = true };
+        TreeReports[] trees = [new("root", [serving, Stopped(3, 4)])];
 
-        var refusal = Assert.IsType<RecoveryAction.Refuse>(procedure.Recover(after, 0));
+        Assert.Empty(Assert.IsType<RecoveryAction.Wait>(procedure.Recover(trees, 0)).Orders);
+        Assert.IsType<RecoveryAction.Ask>(procedure.Recover(trees, 3_000));
+        Assert.IsType<RecoveryAction.Refuse>(new RecoveryProcedure(new()).Recover(trees, 0));
+    }
 
-        Assert.StartsWith("tree root has an unreadable copy", refusal.Reason, StringComparison.Ordinal);
-        Assert.IsType<RecoveryAction.Ask>(new RecoveryProcedure(refusal.Advice!).Recover(after, 0));
-        Assert.StartsWith(
-            "server 1 cannot read the copy",
-            Assert.IsType<RecoveryAction.Refuse>(new RecoveryProcedure(new("root", new(1))).Recover(after, 0)).Reason,
-            StringComparison.Ordinal);
+    [Fact]
+    public void Failed_election_of_a_recovery_does_not_raise_its_epoch()
+    {
+        var procedure = new RecoveryProcedure(new());
+        procedure.Confirm(Assert.IsType<RecoveryAction.Ask>(procedure.Recover([Lost("root", 4)], 0)));
+        var first = Ordered(procedure, Lost("root", 4));
+        var failed = Copy(1, 4) with { AcceptedEpoch = new(first.Epoch), CurrentEpoch = new(first.Epoch) };
+
+        Assert.Equal(first, Ordered(procedure, new TreeReports("root", [failed, Copy(2, 0)])));
     }
 
     [Fact]
@@ -226,12 +146,11 @@ public sealed class RecoveryProcedureTests
         Assert.IsType<RecoveryAction.Wait>(procedure.Recover(trees, 0)).Orders
             .Select(o => (o.Tree, o.Details.Lost.Value + 1)).Distinct().Single();
 
-    private static ReplicaSummary Abandoned(int server, int epoch) => ReplicaSummary.Decode((Copy(server, 0) with
-    {
-        Condition = ReplicaCondition.HistoryLost,
-        Loss = new(new HistoryId(5), new Epoch(9), LossStage.Abandoned),
-        Abandoned = (new Epoch(epoch), Copy(server, epoch).LastZxid),
-    }).Encode());
+    private static ReplicaSummary Stopped(int server, int epoch) =>
+        Copy(server, epoch) with { Condition = ReplicaCondition.Foreign, History = new(5) };
+
+    private static ReplicaSummary Recovered(int server, int epoch) =>
+        Copy(server, epoch) with { History = new(5), Loss = new(new(5), new(epoch), LossStage.Recorded) };
 
     private static TreeReports Lost(string tree, int epoch) => new(tree, [Copy(1, epoch), Copy(2, 0)]);
 

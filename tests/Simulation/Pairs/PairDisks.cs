@@ -215,6 +215,8 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
         server.Hold();
         server.Return(lost);
         server.Release();
+        world.Await("a lost server stops", () => server.Summary.Condition == ReplicaCondition.Foreign);
+        world.Recovery.Recover(server.Home);
         world.Await("a lost server joins", () => world.KnownTrees.All(t => t[0].IsHealthy));
         if (server.Replicas.FirstOrDefault(r => r.HasOtherDisk) is { } kept)
         {

@@ -310,7 +310,7 @@ public sealed class PairServer : SimServer
     /// <summary>What it has of its tree.</summary>
     public ReplicaSummary Summary => Replica is not Adapter { Peer: var peer } replica
         ? new(Id, ReplicaCondition.Unknown) { Configuration = Process.Quorum, Clock = Clock.Now.Wall }
-        : (_readable is null ? replica.Summary : FileFaults.Summarize(Id, _readable)) with
+        : (_readable is null ? replica.Summary : FileFaults.Summarize(Id, _readable) with { Loss = Image.Loss }) with
         {
             Configuration = peer.Configuration,
             Clock = Clock.Now.Wall,
@@ -459,13 +459,21 @@ public sealed class PairServer : SimServer
             var state = new ReplicaState();
             DiskImageRecovery.Load(kept, state.BeginRestore, state.Replay);
             var later = RestoreEpoch.Find(state, kept.Last.Epoch, Epoch.Max(order.Lost, kept.AcceptedEpoch).Next());
-            kept.Loss = later == Epoch.None ? default : new LossRecord(kept.HistoryId, later, LossStage.Declared);
+            kept.Loss = later == Epoch.None ? kept.Loss : new LossRecord(kept.HistoryId, later, LossStage.Declared);
             kept.AcceptedEpoch = Epoch.Max(kept.AcceptedEpoch, later);
             Image.Restore(kept);
         }
         else if (Summary.Condition is not (ReplicaCondition.Damaged or ReplicaCondition.HistoryLost))
         {
             _world.Restart(Process, 0);
+            if (_removed is not null)
+            {
+                // For the checks, this server has lost what its replacement has acknowledged.
+                _removed.AcceptedEpoch = Disk.Image.AcceptedEpoch;
+                Unmount();
+                Home.Checks.Broadcast.DiskReplaced(Id);
+            }
+
             Lose();
             Image.Loss = default;
         }
@@ -625,14 +633,6 @@ public sealed class PairServer : SimServer
     protected override IReplica MakeReplica()
     {
         _keptLog = null;
-        if (Disk.Image is { Loss: { Stage: LossStage.Abandoned } loss, AcceptedEpoch: var accepted, Lost: null })
-        {
-            // For the checks, this server has lost what its replacement has acknowledged.
-            Disk.Image.Restore(_removed ?? Disk.Image.Copy());
-            (Disk.Image.Loss, Disk.Image.AcceptedEpoch, _removed) = (loss, accepted, null);
-            Home.Checks.Broadcast.DiskReplaced(Id);
-        }
-
         var history = _recovered = DiskImageRecovery.Begin(Disk.Image, recent: 10);
         var state = LoadState();
         var zab = _ensemble.Options.Zab with { IsWitness = IsWitness };

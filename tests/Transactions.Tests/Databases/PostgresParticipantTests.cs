@@ -271,6 +271,24 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
     }
 
     [Fact]
+    public async Task Restored_ensemble_leaves_the_fence_to_its_original_until_its_first_transaction()
+    {
+        await using var rig = await ReadyAsync();
+        var (original, fence) = (rig.Database.Leadership!.Epoch, new PostgresFence(rig.Identity));
+        rig.Rig.LogOf("db").Lineage = default(Lineage).WithLossBefore(new((int)original + 1));
+        rig.Rig.Replace("db");
+        await Eventually.Is(() => rig.Database.Leadership?.LastCheckedAt is not null, "the first check");
+        await using var connection = await rig.Database.OpenAsync(default);
+        Assert.Equal(original, await fence.EpochAsync(connection, default));
+
+        var answer = await rig.Rig.RunAsync(await rig.Rig.AllotAsync(), rig.Transfer(CommitProtocol.TwoPhase, 30));
+
+        await rig.WaitUntilClaimedAsync();
+        await rig.AssertOutcomeAsync(answer, 30, "the first transaction");
+        Assert.Equal(rig.Database.Leadership!.Epoch, await fence.EpochAsync(connection, default));
+    }
+
+    [Fact]
     public async Task Detached_standby_does_not_take_the_fence_of_its_original()
     {
         await using var rig = await ReadyAsync();

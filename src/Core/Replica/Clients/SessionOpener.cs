@@ -228,10 +228,13 @@ internal sealed class SessionOpener(
         Respond(client, client.Timeout, client.SessionId, password);
     }
 
-    /// <summary>A read-only client may have seen proposals that were never committed, so it proves nothing.</summary>
+    /// <summary>
+    /// A read-only client may have seen proposals that were never committed, so it proves nothing. Nor does an unknown
+    /// session: its password is also valid if a trial or a deleted tree has opened it.
+    /// </summary>
     private void NoteLoss(ConnectedClient client, long session, Zxid seen)
     {
-        if (client.RequestedReadOnly != true)
+        if (client.RequestedReadOnly != true && state.Sessions.Contains(session))
         {
             evidence.NoteClient(session, seen);
         }

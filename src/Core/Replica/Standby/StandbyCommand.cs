@@ -107,11 +107,8 @@ public sealed record RootStandbyState(StandbyRecord? Record, int Generation, lon
     /// <inheritdoc cref="TreeLineage.IsRestoring"/>
     internal bool IsRestoring { get; init; }
 
-    /// <inheritdoc cref="TreeLineage.IsAbandoned"/>
-    internal bool IsAbandoned { get; init; }
-
     /// <summary>Whether another tree must know this state before its first step.</summary>
-    internal bool ConcernsTrees => Record is not null || Lineage != default || Floor != default || IsAbandoned;
+    internal bool ConcernsTrees => Record is not null || Lineage != default || Floor != default;
 
     /// <summary>Whether the record was loaded from a log that no leader has confirmed since.</summary>
     internal bool MayBeUncommitted { get; init; }

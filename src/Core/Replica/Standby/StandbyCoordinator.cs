@@ -250,7 +250,7 @@ internal sealed class StandbyCoordinator
         }
 
         _wasPaired |= _pair.IsPaired || _lineage.Lineage != default
-            || (_pair.IsRoot && (_lineage.Floor != default || _lineage.IsAbandoned));
+            || (_pair.IsRoot && _lineage.Floor != default);
         _wasPaired |= DeletedTrees.Value != default;
         if (!_wasPaired && _reported is null && _commands.IsIdle && (_pair.IsRoot || _state.Standby is null))
         {
@@ -274,7 +274,6 @@ internal sealed class StandbyCoordinator
             Lineage = _lineage.Lineage,
             Floor = Epoch.Max(_lineage.Floor, DeletedTrees.Value),
             IsRestoring = _lineage.IsRestoring,
-            IsAbandoned = _lineage.IsAbandoned,
             Epoch = _pair.IsPaired ? _state.LastApplied.Epoch : default,
             MayBeUncommitted = _pair.MayBeUncommitted,
         };

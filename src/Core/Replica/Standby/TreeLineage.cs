@@ -43,9 +43,6 @@ internal sealed class TreeLineage(
     /// <inheritdoc cref="ReplicaSummary.IsRestoring"/>
     public bool IsRestoring => _isRestoring || _root.IsRestoring || DueLoss.Stage == LossStage.Restoring;
 
-    /// <summary>Whether this replica, or this server's root tree, has missed a recovery and has no copy yet.</summary>
-    public bool IsAbandoned => _root.IsAbandoned || peer.History.Loss.Stage == LossStage.Abandoned;
-
     /// <summary>The <see cref="EpochFloor"/>. A learner reads it once in each epoch.</summary>
     public Epoch Floor => _floor;
 

@@ -1,0 +1,39 @@
+using GrainKeeper.Core.Quorum;
+
+namespace GrainKeeper.Core.Zab;
+
+/// <summary>
+/// Each loss begins a new branch of a history, and branches never mix. A disk cannot show whether its recovery was real
+/// or a trial, so a later branch is not a better one.
+/// </summary>
+/// <param name="Loss">The epoch of the replica's <see cref="LossRecord"/>, which identifies the branch.</param>
+/// <param name="Current">Its current epoch. Without one it may join any branch.</param>
+/// <param name="Accepted">Its accepted epoch.</param>
+/// <param name="Serves">Whether it belongs to a quorum.</param>
+/// <param name="Tag">The <see cref="LossRecord.Tag"/>, if it is known.</param>
+/// <param name="IsStopped">Whether it is <see cref="ReplicaCondition.Foreign"/>.</param>
+internal readonly record struct Branch(
+    Epoch Loss, Epoch Current, Epoch Accepted, bool Serves, HistoryId Tag = default, bool IsStopped = false)
+{
+    /// <summary>Whether the replica has entered the branch. Otherwise its loss is only declared.</summary>
+    public bool HasBegun => Current >= Loss;
+
+    public static Branch Of(ReplicaSummary r) => new(
+        r.Loss.Epoch, r.CurrentEpoch, r.AcceptedEpoch, r.Serves, r.Loss.Tag, r.Condition == ReplicaCondition.Foreign);
+
+    /// <summary>Whether two replicas with one <see cref="HistoryId"/> must not follow each other.</summary>
+    public bool Excludes(Branch other) => Current != Epoch.None && other.Current != Epoch.None
+        && (HasBegun, other.HasBegun) switch
+        {
+            (true, true) => Loss != other.Loss || (Tag != other.Tag && Tag != default && other.Tag != default),
+            (false, false) => false,
+            _ when Loss == other.Loss => false,
+            (true, false) => other.Excludes(this),
+
+            // A copy that is declared as old may join a later branch, but must not give it a quorum.
+            _ when other.Loss > Current => !other.Serves,
+
+            // Its declaration must not end the epoch of a quorum.
+            _ => IsStopped || (other.Serves && Accepted >= Loss && Accepted > other.Current),
+        };
+}
