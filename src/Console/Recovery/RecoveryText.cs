@@ -39,7 +39,7 @@ internal static class RecoveryText
         {
             terminal.Line(request.IsRolledBack
                 ? "All sessions end, and undecided transactions can stay in doubt."
-                : "Keep the lost machines OFF: if they reach only each other, they serve their old data.");
+                : "Keep the lost machines OFF: a majority of them can serve its old data.");
         }
         else if (trees.Count > 0 && !trees.Exists(t => t.Plan.IsNeeded))
         {
@@ -112,9 +112,10 @@ internal static class RecoveryText
             yield return "Lost: all writes of the history for which a server has stopped. Keep its machines OFF.";
         }
 
-        if (plan.Predecessor is { Server: var earlier })
+        if (plan.Fork is var (before, after))
         {
-            yield return $"If the recovery or restore was only a trial, do NOT continue: use --from {earlier}.";
+            var (kind, right) = source.Server == after ? ("only a trial", before) : ("real", after);
+            yield return $"If the recovery or restore was {kind}, do NOT continue: use --from {right}.";
         }
 
         if (plan.IsServed && plan.SetAside.FirstOrDefault(r => r.Loss.Epoch > source.AcceptedEpoch) is { } later)
@@ -131,7 +132,7 @@ internal static class RecoveryText
                 + (end > source.LastZxid ? $" (known to reach {end})" : string.Empty)
                 + $" that only server {string.Join(", ", plan.Lacking)} had.";
         }
-        else if (others.Count == 0 && plan.Situation != TreeSituation.GoesBack)
+        else if (others.Count == 0 && !plan.NeedsChoice)
         {
             yield return "No acknowledged write is lost.";
         }

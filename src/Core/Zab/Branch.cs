@@ -11,20 +11,32 @@ namespace GrainKeeper.Core.Zab;
 /// <param name="Accepted">Its accepted epoch.</param>
 /// <param name="Serves">Whether it belongs to a quorum.</param>
 /// <param name="Tag">The <see cref="LossRecord.Tag"/>, if it is known.</param>
-/// <param name="IsStopped">Whether it is <see cref="ReplicaCondition.Foreign"/>.</param>
-internal readonly record struct Branch(
-    Epoch Loss, Epoch Current, Epoch Accepted, bool Serves, HistoryId Tag = default, bool IsStopped = false)
+internal readonly record struct Branch(Epoch Loss, Epoch Current, Epoch Accepted, bool Serves, HistoryId Tag = default)
 {
+    /// <summary>Whether the replica is <see cref="ReplicaCondition.Foreign"/>.</summary>
+    public bool IsStopped { get; init; }
+
+    /// <inheritdoc cref="LossRecord.MayBeVoidIn"/>
+    public bool MayBeVoid { get; init; }
+
     /// <summary>Whether the replica has entered the branch. Otherwise its loss is only declared.</summary>
     public bool HasBegun => Current >= Loss;
 
-    public static Branch Of(ReplicaSummary r) => new(
-        r.Loss.Epoch, r.CurrentEpoch, r.AcceptedEpoch, r.Serves, r.Loss.Tag, r.Condition == ReplicaCondition.Foreign);
+    public static Branch Of(ReplicaSummary r) => new(r.Loss.Epoch, r.CurrentEpoch, r.AcceptedEpoch, r.Serves, r.Loss.Tag)
+    {
+        IsStopped = r.Condition == ReplicaCondition.Foreign,
+        MayBeVoid = r.Loss.MayBeVoidIn(r.CurrentEpoch),
+    };
+
+    /// <summary>Whether it is in a later epoch than a quorum. If that still exists, it has run elsewhere.</summary>
+    public bool IsAheadOf(Branch other) => other.Serves && Current > other.Current;
 
     /// <summary>Whether two replicas with one <see cref="HistoryId"/> must not follow each other.</summary>
     public bool Excludes(Branch other) => Current != Epoch.None && other.Current != Epoch.None
         && (HasBegun, other.HasBegun) switch
         {
+            _ when (IsStopped && IsAheadOf(other)) || (other.IsStopped && other.IsAheadOf(this)) => true,
+            _ when (MayBeVoid || other.MayBeVoid) && Tag == other.Tag => false,
             (true, true) => Loss != other.Loss || (Tag != other.Tag && Tag != default && other.Tag != default),
             (false, false) => false,
             _ when Loss == other.Loss => false,

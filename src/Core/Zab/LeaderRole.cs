@@ -24,6 +24,7 @@ internal sealed class LeaderRole : PeerRole
     private readonly IReadOnlyCollection<KeyValuePair<ServerId, ZabEnvelope>> _waiting;
     private readonly WitnessHistory _witness;
     private readonly OriginCheck _origins;
+    private readonly List<(ServerId Learner, long Channel, long Round)> _ahead = [];
     private readonly EmptyVoters _emptyVoters;
     private readonly Discovery _discovery;
     private readonly Synchronizer _synchronizer;
@@ -246,6 +247,7 @@ internal sealed class LeaderRole : PeerRole
                 _emptyVoters.ReportWait(effects);
             }
 
+            RefuseLearnersAhead(effects);
             _origins.Continue(effects);
             _learnerHealth.CheckTimeouts(now, effects);
             Comparison.Tick(now, effects);
@@ -254,9 +256,26 @@ internal sealed class LeaderRole : PeerRole
 
     private void Join(ServerId learner, ZabEnvelope first, Now now, List<Effect> effects)
     {
-        if (_discovery.Join(learner, first, now, effects) is { } link)
+        if (first.Message is ZabMessage.FollowerInfo { Branch: { } branch } info && info.Origin?.Id == History.Id
+            && branch.IsAheadOf(Peer.Branch) && !Peer.Branch.Excludes(branch))
+        {
+            // Either this leader is deposed, or a copy of the volumes has run elsewhere. Only a quorum knows which.
+            _ahead.RemoveAll(earlier => earlier.Learner == learner);
+            _ahead.Add((learner, first.Channel, Confirmation.Request()));
+            Confirmation.Begin(effects);
+        }
+        else if (_discovery.Join(learner, first, now, effects) is { } link)
         {
             _learnerHealth.OnJoined(link, now);
+        }
+    }
+
+    private void RefuseLearnersAhead(List<Effect> effects)
+    {
+        while (_ahead is [var (learner, channel, round), ..] && round <= Confirmation.Confirmed)
+        {
+            _ahead.RemoveAt(0);
+            new ZabChannel(learner, channel).Send(new ZabMessage.OtherBranch(Peer.Branch), effects);
         }
     }
 
@@ -303,6 +322,7 @@ internal sealed class LeaderRole : PeerRole
                 break;
             case ZabMessage.LeadershipConfirmed m when m.Round > link.Confirmation.Answered && m.Round <= link.Confirmation.Asked:
                 Confirmation.OnConfirmed(link, m.Round, effects);
+                RefuseLearnersAhead(effects);
                 break;
             case ZabMessage.Application m when link.State == LearnerProgress.Stage.UpToDate:
                 OnApplication(link, m, now, effects);

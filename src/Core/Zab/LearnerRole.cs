@@ -412,8 +412,8 @@ internal sealed class LearnerRole : PeerRole
 
     private void OnOtherBranch(Branch branch, List<Effect> effects)
     {
-        Peer.Losses.Recognize(branch.Loss, effects);
         Peer.Survey.NoteBranch(_leader, branch);
+        Peer.Losses.Recognize(branch.Loss, effects);
         Peer.CompareHistories();
         Peer.LeadershipObstacle = _refusal =
             $"a recovery separates this server from server {_leader}: start all voting servers, or run 'gk recover'";

@@ -15,6 +15,9 @@ internal readonly record struct LossRecord(HistoryId History, Epoch Epoch, LossS
     /// <summary>Whether a quorum has continued after the loss.</summary>
     public bool IsFinal => Stage is LossStage.Recorded or LossStage.Abandoned;
 
+    /// <summary>Whether no leader may have taken it up. Version 0.6.0 keeps such a declaration for good.</summary>
+    public bool MayBeVoidIn(Epoch current) => Stage != LossStage.None && !IsFinal && Tag == default && Epoch <= current;
+
     /// <summary>Whether a leader whose log ends with a zxid must still record the loss.</summary>
     public bool IsDueAfter(Zxid last) =>
         !IsFinal && last.Epoch < Epoch && (Stage != LossStage.Restoring || last == Zxid.Zero);
@@ -64,6 +67,9 @@ internal enum LossStage
 internal sealed class LossExchange(ZabPeer peer)
 {
     private LossRecord Own => peer.History.Loss;
+
+    private LossRecord Recorded =>
+        Own with { History = Own.History == default ? peer.HistoryId : Own.History, Stage = LossStage.Recorded };
 
     /// <summary>Sends the record, if there is one and the peer can read it.</summary>
     public void Announce(ServerId to, ZabChannel channel, List<Effect> effects, bool canRead = false)
@@ -119,21 +125,25 @@ internal sealed class LossExchange(ZabPeer peer)
         }
     }
 
-    /// <summary>Makes a declared loss final when its transaction is committed.</summary>
+    /// <summary>Makes a declared loss final when its transaction is committed, and drops a void one.</summary>
     public void Continue(List<Effect> effects)
     {
-        if (Own is { Stage: not LossStage.None, IsFinal: false } && peer.Phase == ZabPhase.Broadcast
-            && !peer.IsLeaving && (peer.Application.HasRecordedLoss(Own.Epoch)
-                || (peer.Options.IsWitness && peer.LastCommitted.Epoch >= Own.Epoch)))
+        if (peer is { Role: ReplicaRole.Looking, IsLeaving: false, Options.IsWitness: false }
+            && Own.MayBeVoidIn(peer.History.LastApplied.Epoch))
         {
-            var history = Own.History == HistoryId.None ? peer.HistoryId : Own.History;
-            peer.History.StoreLoss(Own with { History = history, Stage = LossStage.Recorded }, effects);
+            Store(peer.Application.HasRecordedLoss(Own.Epoch) ? Recorded : default, effects);
+        }
+        else if (Own is { Stage: not LossStage.None, IsFinal: false } && peer.Phase == ZabPhase.Broadcast
+            && !peer.IsLeaving && (peer.Application.HasRecordedLoss(Own.Epoch)
+                || (peer.Options.IsWitness && Own.Tag != default && peer.LastCommitted.Epoch >= Own.Epoch)))
+        {
+            Store(Recorded, effects);
         }
     }
 
     private void Store(LossRecord loss, List<Effect> effects)
     {
-        if (loss != Own)
+        if (loss != Own && !loss.MayBeVoidIn(peer.CurrentEpoch))
         {
             peer.History.StoreLoss(loss.IsFinal ? loss with { Stage = LossStage.Recorded } : loss, effects);
         }

@@ -103,7 +103,10 @@ internal sealed class PeerSurvey(ZabPeer peer)
         _rivals[server] = new Rival(server, history, HasServed: true, _rivals.GetValueOrDefault(server)?.Summary);
 
     /// <summary>Records the branch of a leader that has refused this server.</summary>
-    public void NoteBranch(ServerId server, Branch branch) => _rivals[server] = RivalOf(server, branch);
+    public void NoteBranch(ServerId server, Branch branch) => _rivals[server] =
+        peer.Branch.IsAheadOf(branch) && !peer.Branch.Excludes(branch)
+            ? new(server, peer.HistoryId, HasServed: true, Summary: null, Succeeds: true) { IsRecalled = true }
+            : RivalOf(server, branch);
 
     /// <summary>Records a <see cref="ZabInput.LossReported"/>.</summary>
     public void NoteSuccessor(ServerId server, Epoch loss) =>
@@ -199,7 +202,7 @@ internal sealed class PeerSurvey(ZabPeer peer)
         Branch? Branch = null,
         bool Succeeds = false)
     {
-        /// <summary>Whether it is known only from before this server's restart.</summary>
+        /// <summary>Whether it is known only from before this server's restart, or from a leader's proof.</summary>
         public bool IsRecalled { get; init; }
     }
 }

@@ -10,6 +10,8 @@ namespace GrainKeeper.Core.Zab;
 /// </summary>
 public sealed class RecoveryPlan
 {
+    private const string Stopped = "a copy that has stopped for another history";
+
     private readonly QuorumConfiguration _list;
     private readonly QuorumConfiguration _proposed;
     private readonly bool _grows;
@@ -30,9 +32,9 @@ public sealed class RecoveryPlan
         (SetAside, Doubt) = Situation switch
         {
             TreeSituation.Healthy => ([], null),
-            TreeSituation.Obstructed => (Discarded(withDamaged: false), null),
+            TreeSituation.Obstructed => (Discarded(withDamaged: false), Replicas.Any(IsStopped) ? Stopped : null),
             TreeSituation.LacksCopies => (Discarded(withDamaged: true), FindDoubt()),
-            TreeSituation.GoesBack => (Discarded(withDamaged: true), "a copy that has stopped for another history"),
+            TreeSituation.GoesBack => (Discarded(withDamaged: true), Stopped),
             TreeSituation.TwoHistories => (Discarded(withDamaged: NeedsConsent), "two histories"),
             _ => throw new UnreachableException(),
         };
@@ -117,7 +119,7 @@ public sealed class RecoveryPlan
         : SetAside.FirstOrDefault(HasListOfOtherHistory) is { } other
             ? $"server {other.Server} has the server list of its own history: stop it, move its dataDir and "
                 + "dataLogDir away, and start it"
-        : (NeedsConsent ? Replicas : SetAside).FirstOrDefault(r => r.Configuration is null) is { } old
+        : (NeedsConsent ? Replicas : SetAside).FirstOrDefault(r => !r.TakesOrders) is { } old
             ? $"server {old.Server} runs 0.4.0 or earlier: upgrade it"
         : null;
 
@@ -134,10 +136,11 @@ public sealed class RecoveryPlan
     /// <summary>The reason for <see cref="NeedsChoice"/>, or null.</summary>
     internal string? Doubt { get; }
 
-    /// <summary>The best copy from before the source's last loss, which may have been a trial.</summary>
-    internal ReplicaSummary? Predecessor => SetAside
-        .Where(r => IsOfOtherHistory(r) && r.History == Source.Loss.History && r.Loss.Epoch < Source.Loss.Epoch)
-        .MaxBy(r => (_list.CanLead(r.Server), r.LastZxid, r.Server));
+    /// <summary>If a loss separates two histories: the best copy of each. The loss may have been a trial.</summary>
+    internal (ServerId Before, ServerId After)? Fork => SetAside
+        .Where(r => IsOfOtherHistory(r) && (Precedes(r, Source) || Precedes(Source, r)))
+        .MaxBy(r => (_list.CanLead(r.Server), r.LastZxid, r.Server)) is not { } other ? null
+        : Precedes(other, Source) ? (other.Server, Source.Server) : (Source.Server, other.Server);
 
     private IEnumerable<ServerId> Voters => _list.Participants.Union(_proposed.Participants);
 
@@ -165,7 +168,7 @@ public sealed class RecoveryPlan
     /// <summary>Whether a replica has data of another history or branch than <see cref="Source"/>.</summary>
     public bool IsOfOtherHistory(ReplicaSummary replica) =>
         replica.History == Source.History && replica.History != HistoryId.None
-            ? replica.Clock != 0 && Source.Clock != 0 && Branch.Of(Source).Excludes(Branch.Of(replica))
+            ? replica.KnowsLosses && Source.KnowsLosses && Branch.Of(Source).Excludes(Branch.Of(replica))
             : (replica.LastZxid != Zxid.Zero || replica.Serves || IsStopped(replica))
                 && ((replica.History != HistoryId.None && Source.History != HistoryId.None)
                     || IsStopped(replica) != IsStopped(Source));
@@ -184,6 +187,9 @@ public sealed class RecoveryPlan
         replica.Condition is ReplicaCondition.Complete or ReplicaCondition.Foreign;
 
     private static (Epoch, Zxid) Position(ReplicaSummary replica) => (replica.CurrentEpoch, replica.LastZxid);
+
+    private static bool Precedes(ReplicaSummary first, ReplicaSummary second) =>
+        first.History == second.Loss.History && first.Loss.Epoch < second.Loss.Epoch;
 
     private static bool IsStopped(ReplicaSummary replica) => replica.Condition == ReplicaCondition.Foreign;
 

@@ -192,9 +192,9 @@ internal sealed class RecoveryProcedure(RecoveryRequest request, Func<long>? rea
             return new RecoveryAction.Ask(trees);
         }
 
-        var reason = plan.Predecessor is { Server: var earlier }
+        var reason = plan.Fork is var (earlier, later)
             ? $"tree {tree} has two histories, from before and after a recovery or restore. If that was only a trial, "
-                + $"add {Options(earlier)}. If it was real, add {Options(plan.Source.Server)}"
+                + $"add {Options(earlier)}. If it was real, add {Options(later)}"
             : $"tree {tree} has {plan.Doubt}: to continue as shown, add {Options(plan.Source.Server)}; or name another "
                 + "server";
         return new RecoveryAction.Refuse(trees, reason, request with { Tree = tree, From = plan.Source.Server });
@@ -268,7 +268,7 @@ internal sealed class RecoveryProcedure(RecoveryRequest request, Func<long>? rea
         // The servers move the healthy trees to the epoch of a recovered one.
         var common = trees.SelectMany(t => t.Plan.Replicas).Max(r => r.Loss.IsFinal ? r.Loss.Epoch : default);
         if (acts && trees.Find(t => !IsFinished(t.Plan)
-            || t.Plan.Replicas.All(r => r is { Clock: not 0, IsPaired: false } && r.CurrentEpoch < common)) is { } late)
+            || t.Plan.Replicas.All(r => r.KnowsLosses && !r.IsPaired && r.CurrentEpoch < common)) is { } late)
         {
             return new RecoveryAction.Wait(late);
         }
@@ -291,7 +291,7 @@ internal sealed class RecoveryProcedure(RecoveryRequest request, Func<long>? rea
     /// <returns>Null when all trees have recorded the rollback.</returns>
     private RecoveryAction? DeclareRollback(IReadOnlyList<TreeReports> all, List<TreePlan> trees)
     {
-        var obstacle = all[0].Replicas.FirstOrDefault(r => r.Clock == 0) is { } old
+        var obstacle = all[0].Replicas.FirstOrDefault(r => !r.KnowsLosses) is { } old
             ? $"server {old.Server} runs 0.5.0 or earlier: upgrade it, or use 'grainkeeper accept-loss --restored'"
             : all[0].Replicas.Any(r => r.IsStandby) ? "this ensemble is a standby, and copies the lost writes again"
             : FindClockProblem(all);

@@ -119,6 +119,12 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
     /// <summary>For the root tree: the other trees of which the server has files, even if they do not run.</summary>
     public IReadOnlyList<(string Name, Zxid Created)> StoredTrees { get; init; } = [];
 
+    /// <summary>Whether the server runs 0.5.0 or later.</summary>
+    internal bool TakesOrders => Configuration is not null;
+
+    /// <summary>Whether it runs 0.6.0 or later.</summary>
+    internal bool KnowsLosses => Clock != 0;
+
     /// <summary>Decodes a summary. Later versions may append fields.</summary>
     /// <exception cref="FormatException">The bytes are malformed.</exception>
     public static ReplicaSummary Decode(ReadOnlyMemory<byte> bytes)

@@ -316,7 +316,7 @@ public static class ZabEnvelopeCodec
     }
 
     private static Branch Branch(this ref FixedWidthReader r) =>
-        new(r.Epoch(), r.Epoch(), r.Epoch(), r.Bool("serves"), new HistoryId(r.Long("tag")));
+        new(r.Epoch(), r.Epoch(), r.Epoch(), r.Bool("serves"), new(r.Long("tag"))) { MayBeVoid = r.Bool("void") };
 
     private static void Branch(this ref FixedWidthWriter w, Branch branch)
     {
@@ -325,6 +325,7 @@ public static class ZabEnvelopeCodec
         w.Int(branch.Accepted.Value);
         w.Bool(branch.Serves);
         w.Long(branch.Tag.Value);
+        w.Bool(branch.MayBeVoid);
     }
 
     private static long Pack(HistoryOrigin origin) =>

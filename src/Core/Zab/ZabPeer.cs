@@ -731,7 +731,8 @@ public sealed class ZabPeer
             _isSucceeded = rival.Succeeds;
             var cause = rival.History != History.Id
                 ? $"(history {History.Id}) than that of server {rival.Server} (history {rival.History})"
-                : rival.Succeeds ? "than that of the others, which were recovered or restored without this server"
+                : rival.Succeeds
+                ? "than that of the others, which were recovered or have continued without this server"
                 : $"than that of server {rival.Server}, because only one of them has taken part in a recovery";
             _leaving = $"{HistoryOrigin.Conflict} {cause}, so it keeps its files and copies nothing. "
                 + "Run 'gk recover' to choose one (docs/use/recovery.md)";

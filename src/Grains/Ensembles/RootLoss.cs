@@ -20,6 +20,12 @@ internal sealed class RootLoss
     /// <inheritdoc cref="ZabInput.PeerSurveyed.IsElsewhere"/>
     public Func<ServerId, bool> IsElsewhere { get; set; } = static _ => false;
 
+    /// <summary>Whether the other trees have stopped, because the root tree has.</summary>
+    public bool AreTreesSuspended { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+
+    /// <summary>Called before the root tree is set aside for another history.</summary>
+    public Action? Discarding { get; set; }
+
     /// <summary>Returns the record for a peer. A final one can stop that peer, so it needs a serving quorum.</summary>
     public LossRecord Announce() =>
         Read() is var loss && loss.IsFinal && !_serves() ? loss with { Stage = LossStage.Declared } : loss;

@@ -53,6 +53,11 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         while (true)
         {
             _stamp = BitConverter.ToInt64(RandomNumberGenerator.GetBytes(sizeof(long)));
+            if (DiscardsRoot(_order))
+            {
+                await Task.Run(DistrustOtherData, stopping);
+            }
+
             Set(ReplicaCondition.Unknown, Damage);
             MustReload = false;
             await CarryOutOrderAsync();
@@ -100,30 +105,18 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         loaded.Condition != ReplicaCondition.HistoryLost ? difference
         : Damage ?? "its history is lost and must be copied from a leader");
 
-    /// <summary>Stores an exclusion or its end, so that a restart does not change it.</summary>
+    /// <summary>Stores an exclusion or its end, so that a restart does not change it. A failure is fatal.</summary>
     public void OnRoleChanged(ZabEffect.RoleChanged change)
     {
         var (before, condition, reason) = (Condition, change.Condition, change.Reason);
-        try
+        if (condition == ReplicaCondition.Diverged)
         {
-            if (condition == ReplicaCondition.Diverged)
-            {
-                DamagedReplicaQuarantine.MarkDiverged(context.Directory);
-                MustReload = true;
-            }
-            else if (condition == ReplicaCondition.Foreign || before == ReplicaCondition.Foreign)
-            {
-                OriginFiles.WriteRivals(DiskFileSystem.Instance, context.Directory, change.Rivals);
-            }
+            DamagedReplicaQuarantine.MarkDiverged(context.Directory);
+            MustReload = true;
         }
-        catch (Exception error) when (error is StorageException or IOException or UnauthorizedAccessException)
+        else if (condition == ReplicaCondition.Foreign || before == ReplicaCondition.Foreign)
         {
-            logger.LogCritical(
-                "Tree {Tree}: the data cannot be marked as {Condition}, so check the disk. If the data is wrong, move "
-                + "it away before the next start: {Reason}",
-                context.Tree,
-                condition,
-                error.Message);
+            OriginFiles.WriteRivals(DiskFileSystem.Instance, context.Directory, change.Rivals);
         }
 
         var isLost = condition == ReplicaCondition.HistoryLost;
@@ -146,7 +139,7 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     /// <summary>Accepts an order for the present state. The next load carries out a change of files.</summary>
     public bool TryAccept(RecoveryOrder order, ReplicaSummary? ofCore)
     {
-        if (order.Stamp != Summarize(ofCore).Stamp)
+        if (order.Stamp != Summarize(ofCore).Stamp || (DiscardsRoot(order) && !context.Ensemble.Loss.AreTreesSuspended))
         {
             return false;
         }
@@ -172,6 +165,28 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         _begun = null;
         return begun?.DisposeAsync() ?? ValueTask.CompletedTask;
     }
+
+    /// <summary>
+    /// The other trees and the acceptor are from the same disk as a discarded root tree. The trees are suspended, and
+    /// must stay stopped if the new root tree lists them too: such copies could otherwise form a quorum.
+    /// </summary>
+    private void DistrustOtherData()
+    {
+        var (files, data) = (DiskFileSystem.Instance, context.Options.DataDirectory);
+        context.Ensemble.Loss.Discarding?.Invoke();
+        var own = OriginFiles.FindId(context.Directory);
+        var isBranch = OriginFiles.ReadRivals(files, context.Directory).Any(rival => rival.History == own);
+        foreach (var directory in TreeDirectories.Find(data).Select(t => TreeDirectories.Of(data, t.Name, t.Created)))
+        {
+            if (isBranch && OriginFiles.FindId(directory) is var id && id != HistoryId.None)
+            {
+                OriginFiles.WriteRivals(files, directory, [new StoredRival(context.Self, id, Prevails: true)]);
+            }
+        }
+    }
+
+    private bool DiscardsRoot(RecoveryOrder? order) =>
+        context.IsRoot && Condition == ReplicaCondition.Foreign && order?.Step == RecoveryStep.SetAside;
 
     private void Set(ReplicaCondition condition, string? problem) =>
         _state = new State(new ReplicaSummary(context.Self, condition), problem);

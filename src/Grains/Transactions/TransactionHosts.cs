@@ -162,6 +162,7 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
                 TaskScheduler.Default);
             incarnation = directory.NextIncarnation();
             _horizon = new AcceptorHorizonTracker(directory, _trees, _grains, _logger);
+            _ensemble.Loss.Discarding = _horizon.Forget;
         }
         catch (Exception e) when (e is not OperationCanceledException)
         {

@@ -318,6 +318,7 @@ internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServ
         lock (_gate)
         {
             _trees.AreAllStarted |= _set.IsComplete;
+            _ensemble.Loss.AreTreesSuspended = _set.IsSuspended;
             listed = _set.Count;
         }
 

@@ -15,6 +15,9 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
 {
     private const int MaxListed = 10_000;
 
+    // A restore into a serving ensemble records no loss, but skips more epochs than this.
+    private const int EpochsOfRestore = 100;
+
     // The maximum pause in ms between two attempts. It is shorter than the time for which a transaction waits for a lock, so a transaction that
     // starts when the database becomes available waits for the claim and is not refused.
     private const int MaxPause = 1_000;
@@ -124,9 +127,10 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
     /// </summary>
     private async Task<bool> MayBelongToOriginalAsync(NpgsqlConnection connection, CancellationToken token) =>
         !leadership.Needed.IsCompleted && !leadership.Claimed.IsCompleted
-        && leadership.Host.Incarnation?.Lineage is { Id: 0, CompleteFrom.Value: > 0 } lineage
+        && leadership.Host.Incarnation?.Lineage is { Id: 0 } lineage
         && !await PostgresFence.IsMissingAsync(connection, token)
-        && await fence.EpochAsync(connection, token) is { } claimed && lineage.MayHaveLost(claimed);
+        && await fence.EpochAsync(connection, token) is { } claimed
+        && (lineage.MayHaveLost(claimed) || leadership.Epoch - claimed >= EpochsOfRestore);
 
     private static async Task ListAsync(
         NpgsqlConnection connection, string key, List<PostgresPreparedTransaction> found, CancellationToken token)

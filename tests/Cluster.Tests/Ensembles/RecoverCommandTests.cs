@@ -222,6 +222,29 @@ public sealed class RecoverCommandTests
 
     [Fact]
     [Trait("Tier", "Full")]
+    public async Task Other_tree_of_a_returned_server_stays_stopped_when_its_root_tree_is_replaced()
+    {
+        await using var cluster = await StartAsync(isExplicit: false);
+        await FillAsync(cluster, "/kept");
+        await cluster.KillAsync(3);
+        await cluster.KillAsync(2);
+        await File.WriteAllTextAsync(Path.Combine(Orders(cluster, 2), "..", "root", "acceptedEpoch"), "noise");
+        await cluster.StartAsync(2);
+        await cluster.WaitForFullMeshAsync();
+        string[] recover = ["recover", "--yes", "--from", "1", .. Administrator];
+        await ExpectAsync(cluster, 0, "serve: root", recover);
+        await cluster.StartAsync(3);
+        await WaitUntilStoppedAsync(cluster, 3);
+
+        await ExpectAsync(cluster, 0, "serve: root", [.. recover, "--tree", "root"]);
+
+        await WaitUntilStoppedAsync(cluster, 3, "orders");
+        await ExpectAsync(cluster, 0, "serve: root, orders", recover);
+        Assert.Equal(["kept", "zookeeper"], await cluster.ChildrenAsync(3, "/", "orders"));
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
     public async Task Recovery_waits_for_servers_that_have_not_started()
     {
         await using var cluster = new MiniCluster(1);
@@ -265,12 +288,12 @@ public sealed class RecoverCommandTests
             $"gk {string.Join(' ', args)} exits with {actual}:\n{output}{error}");
     }
 
-    private static async Task WaitUntilStoppedAsync(MiniCluster cluster, int server)
+    private static async Task WaitUntilStoppedAsync(MiniCluster cluster, int server, string tree = "root")
     {
         await cluster.WaitForFullMeshAsync();
         var trees = cluster[server].Services.GetRequiredService<TreeHosts>();
         await Eventually.Is(
-            () => Task.FromResult(trees.GetCondition("root") == ReplicaCondition.Foreign),
+            () => Task.FromResult(trees.GetCondition(tree) == ReplicaCondition.Foreign),
             () => cluster.Describe(),
             Ensemble.TimeoutMilliseconds);
     }

@@ -74,15 +74,17 @@ public class RollbackEvidenceTests
         Assert.Equal((_client.SessionId, null), (waiting.SessionId, Alarm));
     }
 
-    [Fact]
-    public void Client_of_another_ensemble_with_the_same_secret_raises_no_alarm()
+    [Theory]
+    [InlineData(0, true)]
+    [InlineData(1, false)]
+    [InlineData(1_000, false)]
+    public void Unknown_session_raises_the_alarm_only_for_an_ended_epoch_of_this_history(long elections, bool isRaised)
     {
         var stranger = new TestClient(new TestEnsemble(3)[2]).Connect();
 
-        var refused = Attach(stranger, _last.Next());
+        var refused = Attach(stranger, new Zxid(_last.Value + 9 + (elections << 32)));
 
-        Assert.Contains("has seen changes", refused.CloseReason, StringComparison.Ordinal);
-        Assert.Null(Alarm);
+        Assert.Equal((0, isRaised), (refused.SessionId, Alarm is not null));
     }
 
     [Fact]

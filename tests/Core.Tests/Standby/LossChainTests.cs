@@ -30,6 +30,7 @@ public sealed class LossChainTests
     [InlineData("recovered")]
     [InlineData("interrupted")]
     [InlineData("marked")]
+    [InlineData("undeclared")]
     [InlineData("restored")]
     public void Disk_of_a_trial_does_not_disturb_a_serving_quorum(string kind)
     {
@@ -97,6 +98,22 @@ public sealed class LossChainTests
         Assert.Equal((trial.Loss.Epoch, real.AcceptedEpoch), (real.Loss.Epoch, _ensemble[2].Peer.AcceptedEpoch));
         Assert.Equal([true, false, false], _ensemble.Servers.Select(s => s.Peer.IsExcluded));
         Assert.Equal(real.Loss, ReplicaSummary.Decode(_ensemble[2].Core.Summary.Encode()).Loss);
+    }
+
+    [Fact]
+    public void Declaration_that_an_earlier_version_has_never_recorded_stops_no_server()
+    {
+        var stale = new LossRecord(_ensemble[1].Peer.HistoryId, Token().Epoch, LossStage.Declared);
+        var old = _ensemble[1].Core.Summary with { Loss = stale };
+        _ensemble[3].Run(new ReplicaInput.Zab(new ZabInput.PeerSurveyed(new(1), old)));
+        Assert.Null(_ensemble[3].Peer.StateDifference);
+        _ensemble[1].Image.Loss = stale;
+        Start([.. _ensemble.Servers.Select(s => s.Image.Copy())]);
+
+        SurveyAll();
+        Elect(new(1));
+
+        Assert.All(_ensemble.Servers, s => Assert.Equal((true, default), (s.Core.Status.Serving, s.Image.Loss)));
     }
 
     [Fact]
@@ -310,6 +327,7 @@ public sealed class LossChainTests
             later.CurrentEpoch = kind == "marked" ? original.CurrentEpoch : later.CurrentEpoch;
         }
 
+        later.Loss = kind == "undeclared" ? default : later.Loss;
         return (original, later);
     }
 

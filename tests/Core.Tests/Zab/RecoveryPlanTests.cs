@@ -37,7 +37,7 @@ public sealed class RecoveryPlanTests
     [InlineData("S5 S5 T1", 0, "from 2, choice: SetAside 3")]
     [InlineData("X5 R1 R1", 0, "from 3, choice: SetAside 1")]
     [InlineData("X5 R1 R1", 1, "from 1, loss, choice: SetAside 2, SetAside 3")]
-    [InlineData("X5 S5 S5", 1, "from 2: SetAside 1")]
+    [InlineData("X5 S5 S5", 1, "from 2, choice: SetAside 1")]
     [InlineData("X5 X5 L", 0, "from 2, choice: Elect 1, Elect 2, Elect 3")]
     [InlineData("D5 D5 T1", 0, "from 3, loss, choice: SetAside 1, SetAside 2")]
     public void Plan_keeps_the_best_copy_and_states_a_possible_loss(string servers, int from, string expected)

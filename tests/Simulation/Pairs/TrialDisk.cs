@@ -47,7 +47,7 @@ internal sealed class TrialDisk(PairSimulation world, SimRandom random)
         var disk = server.Image.Copy();
         var epoch = new Epoch(disk.AcceptedEpoch.Value + random.Pick([1_000, 100_000_000]));
         (disk.AcceptedEpoch, disk.CurrentEpoch) = (epoch, epoch);
-        disk.Loss = new(disk.HistoryId, epoch, LossStage.Declared);
+        disk.Loss = new(disk.HistoryId, epoch, LossStage.Declared) { Tag = new(99) };
         if (random.Chance(0.7))
         {
             var state = new ReplicaState();

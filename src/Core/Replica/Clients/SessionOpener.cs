@@ -88,7 +88,7 @@ internal sealed class SessionOpener(
 
         if (state.IsCutOff(new Zxid(request.LastZxidSeen)) || evidence.HasEnded(request.SessionId))
         {
-            NoteLoss(client, request.SessionId, new Zxid(request.LastZxidSeen));
+            NoteLoss(client, request.SessionId, new Zxid(request.LastZxidSeen), state.LastApplied.Epoch);
             ExpireAfterLoss(client, request.SessionId);
             return false;
         }
@@ -136,7 +136,7 @@ internal sealed class SessionOpener(
         // Without its session, these servers may belong to another history. The client must then try other servers.
         var reader = new JuteReader(client.ConnectRequest.Span);
         var session = ConnectRequest.Read(ref reader).SessionId;
-        NoteLoss(client, session, seen);
+        NoteLoss(client, session, seen, epoch);
         if (seen.Epoch < epoch || state.Sessions.Contains(session) || evidence.HasEnded(session))
         {
             evidence.End(session);
@@ -230,11 +230,13 @@ internal sealed class SessionOpener(
 
     /// <summary>
     /// A read-only client may have seen proposals that were never committed, so it proves nothing. Nor does an unknown
-    /// session: its password is also valid if a trial or a deleted tree has opened it.
+    /// session: its password is also valid if a trial or a deleted tree has opened it. But these have other epochs.
     /// </summary>
-    private void NoteLoss(ConnectedClient client, long session, Zxid seen)
+    private void NoteLoss(ConnectedClient client, long session, Zxid seen, Epoch present)
     {
-        if (client.RequestedReadOnly != true && state.Sessions.Contains(session))
+        var isOfOwnEpoch = seen.Epoch < present
+            && (seen.Epoch == state.LastApplied.Epoch || state.EpochEnds.Any(end => end.Last.Epoch == seen.Epoch));
+        if (client.RequestedReadOnly != true && (isOfOwnEpoch || state.Sessions.Contains(session)))
         {
             evidence.NoteClient(session, seen);
         }

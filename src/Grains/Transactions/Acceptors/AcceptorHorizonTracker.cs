@@ -25,7 +25,11 @@ internal sealed class AcceptorHorizonTracker(
 
     /// <summary>Whether the acceptor may have lost records of the transaction, or never had them.</summary>
     public bool MayHaveLostVotes(TransactionId id) => trees.Standby.State.Lineage.MayLackVotes(id.Incarnation)
+        || trees.GetCondition(TreeName.Root) == ReplicaCondition.Foreign
         || _horizon.MayBeOlder(id, trees.Find(id.Home) is { } home ? CreationOf(home) : null);
+
+    /// <summary>Called for the log of another history, which lacks the votes of this server's own disk.</summary>
+    public void Forget() => Store(AcceptorHorizon.Unknown);
 
     /// <summary>Asks the leaders of the trees for what the horizon lacks, until they have answered.</summary>
     public void OnLeaderAvailable()
