@@ -22,7 +22,8 @@ internal readonly record struct Branch(Epoch Loss, Epoch Current, Epoch Accepted
     /// <summary>Whether the replica has entered the branch. Otherwise its loss is only declared.</summary>
     public bool HasBegun => Current >= Loss;
 
-    public static Branch Of(ReplicaSummary r) => new(r.Loss.Epoch, r.CurrentEpoch, r.AcceptedEpoch, r.Serves, r.Loss.Tag)
+    public static Branch Of(ReplicaSummary r) => new(
+        r.Loss.Epoch, r.CurrentEpoch, r.AcceptedEpoch, r.Serves, r.Loss.Tag)
     {
         IsStopped = r.Condition == ReplicaCondition.Foreign,
         MayBeVoid = r.Loss.MayBeVoidIn(r.CurrentEpoch),

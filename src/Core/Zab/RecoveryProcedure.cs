@@ -38,7 +38,7 @@ internal sealed class RecoveryProcedure(RecoveryRequest request, Func<long>? rea
     /// <summary>A step that founds the root tree, when all voters have reported that they are empty.</summary>
     /// <param name="reports">The reports of the root tree.</param>
     /// <param name="restoredIn">For a backup: the first epoch. Clients then wait for <see cref="Admit"/>.</param>
-    /// <param name="replaces">The history of that backup. Its servers stop if the new ones serve in their place.</param>
+    /// <param name="replaces">The history of that backup. Its servers stop if the new ones replace them.</param>
     public RecoveryAction Found(TreeReports reports, Epoch? restoredIn = null, HistoryId replaces = default)
     {
         if (Plan(reports, isRoot: true) is not { Plan: var plan } root)

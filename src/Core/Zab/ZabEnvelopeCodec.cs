@@ -310,8 +310,9 @@ public static class ZabEnvelopeCodec
         var reason = (EmptyReason)(bits & EmptyReasonMask);
         var origin = new HistoryOrigin(new HistoryId(packed), (bits & TransactionsFlag) != 0, reason);
         origin = (bits & EvidenceFlag) == 0 ? origin : origin with { Id = HistoryId.None, Evidence = origin.Id };
+        Branch? branch = r.Remaining > 0 ? r.Branch() : null;
         return Pack(origin) == packed
-            ? info with { ConfigurationVersion = default, Origin = origin, Branch = r.Remaining > 0 ? r.Branch() : null }
+            ? info with { ConfigurationVersion = default, Origin = origin, Branch = branch }
             : throw r.CreateError("origin", $"0x{packed:x} has unknown flags");
     }
 

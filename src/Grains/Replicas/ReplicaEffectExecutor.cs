@@ -294,6 +294,7 @@ internal sealed class ReplicaEffectExecutor(
             change.CurrentEpoch,
             change.LastLogged,
             context.OutsideLeader is { } outside ? change.Reason.Replace($"server {outside.Id}", "ZooKeeper's leader", StringComparison.Ordinal) : change.Reason);
+        _mustReportTrees |= change.Condition == ReplicaCondition.Foreign;
         if (change.Phase == ZabPhase.Broadcast && !isOutside)
         {
             roles.OnLeaderAvailable();
