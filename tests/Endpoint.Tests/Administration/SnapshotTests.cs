@@ -33,7 +33,7 @@ public sealed class SnapshotTests
 
         await DeleteAsync(client, "/queue/n0000000002");
         await client.CreateAsync("/grainkeeper", []);
-        await client.CreateAsync(Records, "old"u8.ToArray());
+        await client.CreateAsync(Records, "old"u8.ToArray(), acl: (13, "world", "anyone"));
         await client.CreateAsync(Records + "/removed", []);
         using var http = new HttpClient { BaseAddress = new Uri($"http://127.0.0.1:{server.Services.GetRequiredService<AdminServer>().Address!.Port}/commands/") };
         using var refused = await http.GetAsync(new Uri("snapshot", UriKind.Relative));
@@ -74,6 +74,7 @@ public sealed class SnapshotTests
 
         // The restore keeps the current records of transactions, because older records could lack a decision that databases have already carried out.
         Assert.Equal("new", Encoding.UTF8.GetString((await client.GetDataAsync(Records)).Body[4..7]));
+        Assert.Equal(13, (await client.AskAsync(OpCode.GetAcl, w => w.WriteString(Records))).Body[7]);
         Assert.Equal(ErrorCode.Ok, (await client.GetDataAsync(Records + "/decided")).Header.Error);
         Assert.Equal(ErrorCode.NoNode, (await client.GetDataAsync(Records + "/removed")).Header.Error);
         Assert.Equal(ErrorCode.Ok, (await client.GetDataAsync("/chroot" + Records)).Header.Error);

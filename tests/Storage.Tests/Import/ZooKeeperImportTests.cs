@@ -61,6 +61,22 @@ public sealed class ZooKeeperImportTests : IDisposable
         Assert.Equal((9L, 9L, 1009L, 1009L, 0, 0, 9L), Numbers(Node(state, "/a/b")));
     }
 
+    [Fact]
+    public async Task Protected_parent_of_omitted_records_keeps_only_its_ACL()
+    {
+        const string Parent = "/grainkeeper/transactions";
+        Put("snapshot.5", ZooKeeperFiles.Snapshot(
+            true, ("/grainkeeper", "", 0, 3), (Parent, "prefix", 0, 4), (Parent + "/record", "", 0, 5)));
+        Put("log.6", ZooKeeperFiles.Log(
+            ZooKeeperFiles.Header(6, 7).Text(Parent).Int(1).Int(1).Text("ip").Text("10.0.0.1").Int(1).ToArray()));
+
+        await ZooKeeperImport.RunAsync(
+            Source, null, Target, "c", new ServerId(2), path => path.StartsWith(Parent, StringComparison.Ordinal));
+
+        var node = Node((await LoadAsync()).State, Parent);
+        Assert.Equal(("ip:10.0.0.1:r", 0, 0), (node.Acl.ToString(), node.Data.Length, node.Stat.NumChildren));
+    }
+
     [Theory]
     [InlineData(null, false)]
     [InlineData(1, false)]
