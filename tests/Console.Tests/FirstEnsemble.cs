@@ -95,7 +95,7 @@ public sealed class FirstEnsemble : IAsyncLifetime
             Settings =
             [
                 $"dataDir={usual.DataDirectory}", $"secureClientPortAddress=127.0.0.{id}", "admin.enableServer=false",
-                "syncTimeout=30000",
+                "syncTimeout=30000", "metricsProvider.httpPort=0",
             ],
         }));
 }

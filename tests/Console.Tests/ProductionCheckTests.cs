@@ -23,8 +23,9 @@ public sealed class ProductionCheckTests : IAsyncLifetime
         await StartAsync();
         await RunAsync(
             "trees create other", "setAcl / world:anyone:r -R --yes", "create /teams x world:anyone:r",
-            "create /teams/a x x509:CN=a:cdrwa", "create /teams/b x x509:CN=b:cdrwa", "setquota /teams/a -N 100",
-            "setquota /teams/b -n 100", "create -p /teams/a/open/below", "create /teams/a/read x world:anyone:r",
+            "create /teams/a x x509:CN=a:cdrwa", "create /teams/b x x509:CN=b:cdrwa", "setquota /teams -N 100",
+            "setquota /teams/a -B 100",
+            "setquota /teams/b -b 100", "create -p /teams/a/open/below", "create /teams/a/read x world:anyone:r",
             "create /teams/a/any x ip:0.0.0.0/0:w", "ls / --tree other");
         var findings = JsonNode.Parse(await RunAsync("check -o json"))!["findings"]!.AsArray()
             .Select(f => $"{f!["item"]} {f["where"]}").ToList();

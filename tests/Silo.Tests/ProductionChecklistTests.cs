@@ -7,11 +7,12 @@ namespace GrainKeeper.Silo.Tests;
 /// <summary>Changes a configuration that is ready for production, and expects exactly the new risks.</summary>
 public sealed class ProductionChecklistTests : IDisposable
 {
-    private const string Digest = "DigestAuthenticationProvider.superDigest=super:DyNYQEQvajljsxlhf5uS4PJ9R28=";
+    private const string Super = "DigestAuthenticationProvider.superDigest=super:";
+    private const string Digest = Super + "AAAAAAAAAAAAAAAAAAAAAAAAAAA=";
     private const string Enforce = "enforce.auth.enabled=true enforce.auth.schemes=";
 
     private readonly TemporaryConfiguration _file = TemporaryConfiguration.With(string.Empty);
-    private readonly CertificateAuthority _authority = new("CN=authority");
+    private readonly CertificateAuthority _authority = new("CN=GrainKeeper authority 2027-01-01");
 
     public ProductionChecklistTests()
     {
@@ -61,6 +62,7 @@ public sealed class ProductionChecklistTests : IDisposable
     [InlineData("admin.serverAddress=0.0.0.0", "admin-reads")]
     [InlineData($"admin.serverAddress=0.0.0.0 admin.remoteReads=false {Digest}", "admin-tls")]
     [InlineData($"admin.serverAddress=0.0.0.0 admin.forceHttps=true admin.needClientAuth=true {Digest}", "")]
+    [InlineData(Super + "DyNYQEQvajljsxlhf5uS4PJ9R28=", "admin-password")]
     [InlineData("skipACL=yes", "acl-check")]
     [InlineData("ssl.quorum.hostnameVerification=false", "host-check")]
     [InlineData("digest.enabled=false", "replica-check")]
@@ -70,6 +72,24 @@ public sealed class ProductionChecklistTests : IDisposable
     {
         Assert.Equal((0, items), Check(settings, isStrict: false));
         Assert.Equal((items.Length > 0 ? 1 : 0, items), Check(settings, isStrict: true));
+    }
+
+    [Theory]
+    [InlineData(1, false, "")]
+    [InlineData(1, true, "shared-authority")]
+    [InlineData(21, false, "public-authorities")]
+    public void Foreign_authorities_must_be_few_and_not_issue_for_both_clients_and_servers(
+        int count, bool isShared, string items)
+    {
+        var file = Own + ".foreign";
+        for (var i = 0; i < count; i++)
+        {
+            using var authority = new CertificateAuthority($"CN=company {i}");
+            File.AppendAllText(file, authority.Pem);
+        }
+
+        var settings = $"ssl.trustStore.location={file} {(isShared ? "ssl.quorum.trustStore.location=" + file : null)}";
+        Assert.Equal((0, items), Check(settings, isStrict: false));
     }
 
     [Fact]

@@ -200,11 +200,12 @@ internal sealed class EnsembleInspector(
                 + "give such credentials, or run 'grainkeeper check' on each server";
     }
 
-    /// <summary>Asks all servers, including witnesses, and lists equal findings once.</summary>
+    /// <summary>Asks all servers, also witnesses and unlisted ones, and lists equal findings once.</summary>
     private async Task<InspectionReport> CheckSettingsAsync(Call call, InspectionQuery query)
     {
-        var answers = await Task.WhenAll(ensemble.Quorum.Members.Select(
-            async member => (member.Id, Report: await AskAsync(member.Id, call, query, Timeout))));
+        var servers = ensemble.Quorum.Members.Select(m => m.Id).Append(options.Self).Union(liveness.Features.Connected);
+        var answers = await Task.WhenAll(
+            servers.Order().Select(async id => (Id: id, Report: await AskAsync(id, call, query, Timeout))));
         var findings =
             from answer in answers
             from finding in answer.Report?.Findings ?? []
@@ -325,8 +326,10 @@ internal sealed class EnsembleInspector(
                 return await local.AnswerAsync(call.Tree, call.Caller, query).WaitAsync(timeout);
             }
 
+            // A server of 0.6.0 would log an error for a topic that it does not know.
+            var needed = query.Topic >= InspectionTopic.Settings ? PeerFeature.LockOrder : PeerFeature.Inspection;
             var grain = grains.GetGrain<IServerMonitorGrain>(ServerGrainKey.Format(TreeName.Root, server));
-            return liveness.IsUp(server) && !Outdated.Contains(server)
+            return liveness.IsUp(server) && !liveness.Features.Lacking(needed).Contains(server)
                 && await grain.Inspect(signer.Create(server, call.Caller), call.Tree, query.Encode())
                     .WaitAsync(timeout, liveness.DownToken(server)) is { } answer
                 ? InspectionReport.Decode(answer)

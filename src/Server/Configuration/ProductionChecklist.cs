@@ -1,9 +1,14 @@
+using System.Security.Cryptography;
+using System.Text;
 using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Inspection;
+using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Silo.Hosting;
+using GrainKeeper.Silo.Transport;
 
 namespace GrainKeeper.Silo.Configuration;
 
@@ -13,6 +18,10 @@ namespace GrainKeeper.Silo.Configuration;
 /// </summary>
 internal sealed class ProductionChecklist(ServerConfiguration configuration) : IProductionChecklist
 {
+    private const int MaxOwnAuthorities = 20;
+
+    private static readonly string[] ExamplePasswords = ["", "password", "PASSWORD", "test", "secret", "admin"];
+
     private static readonly Item<Facts, bool> EmptyRegion = new(
         "standby",
         "a region of this pair that returns with empty disks serves clients, so a lock can have two holders",
@@ -58,6 +67,17 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             "Replace the file that `grainkeeper check` names",
             f => CertificateExpiry.FindWarnings(f.Server).Any()),
         new(
+            "public-authorities",
+            $"a trust store has more than {MaxOwnAuthorities} authorities, so it probably admits public certificates",
+            "Keep only your own authorities in `ssl.trustStore` and `ssl.quorum.trustStore`",
+            f => Math.Max(f.ClientAuthorities.Count, f.ServerAuthorities.Count) > MaxOwnAuthorities),
+        new(
+            "shared-authority",
+            "clients and servers have the same authority, so a client's certificate may be admitted to the silo port",
+            "Use a separate authority for `ssl.quorum.keyStore` and `ssl.quorum.trustStore`, or that of `gk certs`",
+            f => f.ClientAuthorities.Intersect(f.ServerAuthorities)
+                .Any(subject => !subject.StartsWith("CN=GrainKeeper authority ", StringComparison.Ordinal))),
+        new(
             "admitted-clients",
             "every client that reaches a port is served; `digest` and `ip` authenticate anyone",
             "Set `enforce.auth.enabled=true`, and `enforce.auth.schemes` to `x509` or `sasl`",
@@ -74,6 +94,11 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             "Set `X509AuthenticationProvider.superUser` and request client certificates, or set "
                 + "`DigestAuthenticationProvider.superDigest`",
             f => !f.HasAdministrator),
+        new(
+            "admin-password",
+            "the administrator has a password from an example, which strangers try first",
+            "Set `DigestAuthenticationProvider.superDigest` to the output of `gk digest super` for a random password",
+            f => HasExamplePassword(f.Server.Replica)),
         new(
             "admin-reads",
             "the admin port shows open nodes, sessions and transactions to strangers on other machines",
@@ -98,7 +123,7 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             f => f.Server is { RequiresSecret: false, PeerTls: null }),
         new(
             "host-check",
-            "any certificate of the authority passes as that of a server",
+            "a server connects to any owner of a certificate from its authority",
             "Remove `ssl.quorum.hostnameVerification=false`",
             f => f.Server.PeerTls is { VerifyHostNames: false }),
         new(
@@ -134,13 +159,13 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
         new(
             "open-nodes",
             "every client can change these nodes or their children",
-            "Run `gk setAcl / world:anyone:r`, and `gk setAcl PATH ACL --recursive` for each team. Give programs a "
-                + "`DefaultAcl`",
+            "Configure an administrator first. Give programs a `DefaultAcl`, and run `gk setAcl PATH ACL --recursive` "
+                + "for each team. Once no program creates nodes directly below `/`, run `gk setAcl / world:anyone:r`",
             scan => scan.Open),
         new(
             "open-system-nodes",
             "every client can change the nodes that hold the quotas, or the lists of servers and trees",
-            "Run `gk setAcl /zookeeper world:anyone:r --recursive`",
+            "As the administrator, run `gk setAcl /zookeeper world:anyone:r --recursive`, which removes other grants",
             scan => scan.OpenSystem),
         new(
             "exposed-nodes",
@@ -154,7 +179,7 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             scan => scan.WithSharedCertificate),
         new(
             "no-quota",
-            "these subtrees have no hard quota, so they can fill the servers",
+            "these subtrees lack a hard limit of nodes or of bytes, so they can fill the servers",
             "Run `gk setquota PATH --nodes-hard N --bytes-hard N`",
             scan => scan.Unlimited),
         new(
@@ -187,6 +212,24 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
     public ProductionFinding? OfPair(StandbyRecord pair) =>
         EmptyRegion.Find(new(configuration, pair)) ? EmptyRegion.Finding : null;
 
+    private static bool HasExamplePassword(ReplicaOptions options) =>
+        options.SuperDigest?.Split(':')[0] is { } user && ExamplePasswords.Append(user)
+            .Select(password => Encoding.UTF8.GetBytes($"{user}:{password}"))
+            .Any(proof => new AccessPolicy(options).Authenticate(Credentials.None, "digest", proof)?.IsSuper == true);
+
+    private static List<string> SubjectsIn(string? trustFile, string? password)
+    {
+        try
+        {
+            return [.. new TrustStore(trustFile, password, default).Authorities.Select(a => a.Subject)];
+        }
+        catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
+        {
+            // The item "certificates" reports this.
+            return [];
+        }
+    }
+
     /// <summary>A wildcard or loopback address names no host: it can lead to a tunnel.</summary>
     private static bool HasIndispensableHost(ServerConfiguration server)
     {
@@ -206,6 +249,13 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
 
     private sealed record Facts(ServerConfiguration Server, StandbyRecord? Pair)
     {
+        public List<string> ClientAuthorities =>
+            Server.Clients.Tls is { ClientCertificate: not ClientCertificateRule.None } tls
+                ? SubjectsIn(tls.TrustFile, tls.TrustPassword)
+                : [];
+
+        public List<string> ServerAuthorities => SubjectsIn(Server.PeerTls?.TrustFile, Server.PeerTls?.TrustPassword);
+
         public bool HasPlainPort =>
             Server.Clients.ClientPort is not null && !ClientKeys.IsLoopback(Server.Clients.ClientAddress);
 

@@ -30,7 +30,7 @@ internal sealed class ProtectionScan(ReplicaState state, Credentials caller, str
     /// <summary>Their ACL names a user and a certificate that another ACL combines with another user.</summary>
     public FoundNodes WithSharedCertificate { get; } = new();
 
-    /// <summary>Clients may write to these subtrees, and no hard quota limits them.</summary>
+    /// <summary>Clients may write to these subtrees, and their nodes or bytes have no hard limit.</summary>
     public FoundNodes Unlimited { get; } = new();
 
     /// <summary>The quota of these subtrees is nearly full.</summary>
@@ -134,16 +134,15 @@ internal sealed class ProtectionScan(ReplicaState state, Credentials caller, str
     private bool HasHardQuota(ReadOnlySpan<byte> path)
     {
         Spend((int)Math.Min(int.MaxValue / 2, (long)path.Length * path.Count((byte)'/')));
+        var (nodes, bytes) = (false, false);
         for (var end = path.Length; _quotas.TryFind(path, ref end, out _); end = path[..end].LastIndexOf((byte)'/'))
         {
             Spend(8 * CostOfNode);
-            if (_quotas.LimitsOf(path[..end]) is { CountHard: >= 0 } or { BytesHard: >= 0 })
-            {
-                return true;
-            }
+            var limits = _quotas.LimitsOf(path[..end]);
+            (nodes, bytes) = (nodes || limits.CountHard >= 0, bytes || limits.BytesHard >= 0);
         }
 
-        return false;
+        return nodes && bytes;
     }
 
     private void Add(FoundNodes found, ReadOnlySpan<byte> path)
