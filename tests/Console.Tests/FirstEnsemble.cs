@@ -54,7 +54,7 @@ public sealed class FirstEnsemble : IAsyncLifetime
         {
             if (words[4] == "init")
             {
-                _servers.AddRange(Enumerable.Range(1, 3).Select(StartAsync));
+                _servers.AddRange(Enumerable.Range(1, 3).Select(id => StartAsync(id)));
             }
             else if (words[4] == "check")
             {
@@ -88,14 +88,15 @@ public sealed class FirstEnsemble : IAsyncLifetime
         Folder.Dispose();
     }
 
-    private Task<TestSilo> StartAsync(int id) => TestSilo.StartNewAsync(change: usual =>
+    /// <summary>Starts a server with the file of one of the three, and with further settings.</summary>
+    public Task<TestSilo> StartAsync(int id, params string[] settings) => TestSilo.StartNewAsync(change: usual =>
         ServerConfigurationLoader.Load(new()
         {
             File = Folder.Below($"{id}.cfg"),
             Settings =
             [
                 $"dataDir={usual.DataDirectory}", $"secureClientPortAddress=127.0.0.{id}", "admin.enableServer=false",
-                "syncTimeout=30000", "metricsProvider.httpPort=0",
+                "syncTimeout=30000", "metricsProvider.httpPort=0", .. settings,
             ],
         }));
 }

@@ -51,6 +51,20 @@ public sealed partial class FirstEnsembleTests(FirstEnsemble ensemble) : IClassF
     }
 
     [Fact]
+    public async Task Check_includes_a_server_that_follows_without_being_listed()
+    {
+        var port = LoopbackPorts.TakeRange(3);
+        await using (await ensemble.StartAsync(
+            1, "id=4", $"server.4=127.0.0.1:{port}:{port + 1}:observer", $"secureClientPort={port + 2}", "skipACL=yes"))
+        {
+            await ensemble.ExpectAsync("admin", "check --strict", r => r.Code == 1
+                && r.Output.StartsWith("warning: acl-check (server 4)", StringComparison.Ordinal));
+        }
+
+        await ensemble.PassesAsync();
+    }
+
+    [Fact]
     public async Task Silo_port_refuses_the_certificate_of_a_team()
     {
         var log = new RecordingLoggerProvider();

@@ -29,6 +29,7 @@ public sealed class ProductionCheckTests : IAsyncLifetime
             "create /teams/a/any x ip:0.0.0.0/0:w", "ls / --tree other");
         var findings = JsonNode.Parse(await RunAsync("check -o json"))!["findings"]!.AsArray()
             .Select(f => $"{f!["item"]} {f["where"]}").ToList();
+        Assert.Matches("'gk --tree other setAcl / ", await RunAsync("check --tree other"));
         Assert.Contains("founding server 1", findings);
         Assert.Equal(
             [

@@ -1,5 +1,7 @@
 using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
 using System.Text;
+using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
@@ -75,7 +77,8 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             "shared-authority",
             "clients and servers have the same authority, so a client's certificate may be admitted to the silo port",
             "Use a separate authority for `ssl.quorum.keyStore` and `ssl.quorum.trustStore`, or that of `gk certs`",
-            f => f.ClientAuthorities.Intersect(f.ServerAuthorities)
+            f => f.ClientAuthorities.SelectMany(a => new[] { a.Subject, a.Issuer })
+                .Intersect(f.ServerAuthorities.Select(a => a.Subject))
                 .Any(subject => !subject.StartsWith("CN=GrainKeeper authority ", StringComparison.Ordinal))),
         new(
             "admitted-clients",
@@ -141,6 +144,11 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             "hard quotas are not enforced, so one program can fill the servers",
             "Set `enforceQuota=true`",
             f => !f.Server.Replica.EnforceQuota),
+        new(
+            "unknown-keys",
+            "a key is misspelled or not supported, so the protection that it should enable may be off",
+            "Correct or remove the keys that `grainkeeper check` names",
+            f => f.Server.Warnings.Any(w => w.What is UnknownKeys.Unknown or UnknownKeys.Unsupported)),
         EmptyRegion,
         new(
             "standby-tls",
@@ -207,7 +215,12 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
         from item in Nodes
         let found = item.Find(scan)
         where found.Count > 0
-        select item.Finding with { Where = $"tree {tree}: {found}" };
+        select item.Finding with
+        {
+            Where = $"tree {tree}: {found}",
+            Remedy = item.Finding.Remedy
+                .Replace("'gk ", tree == TreeName.Root ? "'gk " : $"'gk --tree {tree} ", StringComparison.Ordinal),
+        };
 
     public ProductionFinding? OfPair(StandbyRecord pair) =>
         EmptyRegion.Find(new(configuration, pair)) ? EmptyRegion.Finding : null;
@@ -217,11 +230,11 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             .Select(password => Encoding.UTF8.GetBytes($"{user}:{password}"))
             .Any(proof => new AccessPolicy(options).Authenticate(Credentials.None, "digest", proof)?.IsSuper == true);
 
-    private static List<string> SubjectsIn(string? trustFile, string? password)
+    private static X509Certificate2Collection AuthoritiesIn(string? trustFile, string? password)
     {
         try
         {
-            return [.. new TrustStore(trustFile, password, default).Authorities.Select(a => a.Subject)];
+            return new TrustStore(trustFile, password, default).Authorities;
         }
         catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
         {
@@ -249,12 +262,13 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
 
     private sealed record Facts(ServerConfiguration Server, StandbyRecord? Pair)
     {
-        public List<string> ClientAuthorities =>
+        public X509Certificate2Collection ClientAuthorities =>
             Server.Clients.Tls is { ClientCertificate: not ClientCertificateRule.None } tls
-                ? SubjectsIn(tls.TrustFile, tls.TrustPassword)
+                ? AuthoritiesIn(tls.TrustFile, tls.TrustPassword)
                 : [];
 
-        public List<string> ServerAuthorities => SubjectsIn(Server.PeerTls?.TrustFile, Server.PeerTls?.TrustPassword);
+        public X509Certificate2Collection ServerAuthorities =>
+            AuthoritiesIn(Server.PeerTls?.TrustFile, Server.PeerTls?.TrustPassword);
 
         public bool HasPlainPort =>
             Server.Clients.ClientPort is not null && !ClientKeys.IsLoopback(Server.Clients.ClientAddress);

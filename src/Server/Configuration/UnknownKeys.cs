@@ -3,6 +3,9 @@ namespace GrainKeeper.Silo.Configuration;
 /// <summary>Creates warnings for keys without effect: ZooKeeper keys that do not apply, and unknown keys, for which it suggests the most similar one.</summary>
 internal static class UnknownKeys
 {
+    public const string Unknown = "unknown key, ignored";
+    public const string Unsupported = "not supported by this version";
+
     private static readonly string[] Prefixes = ["ssl.", "sasl.", "kerberos.", "quorum.auth.", "metricsprovider.", "x509."];
 
     /// <summary>ZooKeeper's provider classes for schemes that are always available.</summary>
@@ -29,12 +32,15 @@ internal static class UnknownKeys
 
         if (Prefixes.Any(p => key.StartsWith(p, StringComparison.Ordinal)))
         {
-            return Warning(setting, "not supported by this version", "remove the line after you have checked that you do not need this protection or provider");
+            return Warning(
+                setting,
+                Unsupported,
+                "remove the line after you have checked that you do not need this protection or provider");
         }
 
         var near = Names.MinBy(known => Distance(Setting.Normalize(known), key))!;
         var guess = Distance(Setting.Normalize(near), key) <= Math.Max(2, near.Length / 4) ? $"did you mean {near}?" : "see docs/use/configuration.md for the known keys";
-        return Warning(setting, "unknown key, ignored", guess);
+        return Warning(setting, Unknown, guess);
     }
 
     /// <summary>Whether a ZooKeeper setting only requests what this server always does.</summary>
