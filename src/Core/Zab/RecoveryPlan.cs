@@ -198,7 +198,9 @@ public sealed class RecoveryPlan
     private static ReplicaSummary FindBest(IReadOnlyList<ReplicaSummary> replicas, QuorumConfiguration list)
     {
         // Intact copies are compared as in an election. The epoch of a damaged one says nothing about its log.
-        var best = replicas.MaxBy(r => (
+        // A copy that has stopped beside a complete one of its own branch may have run elsewhere.
+        var best = replicas.Where(r => !IsStopped(r) || !replicas.Any(own => own.Condition == ReplicaCondition.Complete
+            && list.CanLead(own.Server) && (own.History, own.Loss) == (r.History, r.Loss))).MaxBy(r => (
             !list.IsWitness(r.Server),
             r.Serves && r.LastZxid != Zxid.Zero,
             r.Condition is ReplicaCondition.Damaged or ReplicaCondition.Diverged ? default : Position(r),
@@ -243,7 +245,7 @@ public sealed class RecoveryPlan
 
     /// <summary>Whether a loaded replica cannot follow the source, or would win the election against it.</summary>
     private bool MustGiveWay(ReplicaSummary replica) => replica.IsLoaded && (IsOfOtherHistory(replica)
-        || (IsServed && IsStopped(replica) && replica != Source)
+        || (IsStopped(replica) && Source.Condition == ReplicaCondition.Complete)
         || (!IsServed && Position(replica).CompareTo(Position(Source)) > 0
             && (!_list.IsWitness(replica.Server) || Source.IsBehindWitness)));
 

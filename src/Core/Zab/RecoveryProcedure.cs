@@ -113,7 +113,7 @@ internal sealed class RecoveryProcedure(RecoveryRequest request, Func<long>? rea
             : request.Grows && due.Find(t => t.Plan.Absent.Count > 0) is { } starting ? AwaitAbsent(starting)
             : due.Exists(t => Loses(t.Plan)) && FindClockProblem(all) is { } problem
                 ? new RecoveryAction.Refuse(due, problem)
-            : due.Exists(NeedsConfirmation) ? Ask(open.FindAll(NeedsConfirmation))
+            : due.Exists(NeedsConfirmation) ? Ask(open.FindAll(NeedsConfirmation), all[0].Tree)
             : Send(due[0], due.SelectMany(tree => OrdersOfRecovery(all, tree)));
     }
 
@@ -177,7 +177,7 @@ internal sealed class RecoveryProcedure(RecoveryRequest request, Func<long>? rea
     private bool IsOwnSplit(TreePlan tree) => tree.Plan.HasSeveralHistories && _ordered.Contains(tree.Tree)
         && _next != Epoch.None && tree.Plan.Replicas.Any(r => r.Loss.Epoch >= _next);
 
-    private RecoveryAction Ask(List<TreePlan> trees)
+    private RecoveryAction Ask(List<TreePlan> trees, string root)
     {
         var decided = trees.FindAll(t => !IsUndecided(t.Plan));
         if (decided.Find(t => t.Plan.Obstacle is not null) is { } blocked)
@@ -192,14 +192,16 @@ internal sealed class RecoveryProcedure(RecoveryRequest request, Func<long>? rea
             return new RecoveryAction.Ask(trees);
         }
 
+        // The other trees of the discarded side must not continue to serve.
+        var only = tree == root && plan.Fork is not null ? request.Tree : tree;
         var reason = plan.Fork is var (earlier, later)
             ? $"tree {tree} has two histories, from before and after a recovery or restore. If that was only a trial, "
                 + $"add {Options(earlier)}. If it was real, add {Options(later)}"
             : $"tree {tree} has {plan.Doubt}: to continue as shown, add {Options(plan.Source.Server)}; or name another "
                 + "server";
-        return new RecoveryAction.Refuse(trees, reason, request with { Tree = tree, From = plan.Source.Server });
+        return new RecoveryAction.Refuse(trees, reason, request with { Tree = only, From = plan.Source.Server });
 
-        string Options(ServerId server) => request.Tree is null ? $"--tree {tree} --from {server}" : $"--from {server}";
+        string Options(ServerId server) => request.Tree != only ? $"--tree {tree} --from {server}" : $"--from {server}";
     }
 
     private string? FindClockProblem(IReadOnlyList<TreeReports> all) =>

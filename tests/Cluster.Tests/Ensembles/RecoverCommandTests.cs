@@ -116,7 +116,7 @@ public sealed class RecoverCommandTests
         await ExpectAsync(cluster, 0, "serve: root", ["recover", "--yes", .. Administrator]);
         await cluster.StartAsync(3);
         await WaitUntilStoppedAsync(cluster, 3);
-        await ExpectAsync(cluster, 1, "only a trial, add --tree root --from 3", ["recover", "-y", .. Administrator]);
+        await ExpectAsync(cluster, 1, "only a trial, add --from 3", ["recover", "-y", .. Administrator]);
         await ExpectAsync(cluster, 0, "serve: root", ["recover", "--yes", "--from", "1", .. Administrator]);
         var trees = cluster.Running.Single(s => s.Id == 3).Services.GetRequiredService<TreeHosts>();
 
@@ -209,7 +209,7 @@ public sealed class RecoverCommandTests
         await WaitUntilStoppedAsync(cluster, 3);
         string[] recover = ["recover", "--yes", .. Administrator];
         await (wasAbandoned
-            ? ExpectAsync(cluster, 1, "If that was only a trial, add --tree root --from", recover)
+            ? ExpectAsync(cluster, 1, "If that was only a trial, add --from", recover)
             : ExpectAsync(cluster, 0, string.Empty, "set", "/paid", "again"));
         await ExpectAsync(cluster, 0, "serve: root", [.. recover, "--tree", "root", "--from", "2"]);
 

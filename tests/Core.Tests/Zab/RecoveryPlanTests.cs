@@ -38,6 +38,8 @@ public sealed class RecoveryPlanTests
     [InlineData("X5 R1 R1", 0, "from 3, choice: SetAside 1")]
     [InlineData("X5 R1 R1", 1, "from 1, loss, choice: SetAside 2, SetAside 3")]
     [InlineData("X5 S5 S5", 1, "from 2, choice: SetAside 1")]
+    [InlineData("X7 C5 E", 0, "from 2, loss, choice: SetAside 1")]
+    [InlineData("X4 C5 E", 2, "from 2, loss, choice: SetAside 1")]
     [InlineData("X5 X5 L", 0, "from 2, choice: Elect 1, Elect 2, Elect 3")]
     [InlineData("D5 D5 T1", 0, "from 3, loss, choice: SetAside 1, SetAside 2")]
     public void Plan_keeps_the_best_copy_and_states_a_possible_loss(string servers, int from, string expected)
@@ -133,7 +135,8 @@ public sealed class RecoveryPlanTests
             ("a serving quorum stays", plan.NextOrders.Any(o => o.Replica.Serves) && !plan.NeedsChoice),
             ("a loss is stated", plan.MayLoseWrites != (!plan.IsServed && kept.Count < 2)),
             ("the best copy continues",
-                !isNamed && own.Exists(r => r.LastZxid > source.LastZxid && list.CanLead(r.Server))),
+                !isNamed && own.Exists(r => r.LastZxid > source.LastZxid && list.CanLead(r.Server)
+                    && r.Condition == ReplicaCondition.Complete)),
             ("no order precedes a report", plan.AwaitsReports && plan.NextOrders.Count > 0),
             ("a witness never leads", plan.NextOrders.Count > 0 && !plan.IsServed && !list.CanLead(plan.Leader)),
             ("the orders end", plan is { Obstacle: null, AwaitsReports: false } && !Ends(plan, steps: 2)),
