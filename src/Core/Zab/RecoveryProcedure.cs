@@ -199,6 +199,13 @@ internal sealed class RecoveryProcedure(RecoveryRequest request, Func<long>? rea
                 + $"add {Options(earlier)}. If it was real, add {Options(later)}"
             : $"tree {tree} has {plan.Doubt}: to continue as shown, add {Options(plan.Source.Server)}; or name another "
                 + "server";
+        if (!plan.IsServed && plan.SetAside.Where(r => r.Condition == ReplicaCondition.Foreign
+            && !plan.IsOfOtherHistory(r) && r.LastZxid > plan.Source.LastZxid).MaxBy(r => r.LastZxid) is { } longer)
+        {
+            reason += $". Server {longer.Server} has later writes: unless its disk has run elsewhere, add "
+                + Options(longer.Server);
+        }
+
         return new RecoveryAction.Refuse(trees, reason, request with { Tree = only, From = plan.Source.Server });
 
         string Options(ServerId server) => request.Tree != only ? $"--tree {tree} --from {server}" : $"--from {server}";

@@ -111,6 +111,16 @@ public sealed class RecoveryProcedureTests
     }
 
     [Fact]
+    public void Advice_also_names_a_stopped_copy_with_later_writes()
+    {
+        TreeReports[] trees = [new("root", [Stopped(1, 4), Copy(2, 3) with { History = new(5) }, Copy(3, 0)])];
+
+        var refusal = Assert.IsType<RecoveryAction.Refuse>(new RecoveryProcedure(new()).Recover(trees, 0));
+
+        Assert.EndsWith("has run elsewhere, add --tree root --from 1", refusal.Reason, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public void Failed_election_of_a_recovery_does_not_raise_its_epoch()
     {
         var procedure = new RecoveryProcedure(new());
