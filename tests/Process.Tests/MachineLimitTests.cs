@@ -152,7 +152,7 @@ public sealed class MachineLimitTests
     public async Task Server_works_with_only_the_portable_paths()
     {
         using var folder = new TemporaryDirectory();
-        using var authority = new CertificateAuthority("CN=authority");
+        using var authority = new CertificateAuthority("CN=authority") { Remaining = TimeSpan.FromHours(1) };
         var (own, trust, secure) = (folder.Below("own.pem"), folder.Below("trust.pem"), LoopbackPorts.Take());
         File.WriteAllText(own, authority.IssuePem("CN=server", IPAddress.Loopback));
         File.WriteAllText(trust, authority.Pem);

@@ -35,6 +35,9 @@ public sealed class CertificateAuthority : IDisposable
     /// <summary>Its certificate in PEM format, for trust stores.</summary>
     public string Pem => _root.ExportCertificatePem() + "\n";
 
+    /// <summary>The time until the issued certificates expire. They are a day old.</summary>
+    public TimeSpan Remaining { get; init; } = TimeSpan.FromDays(1);
+
     /// <summary>Issues a certificate with its key.</summary>
     /// <param name="subject">The subject, as a distinguished name.</param>
     /// <param name="address">An address for which the certificate is valid.</param>
@@ -68,7 +71,9 @@ public sealed class CertificateAuthority : IDisposable
             request.CertificateExtensions.Add(new X509AuthorityInformationAccessExtension(null, [issuerUrl]));
         }
 
-        using var bare = request.Create(_root, DateTimeOffset.UtcNow.AddDays(isExpired ? -2 : -1), DateTimeOffset.UtcNow.AddDays(isExpired ? -1 : 1), RandomNumberGenerator.GetBytes(12));
+        var begins = DateTimeOffset.UtcNow.AddDays(isExpired ? -2 : -1);
+        var ends = isExpired ? begins.AddDays(1) : DateTimeOffset.UtcNow + Remaining;
+        using var bare = request.Create(_root, begins, ends, RandomNumberGenerator.GetBytes(12));
         return bare.CopyWithPrivateKey(key);
     }
 
