@@ -71,7 +71,7 @@ public sealed class StatusAndTopTests
     public async Task Status_dashboard_and_readiness_report_the_same_problems()
     {
         using var files = new TemporaryDirectory();
-        using var authority = new CertificateAuthority("CN=authority");
+        using var authority = new CertificateAuthority("CN=authority") { Remaining = TimeSpan.FromHours(1) };
         var (certificate, port) = (files.Below("server.pem"), LoopbackPorts.Take());
         await File.WriteAllTextAsync(certificate, authority.IssuePem("CN=localhost"));
         await using var silo = await TestSilo.StartNewAsync(
