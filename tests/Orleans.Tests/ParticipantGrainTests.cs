@@ -248,10 +248,6 @@ public sealed class ParticipantSilo : IAsyncLifetime, IDisposable
         builder.Configuration["GrainKeeperServer:jute.maxbuffer"] = "500000";
         builder.Configuration["GrainKeeperServer:DigestAuthenticationProvider.superDigest"] =
             "super:cL126Z+IU/oqNpdKfBqjqSGtCms=";
-
-        // The last of 16 waiters needs all writes of the others, on a machine that runs several test projects.
-        builder.Configuration["GrainKeeperServer:transactions.lockWait"] = "20000";
-        builder.Configuration["GrainKeeperServer:transactions.voteTimeout"] = "25000";
         builder.Configuration["gateway"] = $"{ports[1]}";
         builder.AddGrainKeeperServer(configure: s =>
             (s["id"], s["server.1"], s.DataDirectory) = ("1", $"127.0.0.1:{ports[0]}:{ports[1]}", directory.Path));
