@@ -186,6 +186,35 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
     }
 
     [Fact]
+    public async Task Plain_transaction_commits_between_an_aborted_and_a_prepared_version()
+    {
+        // Alice manages the plain transaction, so its version replaces the aborted one only after Bob has voted.
+        await using var aborted = await _bank.AddAsync(1, [_alice]);
+        await _bank.PrepareAsync(aborted, _alice);
+        TaskCompletionSource reached = new(), resumed = new(), written = new(), locked = new();
+        _bank.Storage.BeforeWrite(
+            _alice, _ => reached.TrySetResult() ? resumed.Task : Task.FromResult(written.TrySetResult()));
+        _bank.Storage.BeforeWrite(_bob, _ => written.Task);
+        await using var dependent = await _bank.AddAsync(2, [_alice]);
+        var cascade = dependent.CommitAsync();
+        await reached.Task;
+        await aborted.DisposeAsync();
+        Assert.IsType<TransactionOutcome.Aborted>(await cascade);
+
+        var plain = Plain.RunTransaction(
+            TransactionOption.Create, async () => _ = (await _alice.Add(4), await _bob.Add(4), locked.TrySetResult()));
+        await Task.WhenAny(locked.Task, plain);
+        await using var next = await _bank.AddAsync(8, [_alice]);
+        var commit = next.CommitOrThrowAsync();
+        await (await _bank.AddAsync(16, [_alice])).DisposeAsync();
+        resumed.SetResult();
+
+        await Task.WhenAll(plain, commit);
+        await AssertBalancesAsync(12, 4);
+        Assert.Equal(1, _bank.Storage.AccessesOf(_alice).Reads);
+    }
+
+    [Fact]
     [Trait("Tier", "Full")]
     public async Task Plain_and_enlisted_transactions_of_the_same_grains_lose_no_update()
     {

@@ -102,7 +102,7 @@ internal sealed class EnlistedState
     {
         _branches.Values.ToList().ForEach(b => End(b, GrainBranchStage.Ended));
         _pending.Clear();
-        Add(pending, now);
+        Add(pending.Select(p => p with { IsLoaded = true }), now);
     }
 
     /// <summary>Notes that Orleans waits for an outcome. An earlier activation may have voted Yes.</summary>
@@ -111,10 +111,11 @@ internal sealed class EnlistedState
 
     /// <summary>
     /// Whether a write would prepare a version behind a cancelled one that stays stored. It must fail, because plain
-    /// transactions would vote Yes despite the rule of <see cref="Vote"/>.
+    /// transactions would vote Yes despite the rule of <see cref="Vote"/>. Orleans skips only the sequence numbers
+    /// of loaded versions. It uses any other number again, and stores that version before a later one votes.
     /// </summary>
     public bool KeepsCancelledVersion(List<PendingVersion> prepared, long? commitUpTo, long? abortAfter) =>
-        _pending.Exists(old => old.Record is not null && !_branches.ContainsKey(old.Id)
+        _pending.Exists(old => old is { IsLoaded: true, Record: not null } && !_branches.ContainsKey(old.Id)
             && !(old.Sequence > abortAfter || old.Sequence <= commitUpTo)
             && prepared.Count > 0 && prepared.TrueForAll(p => p.Sequence > old.Sequence));
 
@@ -194,7 +195,11 @@ internal sealed class GrainBranch(Guid id, string record)
 /// <param name="Time">The timestamp of its transaction.</param>
 /// <param name="Id">Orleans' id of that transaction; may be empty without a record.</param>
 /// <param name="Record">Names the record that decides it; null if Orleans decides it.</param>
-internal sealed record PendingVersion(long Sequence, DateTime Time, Guid Id, string? Record);
+internal sealed record PendingVersion(long Sequence, DateTime Time, Guid Id, string? Record)
+{
+    /// <summary>Whether Orleans has read it from the storage, and has not written it since.</summary>
+    public bool IsLoaded { get; init; }
+}
 
 /// <summary>The result of a read of a state's storage.</summary>
 /// <param name="Committed">The sequence number of the committed version.</param>
