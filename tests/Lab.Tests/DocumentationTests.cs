@@ -12,7 +12,8 @@ public sealed class DocumentationTests
     [Fact]
     public void Documentation_lists_all_built_in_scenarios_in_order()
     {
-        var listed = Text.Split('\n').Where(l => l.StartsWith("| `", StringComparison.Ordinal)).Select(l => l.Split('`')[1]).Where(n => BuiltInScenarios.Names.Contains(n));
+        var listed = Text.Split('\n').Where(l => l.StartsWith('|')).SelectMany(l => l.Split('`'))
+            .Where(n => BuiltInScenarios.Names.Contains(n));
         Assert.Equal(BuiltInScenarios.Names, listed);
     }
 
