@@ -7,7 +7,8 @@ namespace GrainKeeper.Silo.Configuration;
 internal static class ElectionKeys
 {
     private static readonly NumberKey ElectionAlg = KeyFactories.Server.Number(
-        "electionAlg", string.Empty, 0, 3, c => c.ElectionAlgorithm, "FastLeaderElection (3), AuthFastLeaderElection (2) or LeaderElection (0). Ensemble-wide",
+        "electionAlg", string.Empty, 0, 3, c => c.ElectionAlgorithm,
+        "FastLeaderElection (3), AuthFastLeaderElection (2) or LeaderElection (0); 1 is refused. Ensemble-wide",
         (c, v) => c with { ElectionAlgorithm = (int)v }) with { Hint = "(0 = LeaderElection, 2 = AuthFastLeaderElection, 3 = FastLeaderElection)" };
 
     private static readonly NumberKey FinalizeWait = KeyFactories.Election.Number(

@@ -43,10 +43,12 @@ internal static class StorageKeys
             SnapshotsToRetain,
             PurgeInterval,
             KeyFactories.Storage.Number("log.segmentBytes", "bytes", nameof(StorageOptions.SegmentBytes), "size of a log file", (o, v) => o with { SegmentBytes = (int)v }),
-            KeyFactories.Server.Switch("log.directIo", c => c.DirectIo, "write the log with [direct I/O](../inside/storage.md#direct-io)", (c, on) => c with { DirectIo = on }),
+            KeyFactories.Server.Switch(
+                "log.directIo", c => c.DirectIo, "write the log with direct I/O, which bypasses the page cache",
+                (c, on) => c with { DirectIo = on }),
             KeyFactories.Storage.Number(
                 "verify.bytesPerSecond", "bytes", nameof(StorageOptions.VerifyBytesPerSecond),
-                "[read the files](../inside/storage.md#verification) at this rate; 0 = never",
+                "check the files for damage at this rate; 0 = never",
                 (o, v) => o with { VerifyBytesPerSecond = v }),
             KeyFactories.Storage.Number(
                 "witness.logBytes", "bytes", nameof(StorageOptions.WitnessLogBytes), "log of each tree that a [witness](witness.md) keeps; it needs 256 MiB more", (o, v) => o with { WitnessLogBytes = v }),
