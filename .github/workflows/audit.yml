@@ -21,4 +21,4 @@ jobs:
         with:
           global-json-file: global.json
       # Warnings are errors, so an advisory for any direct or transitive package fails this step.
-      - run: dotnet restore Orleans.sln --force -p:NuGetAudit=true -p:NuGetAuditMode=all
+      - run: dotnet restore Orleans.sln --force -p:Configuration=Release -p:NuGetAudit=true -p:NuGetAuditMode=all
