@@ -1,5 +1,4 @@
 # The types for users, as docs/use/api.md describes them. The first matching rule applies.
-# src/HiddenTypes.targets reads the lines with "include", and hides other types from IntelliSense.
 apiRules:
 - exclude: { uidRegex: '^System\.Object', type: Member }
 - include: { uidRegex: '^(GrainKeeper\.(Client|Orleans|Testing)|Aspire\.Hosting)\b' }
