@@ -3,8 +3,10 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Bulk;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
+using GrainKeeper.Console.Inspection;
 using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts;
+using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Standby;
@@ -54,6 +56,7 @@ internal static class BackupRestore
             }
 
             var servers = await AwaitReportsAsync(context, parsed, token);
+            await context.Terminal.WarnAsync(above == Zxid.Zero ? EpochCommand.CompareClocks(servers) : []);
             var isPart = backup.Trees.Count < whole.Trees.Count;
             if (isPart && servers.Replicas.Any(r => r.IsRestoring))
             {
@@ -74,7 +77,13 @@ internal static class BackupRestore
             await using var root = await ConnectAsync(context, parsed, TreeName.Root, token);
             var isClosed = await IsClosedAsync(root, token);
             var mark = new RestoreMark(root, backup, overwrites || isPart);
-            var isDue = !await mark.IsFinishedAsync(isClosed, token);
+            var isDue = !await mark.IsWrittenAsync(isClosed, token);
+            if (isDue && mark.HasJustFounded && await HasClientsAsync(context, parsed, root, token))
+            {
+                throw new IOException(
+                    $"nothing was changed, because clients are connected, and {RestoreMark.Repeated}, or stop them");
+            }
+
             await (isDue ? CheckAsync(context, parsed, backup, stream, skipped, token) : Task.CompletedTask);
             long? nodes = null;
             if (isPart || await mark.BeginAsync(isClosed, token))
@@ -93,7 +102,7 @@ internal static class BackupRestore
                 async Task<RestoreMark?> BeginAsync(GrainKeeperClient tree)
                 {
                     var own = new RestoreMark(tree, backup, overwrites);
-                    if (tree != root && (isPart || mark.IsHeld) && !await own.BeginAsync(!isPart, token))
+                    if (tree != root && isPart && !await own.BeginAsync(isClosed: false, token))
                     {
                         return null;
                     }
@@ -105,16 +114,12 @@ internal static class BackupRestore
                 nodes = await WriteAsync(context, parsed, root, backup, stream, skipped, BeginAsync, token);
                 await mark.FinishAsync(isClosed, hasRaisedTokens: above is not null, token);
             }
-            else if (backup.Trees.Select(t => t.Tree).Except(await new TreeDirectory(root).ListAsync(token))
-                .FirstOrDefault() is { } deleted)
-            {
-                throw new IOException(
-                    $"nothing was changed, because {RestoreMark.Repeated}. For a deleted tree, add --only {deleted}");
-            }
             else
             {
-                // The first run may have had --keep-epoch, or a lower --above.
-                await PrepareTreesAsync(context, parsed, root, backup, whole, mark, above, token);
+                // The first run may have had --keep-epoch, or a lower --above. A deleted tree is not created again.
+                var existing = await new TreeDirectory(root).ListAsync(token);
+                var kept = backup with { Trees = [.. backup.Trees.Where(t => existing.Contains(t.Tree))] };
+                await PrepareTreesAsync(context, parsed, root, kept, whole, mark, above, token);
             }
 
             if (isClosed && !isPart)
@@ -137,6 +142,8 @@ internal static class BackupRestore
                 context.Terminal.Line($"{nodes} nodes of {backup.Trees.Count} {(backup.Trees.Count == 1 ? "tree" : "trees")} restored");
             }
 
+            // Last, so that a run that is interrupted before its result can be repeated beside clients.
+            await (isPart ? Task.CompletedTask : mark.EndAsync(token));
             return ExitCode.Ok;
         }
         catch (FormatException e)
@@ -152,6 +159,24 @@ internal static class BackupRestore
         await root.SyncAsync(cancellationToken: token);
         return await root.ReadManyAsync([new TreeRead.Data(Lineage.StoredPath)], cancellationToken: token)
             is [{ Node: { } node }] && node.Data.Span.IndexOf(" restoring"u8) >= 0;
+    }
+
+    /// <summary>Whether another program than a restore is connected to a tree, as far as the caller may see.</summary>
+    private static async Task<bool> HasClientsAsync(
+        CommandContext context, ParseResult parsed, GrainKeeperClient root, CancellationToken token)
+    {
+        var servers = InspectionCommands.ClientOf(context, parsed);
+        foreach (var tree in await new TreeDirectory(root).ListAsync(token))
+        {
+            var report = await servers.AskAsync(new(InspectionTopic.Sessions, Limit: 1_000), token, tree);
+            if (report.Sessions!.Any(s => s is { Server: not null, IsEnding: false } && s.Id != root.SessionId
+                && s.Client?.Claimed.Application != RestoreSession.Application))
+            {
+                return true;
+            }
+        }
+
+        return false;
     }
 
     /// <summary>Waits for starting servers as long as a session would. Some answer only within a session.</summary>
@@ -237,9 +262,8 @@ internal static class BackupRestore
         var existing = (await directory.ListAsync(token)).ToHashSet(StringComparer.Ordinal);
         var timeout = context.TimeoutOf(parsed);
         var servers = await EpochCommand.ReadRootAsync(context, parsed, token);
-        var readAt = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
         var fence = above is not { } highest ? null : new RestoreFence(
-            root, backup, timeout, highest, new(() => RestoreFence.EpochFor(backup, servers, highest, readAt)))
+            root, backup, timeout, highest, new(() => RestoreFence.EpochFor(backup, servers, highest)))
         {
             WasRaised = mark.HasRaisedTokens,
             IsOwnBackup = await RestoreFence.IsOwnAsync(root, whole, servers, token),

@@ -101,13 +101,20 @@ internal static class EpochCommand
         }
     }
 
-    /// <summary>Applies <see cref="LossEpoch"/>. All servers may have one wrong time, so gk adds its own.</summary>
+    /// <summary>Returns a warning if all servers may have one wrong time, unless this machine has it.</summary>
+    internal static string[] CompareClocks(TreeReports root) =>
+        root.Clocks is [var first, ..]
+        && Math.Abs(first - DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()) >= LossEpoch.ClockTolerance
+            ? [$"the servers' clock shows {LossEpoch.Format(first)}, unlike this machine's. New fencing tokens follow "
+                + "the servers': if that is wrong, correct it, and run 'gk raise-epoch'"]
+            : [];
+
+    /// <summary>Applies <see cref="LossEpoch"/>. Beside servers up to 0.5.0 it uses this machine's clock.</summary>
     /// <exception cref="IOException">A clock is wrong.</exception>
-    internal static Epoch Choose(TreeReports root, Epoch used, Zxid above, long lastWrite, long? readAt = null)
+    internal static Epoch Choose(TreeReports root, Epoch used, Zxid above, long lastWrite)
     {
-        var own = readAt ?? DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
-        var clocks = root.Clocks is [_, ..] known ? known : [own];
-        return above == Zxid.Zero && LossEpoch.FindClockProblem([own, .. clocks], lastWrite) is { } problem
+        var clocks = root.Clocks is [_, ..] known ? known : [DateTimeOffset.UtcNow.ToUnixTimeMilliseconds()];
+        return above == Zxid.Zero && LossEpoch.FindClockProblem(clocks, lastWrite) is { } problem
             ? throw new IOException($"nothing was changed, because {problem}")
             : LossEpoch.Choose(clocks.Max(), used, above.Epoch);
     }

@@ -39,7 +39,7 @@ internal sealed class RestoreFence(
 
     /// <summary>Returns the epoch in which the trees of a backup continue.</summary>
     /// <exception cref="IOException">A clock is wrong.</exception>
-    internal static Epoch EpochFor(BackupHeader backup, TreeReports servers, Zxid above, long? readAt = null)
+    internal static Epoch EpochFor(BackupHeader backup, TreeReports servers, Zxid above)
     {
         var used = UsedBy(backup);
 
@@ -55,7 +55,7 @@ internal sealed class RestoreFence(
             ? (servers.Clocks.DefaultIfEmpty().Max() - TimeOf(backup)!.Value) / 1_000
             : 0;
         used = new Epoch((int)Math.Clamp(used.Value + age, used.Value, LossEpoch.Max - 1));
-        return EpochCommand.Choose(servers, used, above, TimeOf(backup) ?? 0, readAt);
+        return EpochCommand.Choose(servers, used, above, TimeOf(backup) ?? 0);
     }
 
     /// <summary>Returns what the operator must know when the clock has chosen the epoch.</summary>

@@ -9,8 +9,9 @@ using GrainKeeper.Core.Tree;
 namespace GrainKeeper.Console.Backups;
 
 /// <summary>
-/// Names the backup with which a restore fills an empty tree. So a repetition continues with the same file, and changes
-/// nothing after the end. An ephemeral child excludes a second run, which could still write when clients are served.
+/// Names the backup with which a restore fills an empty tree, so that a repetition continues with the same file. Once a
+/// run has reported its result, the next one is a new restore. An ephemeral child excludes a second run, which could
+/// still write when clients are served.
 /// </summary>
 /// <param name="client">The session that writes the tree's nodes.</param>
 /// <param name="backup">The backup.</param>
@@ -20,19 +21,22 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
     /// <summary>The option that disregards the mark.</summary>
     internal const string Option = "--overwrite";
 
-    /// <summary>The answer to a repetition.</summary>
+    /// <summary>The remedy for a run that has not written the nodes again.</summary>
     internal const string Repeated = $"this backup is restored already. To undo the writes since then, add {Option}";
 
     private const string Path = SystemPaths.RestoreMark;
     private const string Begun = "begun";
     private const string Finished = "finished";
 
-    /// <summary>The end of a restore that has founded the ensemble. It counts even if all nodes are deleted.</summary>
+    /// <summary>An ensemble that was founded for the backup has all nodes, and may have admitted clients.</summary>
+    private const string Written = "written";
+
+    /// <summary>The end of such a restore.</summary>
     private const string Founded = "founded";
 
     private const string Raised = "raised";
 
-    /// <summary>A later repetition is probably meant to overwrite, so it must not look like a success.</summary>
+    /// <summary>A later repetition is not the answer to a broken terminal, but is meant to overwrite.</summary>
     private static readonly TimeSpan _retryTime = TimeSpan.FromHours(1);
 
     private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(250);
@@ -43,25 +47,29 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
     /// <summary>Whether an earlier run has raised the fencing tokens for this backup.</summary>
     internal bool HasRaisedTokens { get; private set; }
 
-    /// <summary>Returns whether this backup is restored already.</summary>
-    /// <param name="isClosed">Whether the restore of the whole ensemble is known to be unfinished.</param>
+    /// <summary>Whether this backup has just founded the ensemble, and that run has ended.</summary>
+    internal bool HasJustFounded { get; private set; }
+
+    /// <summary>Returns whether the restore that this run continues has written all nodes.</summary>
+    /// <param name="continues">Whether a restore was unfinished when this run began.</param>
     /// <param name="token">Cancels the requests.</param>
-    /// <exception cref="IOException">The tree has a part of another backup, or was restored long ago.</exception>
-    internal async Task<bool> IsFinishedAsync(bool isClosed, CancellationToken token)
+    /// <exception cref="IOException">The tree has a part of another backup, or that restore was long ago.</exception>
+    internal async Task<bool> IsWrittenAsync(bool continues, CancellationToken token)
     {
-        if (await ReadAsync(token) is not ([var stage, var checksum, var tokens, var time], var written))
+        if (await ReadAsync(token) is not ([var stage, var checksum, var tokens, var time], var changed))
         {
             return false;
         }
 
-        var isSame = checksum == backup.Checksum;
+        var (isSame, isRecent) = (checksum == backup.Checksum, DateTimeOffset.UtcNow - changed < _retryTime);
         HasRaisedTokens = isSame && tokens == Raised;
-        if (overwrites || (stage != Founded && await IsEmptyAsync(token)))
+        HasJustFounded = isSame && stage == Founded && isRecent && !overwrites;
+        if (overwrites || (stage is Begun or Finished && await IsEmptyAsync(token)))
         {
             return false;
         }
 
-        if (!isSame && (stage == Begun || isClosed))
+        if (!isSame && (stage == Begun || continues))
         {
             throw new IOException(
                 $"nothing was restored, because the restore of another backup, from {time}, is unfinished. Repeat it "
@@ -69,17 +77,17 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
                 + $"{Option} mixes both backups");
         }
 
-        var isFinished = isSame && stage != Begun;
-        return isFinished && !isClosed && DateTimeOffset.UtcNow - written > _retryTime
+        var isWritten = isSame && (continues ? stage != Begun : stage == Written);
+        return isWritten && !continues && !isRecent
             ? throw new IOException($"nothing was changed, because {Repeated}")
-            : isFinished;
+            : isWritten;
     }
 
     /// <summary>Takes the mark, if the tree is empty or its restore is unfinished.</summary>
-    /// <returns>False if this backup is restored already.</returns>
+    /// <returns>False if the restore that this run continues has written all nodes.</returns>
     internal async Task<bool> BeginAsync(bool isClosed, CancellationToken token)
     {
-        if (await IsFinishedAsync(isClosed, token))
+        if (await IsWrittenAsync(isClosed, token))
         {
             return false;
         }
@@ -105,8 +113,8 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
         }
 
         // Another run may have ended during the wait.
-        IsHeld = !await IsFinishedAsync(isClosed, token);
-        await WriteAsync(Begun, token);
+        IsHeld = !await IsWrittenAsync(isClosed || isBegun, token);
+        await (IsHeld ? WriteAsync(Begun, token) : Task.CompletedTask);
         return IsHeld;
     }
 
@@ -123,8 +131,23 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
     internal async Task FinishAsync(bool isClosed, bool hasRaisedTokens, CancellationToken token)
     {
         HasRaisedTokens |= hasRaisedTokens;
-        await WriteAsync(isClosed ? Founded : Finished, token);
-        await (IsHeld ? client.SetAclAsync(Path, AclList.ReadOnly, cancellationToken: token) : Task.CompletedTask);
+        await (IsHeld ? WriteAsync(isClosed ? Written : Finished, token) : Task.CompletedTask);
+    }
+
+    /// <summary>Records that a restore which has founded the ensemble has reported its result.</summary>
+    internal async Task EndAsync(CancellationToken token)
+    {
+        try
+        {
+            if (await ReadAsync(token) is ([Written, var checksum, ..], _) && checksum == backup.Checksum)
+            {
+                await WriteAsync(Founded, token);
+            }
+        }
+        catch (NoAuthException)
+        {
+            // Only the administrator can end the administrator's restore.
+        }
     }
 
     /// <summary>After a refusal: withdraws the mark if nothing was written.</summary>
@@ -178,10 +201,14 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
         }
     }
 
-    private Task WriteAsync(string stage, CancellationToken token)
+    private async Task WriteAsync(string stage, CancellationToken token)
     {
         var text = $"{stage} {backup.Checksum} {(HasRaisedTokens ? Raised : "kept")} {backup.Time}";
-        return IsHeld ? client.SetDataAsync(Path, text, cancellationToken: token) : Task.CompletedTask;
+        await client.SetDataAsync(Path, text, cancellationToken: token);
+        if (stage is Finished or Founded)
+        {
+            await client.SetAclAsync(Path, AclList.ReadOnly, cancellationToken: token);
+        }
     }
 
     private async Task<(string[] Fields, DateTimeOffset Written)> ReadAsync(CancellationToken token)

@@ -37,7 +37,7 @@ internal static class RestoreCommand
         command.Add(only);
         var overwrite = new Option<bool>(RestoreMark.Option)
         {
-            Description = "Write a backup although it is restored already, or the restore of another one is unfinished",
+            Description = "Write all nodes although a restore is unfinished, or has just admitted clients",
         };
         command.Add(overwrite);
         var secret = RecoverCommands.SecretOption();

@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Console.Backups;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
@@ -74,7 +75,7 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
     /// <summary>Runs <c>gk recover</c>. With <paramref name="isSure"/> it does not ask.</summary>
     internal async Task<int> RecoverAsync(RecoveryRequest request, bool isSure, CancellationToken token)
     {
-        var procedure = new RecoveryProcedure(request, () => DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
+        var procedure = new RecoveryProcedure(request);
         while (true)
         {
             var all = await ReadAsync(onlyRoot: false, mayWait: !request.IsDryRun, token);
@@ -90,6 +91,7 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
                     break;
                 case RecoveryAction.Ask question:
                     Show(question.Trees, request);
+                    await terminal.WarnAsync(request.Above == Zxid.Zero ? EpochCommand.CompareClocks(all[0]) : []);
                     _waited.Stop();
                     if (!await Confirmation.AskAsync(terminal, isSure, "the trees will continue as shown", token))
                     {

@@ -203,7 +203,9 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
                 TreesStep.Send(var tree, var command) => await SendAsync(tree, command, CallTimeout),
                 TreesStep.SendToLeaders(var trees, var command) => (await AskLeadersAsync(trees, command))
                     .Select(r => r.Refusal).Where(r => r.Length > 0)
-                    .MinBy(r => r.StartsWith(StandbyCommand.UnknownRequest, StringComparison.Ordinal)),
+                    .MinBy(r => (
+                        r.StartsWith(StandbyCommand.UnknownRequest, StringComparison.Ordinal),
+                        r.EndsWith(PairProcedure.NoLeader, StringComparison.Ordinal))),
                 TreesStep.CheckCopies(var trees) =>
                     (await AskLeadersAsync(trees, null)).All(r => r.IsCaughtUp) ? null : "a tree is behind",
                 _ => throw new UnreachableException($"unknown step {step}"),
@@ -237,7 +239,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     {
         if (_trees.Standby.State.Record is not { } record || _trees.Find(tree) is not { Replica.Leader: { } leader } host)
         {
-            return new StandbyReport { Refusal = $"tree '{tree}' has no leader" };
+            return new StandbyReport { Refusal = $"tree '{tree}' {PairProcedure.NoLeader}" };
         }
 
         var request = new StandbyRequest { Action = action, Number = number, Signature = StandbyEnvelope.SignRequest(record.Key.Span, host.Context.PairIdentity, (int)action, number) };

@@ -27,21 +27,46 @@ public sealed class RepeatedRestoreTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Repetition_after_the_end_keeps_later_writes_also_without_the_administrator()
+    public async Task Script_resets_the_data_by_the_same_command_also_without_the_administrator()
     {
         await RunAsync(_from, "create /invoice 100");
         var backup = await RunAsync(_from, "backup -");
         string[] restore = ["restore", "-", "--yes", "--timeout", "60"];
         Assert.Equal((0, "2 nodes of 1 tree restored\n", Notice), await Gk.RunAsync(_to, restore, backup));
         await RunAsync(_to, "set /invoice 101");
+        await using var connected = await GrainKeeperClient.ConnectAsync(_to.ClientOptions);
 
-        var (code, _, error) = await Gk.RunAsync(_to, restore, backup);
+        Assert.Equal((0, "2 nodes of 1 tree restored\n", string.Empty), await Gk.RunAsync(_to, restore, backup));
 
-        Assert.Contains("restored already", error, StringComparison.Ordinal);
-        Assert.Equal((0, "101\n"), (code, await RunAsync(_to, "get /invoice")));
+        Assert.Equal("100\n", await RunAsync(_to, "get /invoice"));
         Assert.Equal(1, (await Gk.RunAsync(_to, ["set", Mark, "x"])).Code);
         Assert.Equal(1, (await Gk.RunAsync(_from, ["create", Mark])).Code);
-        await RunAsync(_to, "restore - --yes --overwrite", backup);
+    }
+
+    [Fact]
+    public async Task Founding_restore_that_is_interrupted_or_has_just_ended_undoes_no_write_of_its_clients()
+    {
+        await RunAsync(_from, "create /invoice 100");
+        var backup = await RunAsync(_from, "backup -");
+        await RunAsync(_to, "restore - --yes", backup);
+        string[] restore = ["restore", "-", "--yes", "--timeout", "60"];
+        await using (var client = await GrainKeeperClient.ConnectAsync(
+            _to.ClientOptions with { Credentials = [ClientCredentials.Parse(TestSilo.Administrator)] }))
+        {
+            var finished = Encoding.UTF8.GetString((await client.GetDataAsync(Mark)).Data.Span);
+            await client.SetDataAsync(Mark, finished.Replace("finished", "written", StringComparison.Ordinal));
+            await client.SetDataAsync("/invoice", "101");
+
+            Assert.Equal("0 nodes of 1 tree restored\n", await RunAsync(_to, "restore - --yes", backup));
+            var (code, _, error) = await Gk.RunAsync(_to, restore, backup);
+
+            Assert.Contains("clients are connected", error, StringComparison.Ordinal);
+            Assert.Equal((1, "101\n"), (code, await RunAsync(_to, "get /invoice")));
+            Assert.Equal("2 nodes of 1 tree restored\n", await RunAsync(_to, "restore - --yes --overwrite", backup));
+            await client.SetDataAsync("/invoice", "102");
+        }
+
+        await Eventually.Is(async () => (await Gk.RunAsync(_to, restore, backup)).Code == 0, "the reset");
         Assert.Equal("100\n", await RunAsync(_to, "get /invoice"));
     }
 
@@ -84,9 +109,8 @@ public sealed class RepeatedRestoreTests : IAsyncLifetime
 
         await RunAsync(_to, "restore - --yes --above 0x500000000000", monday);
         await RunAsync(_to, "trees delete t --yes");
-        var (code, _, error) = await Gk.RunAsync(_to, ["restore", "-", "--yes", "--timeout", "60"], monday);
-        Assert.Equal((1, true), (code, error.EndsWith("add --only t\n", StringComparison.Ordinal)));
-        await RunAsync(_to, "restore - --yes --only t", monday);
+        await RunAsync(_to, "restore - --yes", monday);
+        await RunAsync(_to, "--tree t ls /");
         await RunAsync(_to, "restore - --yes --keep-epoch", await RunAsync(_from, "backup -"));
         await RunAsync(_to, "restore - --yes --keep-epoch", monday);
 
@@ -96,7 +120,7 @@ public sealed class RepeatedRestoreTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Deleted_tree_is_restored_once_with_rising_tokens_and_without_the_clock()
+    public async Task Deleted_tree_is_restored_with_rising_tokens_and_without_the_clock()
     {
         await RunAsync(_from, "trees create orders");
         await RunAsync(_from, "--tree orders create /order old");
@@ -110,7 +134,7 @@ public sealed class RepeatedRestoreTests : IAsyncLifetime
 
         Assert.InRange(await TokenAsync("orders"), before + (1L << 32), 1L << 53);
         Assert.InRange(await TokenAsync("root"), 1, 1L << 53);
-        Assert.Equal("new\n", await RunAsync(_from, "--tree orders get /order"));
+        Assert.Equal("old\n", await RunAsync(_from, "--tree orders get /order"));
 
         async Task<long> TokenAsync(string tree)
         {

@@ -43,6 +43,26 @@ public class DetachProcedureTests
         Assert.Equal(new PairStep.Send(PairSide.Own, 1, leave), procedure.Next());
     }
 
+    [Theory]
+    [InlineData(null, true)]
+    [InlineData("no answer", false)]
+    public void Standby_with_a_tree_without_a_leader_serves_only_if_all_its_servers_are_checked(string? of2, bool ends)
+    {
+        var server = new PairServerView(1, "host", IsVoter: true) { Pair = 7, Role = PairRole.Standby };
+        var view = new PairView([server with { Leads = true }, server with { Id = 2, Problem = of2 }]);
+        var procedure = new DetachProcedure(staysClosed: false);
+        var step = procedure.Next();
+
+        while (step is not PairStep.End)
+        {
+            step = procedure.Next(
+                step is PairStep.Send { Command: StandbyCommand.CheckTrees } ? "tree 'shop' has no leader" : null,
+                step is PairStep.Read { Side: PairSide.Own } ? view : null);
+        }
+
+        Assert.Equal(ends, step is PairStep.End { Failure: null });
+    }
+
     private static (DetachProcedure, List<(PairSide, PairRole)>) Run(int lease, bool standbyAnswers)
     {
         var server = new PairServerView(1, "host", IsVoter: true) { Leads = true, Pair = 7, Lease = lease };

@@ -9,6 +9,9 @@ namespace GrainKeeper.Core.Replica.Standby.Procedures;
 /// </summary>
 public abstract class PairProcedure
 {
+    /// <summary>Ends a server's refusal if it cannot ask the leader of a tree.</summary>
+    internal const string NoLeader = "has no leader";
+
     private const string Unchanged = "Nothing has changed. Let this ensemble finish its copy; "
         + "if the other one is lost permanently, add --accept-mixed-trees";
 
@@ -106,7 +109,10 @@ public abstract class PairProcedure
                 yield return check;
             }
 
-            if (Failed())
+            // A tree without a leader copies nothing. If all servers answer, their own checks cover all its replicas.
+            var isCovered = number == 0 && Problem?.EndsWith(NoLeader, StringComparison.Ordinal) == true
+                && Own.Servers.All(s => s is { Problem: null, Pair: not 0 });
+            if (Failed() && !isCovered)
             {
                 yield return new PairStep.End(MixedHistories.IsDescribedBy(Problem) ? $"{Problem}. {remedy}"
                     : $"the trees of server {server.Id} cannot be checked: {Problem}. "
