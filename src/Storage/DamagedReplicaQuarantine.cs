@@ -13,7 +13,7 @@ namespace GrainKeeper.Storage;
 /// history of that epoch is on disk. Recovery never treats a directory without a valid <c>currentEpoch</c> as complete. So a crash at any point
 /// leaves the directory damaged, marked as lost, or complete.
 /// </summary>
-public static class DamagedReplicaQuarantine
+internal static class DamagedReplicaQuarantine
 {
     /// <summary>The maximum number of sets. A further one replaces the last, unless that has an alarm.</summary>
     public const int MostSets = 3;
@@ -24,31 +24,87 @@ public static class DamagedReplicaQuarantine
 
     /// <summary>Returns the last epoch that a damaged replica has promised (its acceptedEpoch), if the files in its directory prove it.</summary>
     /// <returns>Null if the epoch file is missing or damaged, or if other files show that it cannot be trusted.</returns>
-    public static Epoch? FindPromisedEpoch(StorageOptions options) => FindPromisedEpoch(DiskFileSystem.Instance, options);
+    public static Epoch? FindPromisedEpoch(IFileSystem files, StorageOptions options)
+    {
+        var directory = options.Directory;
+        if (!ServerIdentity.IsSound(files, options) || IsEmptied(files, directory))
+        {
+            return null;
+        }
+
+        // A faulty disk may return an old version of the epoch file with a valid checksum. A log segment or snapshot of
+        // a later epoch reveals that.
+        var accepted = EpochFile.Find(files, directory, FileNames.AcceptedEpoch);
+        var isOutdated = files.List(directory).Any(name => FileNames.ZxidOf(name)?.Epoch > accepted)
+            || EpochFile.Find(files, directory, FileNames.CurrentEpoch) > accepted;
+        return isOutdated ? null : accepted;
+    }
 
     /// <summary>Moves the damaged files aside and marks the history as lost.</summary>
-    /// <param name="options">The replica, which must not be open.</param>
+    /// <param name="files">The disk.</param>
+    /// <param name="options">The replica. The caller holds the lock of its directory.</param>
     /// <param name="promised">An upper bound of the promised epochs, used if the directory does not contain the exact one.</param>
     /// <param name="logger">Receives messages for the operator.</param>
-    /// <exception cref="StorageException">The directory is in use, belongs to another server or tree, or holds too many quarantined sets; or the disk fails.</exception>
-    public static void SetAside(StorageOptions options, Epoch promised, ILogger logger)
+    /// <param name="isOrdered">Whether the operator orders it. The files may then be the last copy.</param>
+    /// <exception cref="StorageException">It has another owner or too many sets, or the disk fails.</exception>
+    public static void SetAside(
+        IFileSystem files, StorageOptions options, Epoch promised, ILogger logger, bool isOrdered = false)
     {
-        options.Validate();
-        using var held = DiskFileSystem.Instance.Lock(options.Directory);
-        SetAside(DiskFileSystem.Instance, options, promised, logger);
+        var directory = options.Directory;
+        if (FindPromisedEpoch(files, options) is null)
+        {
+            // The epoch is written first. The names of the log and snapshot files may be the only proof that the old epoch file is outdated, and they
+            // are removed below.
+            EpochFile.Write(files, directory, FileNames.AcceptedEpoch, promised);
+        }
+
+        if (SmallFiles.Lost.Read(files, directory) != LostMark)
+        {
+            // A witness has only the end of the log, from which nothing can be restored, and its disk may have no space
+            // for a second log.
+            MoveHistory(files, directory, logger, deletes: options.IsWitness && !isOrdered);
+        }
+
+        if (isOrdered || OriginFiles.FindLoss(files, directory) is null)
+        {
+            OriginFiles.WriteLoss(files, directory, default);
+        }
+
+        // The identity file is written last, because its absence may be the only sign that the history is incomplete.
+        if (!ServerIdentity.IsSound(files, options))
+        {
+            ServerIdentity.Write(files, options);
+        }
     }
 
     /// <summary>
     /// Moves the files aside and restarts the replica as a new one, which votes immediately. Writes that only this replica and permanently removed servers have acknowledged are lost.
     /// </summary>
+    /// <param name="files">The disk.</param>
     /// <param name="directory">The replica's directory, which must not be open.</param>
     /// <param name="state">An empty state. The replica is loaded into it to check whether it is damaged at all.</param>
     /// <param name="logger">Receives messages for the operator.</param>
     /// <exception cref="StorageException">The replica is not damaged; or the directory is in use, or holds too many quarantined sets; or the disk fails.</exception>
-    public static void AcceptLoss(string directory, IRecoveryTarget state, ILogger logger)
+    public static void AcceptLoss(IFileSystem files, string directory, IRecoveryTarget state, ILogger logger)
     {
-        using var held = DiskFileSystem.Instance.Lock(directory);
-        AcceptLoss(DiskFileSystem.Instance, directory, state, logger);
+        using var held = files.Lock(directory);
+        var options = ServerIdentity.Read(files, directory)
+            ?? throw new WrongDirectoryException($"{directory} has no valid identity: restore its file '{FileNames.Identity}', or stop the server and move the directory away", isDamaged: true);
+        var intact = LoadIfIntact(files, options, state, logger);
+        if (intact is null)
+        {
+            SetAside(files, options, Epoch.None, logger);
+            OriginFiles.WriteLoss(files, directory, default);
+        }
+        else if (intact is not { EmptyReason: EmptyReason.Unknown or EmptyReason.JoinedLater, CurrentEpoch.Value: 0 })
+        {
+            // Otherwise the server was started with an empty directory, and no leader has synchronized it since.
+            throw new StorageException($"the replica in {directory} is not damaged: there is no loss to accept, and nothing was changed");
+        }
+
+        OriginFiles.MarkVoter(files, directory, hasLost: true);
+        EpochFile.Write(files, directory, FileNames.CurrentEpoch, Epoch.None);
+        ClearLossMark(files, directory);
     }
 
     /// <summary>
@@ -56,18 +112,8 @@ public static class DamagedReplicaQuarantine
     /// otherwise answer clients, or become the leader and send its state to other servers.
     /// </summary>
     /// <exception cref="StorageException">The disk fails.</exception>
-    public static void MarkDiverged(string directory) => MarkDiverged(DiskFileSystem.Instance, directory);
-
-    internal static void MarkDiverged(IFileSystem files, string directory) =>
+    public static void MarkDiverged(IFileSystem files, string directory) =>
         SmallFiles.Diverged.Write(files, directory, "\n");
-
-    /// <summary>Sets the files aside at the operator's order. They may be the last copy, even on a witness.</summary>
-    internal static void GiveUp(IFileSystem files, StorageOptions options, Epoch promised, ILogger logger)
-    {
-        using var held = files.Lock(options.Directory);
-        SetAside(files, options, promised, logger, mayBeLastCopy: true);
-        OriginFiles.WriteLoss(files, options.Directory, default);
-    }
 
     /// <summary>Finds the set that 0.6.0 has abandoned, until the replica has another history.</summary>
     internal static (RecordSet Set, DurableExtent Extent)? FindAbandoned(IFileSystem files, string directory)
@@ -96,7 +142,7 @@ public static class DamagedReplicaQuarantine
 
         var aside = new SetAsideRecords(files, directory, logger);
         if (FindAbandoned(files, directory) is not var (set, extent) || aside.List().Exists(s => s.IsOfDamage
-            && s.Names.Any(n => FileNames.TryParseLogSegment(n, out _) || FileNames.TryParseSnapshot(n, out _))
+            && s.Names.Any(n => FileNames.ZxidOf(n) is not null)
             && DurableExtent.Find(files, directory, s.Prefix + FileNames.Extent) is null))
         {
             logger.LogError("The abandoned files in {Directory} are removed, or their extent is damaged", directory);
@@ -117,66 +163,6 @@ public static class DamagedReplicaQuarantine
         OriginFiles.WriteLoss(files, directory, default);
         logger.LogWarning("{Directory} has its abandoned history again, up to zxid {Last}", directory, extent.Last);
         return true;
-    }
-
-    internal static void SetAside(
-        IFileSystem files, StorageOptions options, Epoch promised, ILogger logger, bool mayBeLastCopy = false)
-    {
-        var directory = options.Directory;
-        if (FindPromisedEpoch(files, options) is null)
-        {
-            // The epoch is written first. The names of the log and snapshot files may be the only proof that the old epoch file is outdated, and they
-            // are removed below.
-            EpochFile.Write(files, directory, FileNames.AcceptedEpoch, promised);
-        }
-
-        if (!files.FileExists(Path.Combine(directory, FileNames.Lost)) || IsEmptied(files, directory))
-        {
-            if (options.IsWitness && !mayBeLastCopy)
-            {
-                DeleteHistory(files, directory);
-            }
-            else
-            {
-                MoveHistory(files, directory, logger);
-            }
-        }
-
-        if (OriginFiles.FindLoss(files, directory) is null)
-        {
-            OriginFiles.WriteLoss(files, directory, default);
-        }
-
-        // The identity file is written last, because its absence may be the only sign that the history is incomplete.
-        if (!ServerIdentity.IsSound(files, options))
-        {
-            ServerIdentity.Write(files, options);
-        }
-    }
-
-    internal static void AcceptLoss(IFileSystem files, string directory, IRecoveryTarget state, ILogger logger)
-    {
-        var options = ServerIdentity.Read(files, directory)
-            ?? throw new WrongDirectoryException($"{directory} has no valid identity: restore its file '{FileNames.Identity}', or stop the server and move the directory away", isDamaged: true);
-        var intact = LoadIfIntact(files, options, state, logger);
-        if (intact is { EmptyReason: EmptyReason.Unknown or EmptyReason.JoinedLater }
-            && intact.CurrentEpoch == Epoch.None)
-        {
-            // The server was started with an empty directory, and no leader has synchronized it since.
-            OriginFiles.MarkVoter(files, directory, hasLost: true);
-            return;
-        }
-
-        if (intact is not null)
-        {
-            throw new StorageException($"the replica in {directory} is not damaged: there is no loss to accept, and nothing was changed");
-        }
-
-        SetAside(files, options, Epoch.None, logger);
-        OriginFiles.WriteLoss(files, directory, default);
-        OriginFiles.MarkVoter(files, directory, hasLost: true);
-        EpochFile.Write(files, directory, FileNames.CurrentEpoch, Epoch.None);
-        ClearLossMark(files, directory);
     }
 
     /// <summary>
@@ -204,73 +190,34 @@ public static class DamagedReplicaQuarantine
     /// <summary>Called at startup. Returns whether the history is lost. Removes what an interrupted synchronization with a leader has left.</summary>
     internal static bool IsHistoryLost(IFileSystem files, string directory)
     {
-        if (!files.FileExists(Path.Combine(directory, FileNames.Lost)))
+        if (SmallFiles.CurrentEpoch.Exists(files, directory))
         {
-            return false;
-        }
-
-        if (files.FileExists(Path.Combine(directory, FileNames.CurrentEpoch)))
-        {
-            // The replica has written currentEpoch, so its history is complete. A crash prevented the removal of the mark.
+            // The replica has written currentEpoch, so its history is complete. A crash may have left the mark.
             ClearLossMark(files, directory);
-            return false;
+        }
+        else if (SmallFiles.Lost.Exists(files, directory))
+        {
+            Move(files, directory, IsHistory, set: null);
         }
 
-        RemoveHistory(files, directory);
-        return true;
+        return SmallFiles.Lost.Exists(files, directory);
     }
 
     /// <summary>Durably removes the file that marks the history as lost. Call it after <c>currentEpoch</c> is written.</summary>
-    internal static void ClearLossMark(IFileSystem files, string directory)
+    internal static void ClearLossMark(IFileSystem files, string directory) =>
+        SmallFiles.Lost.Write(files, directory, null);
+
+    /// <summary>Moves the history to a new set, or deletes it, and marks it as lost.</summary>
+    private static void MoveHistory(IFileSystem files, string directory, ILogger logger, bool deletes = false)
     {
-        files.Delete(Path.Combine(directory, FileNames.Lost));
-        files.FlushDirectory(directory);
-    }
-
-    internal static Epoch? FindPromisedEpoch(IFileSystem files, StorageOptions options)
-    {
-        var directory = options.Directory;
-        if (!ServerIdentity.IsSound(files, options) || IsEmptied(files, directory))
-        {
-            return null;
-        }
-
-        try
-        {
-            var accepted = EpochFile.Read(files, directory, FileNames.AcceptedEpoch);
-            foreach (var name in files.List(directory))
-            {
-                // A faulty disk may return an old version of the epoch file with a valid checksum. A log segment or snapshot of a later epoch reveals that.
-                if ((FileNames.TryParseLogSegment(name, out var zxid) || FileNames.TryParseSnapshot(name, out zxid)) && zxid.Epoch > accepted)
-                {
-                    return null;
-                }
-            }
-
-            return EpochFile.Find(files, directory, FileNames.CurrentEpoch) > accepted ? null : accepted;
-        }
-        catch (StorageCorruptException)
-        {
-            return null;
-        }
-    }
-
-    private static void MoveHistory(IFileSystem files, string directory, ILogger logger)
-    {
-        var set = NextSet(files, directory, logger);
+        var set = deletes ? null : NextSet(files, directory, logger);
         var isEmpty = !files.List(directory).Any(n => n == FileNames.CurrentEpoch || IsHistory(n));
 
         // Once currentEpoch is moved away, recovery never treats the remaining files as complete.
-        Move(files, directory, FileNames.CurrentEpoch, set);
-        files.FlushDirectory(directory);
-        foreach (var name in files.List(directory).Where(IsHistory))
-        {
-            Move(files, directory, name, set);
-        }
-
-        files.FlushDirectory(directory);
-        MarkLost(files, directory);
-        if (!isEmpty)
+        Move(files, directory, name => name == FileNames.CurrentEpoch, set);
+        Move(files, directory, IsHistory, set);
+        SmallFiles.Lost.Write(files, directory, LostMark);
+        if (!isEmpty && !deletes)
         {
             logger.LogWarning("The damaged files of {Directory} are kept as {Set}*; remove them when they are no longer needed for analysis", directory, set);
         }
@@ -293,32 +240,7 @@ public static class DamagedReplicaQuarantine
     private static bool IsHistory(string name) =>
         name is FileNames.Install or FileNames.HistoryId or FileNames.Voter or FileNames.Diverged or FileNames.Extent
             or FileNames.Foreign
-        || FileNames.TryParseLogSegment(name, out _) || FileNames.TryParseSnapshot(name, out _);
-
-    /// <summary>
-    /// Marks the history of a witness as lost, and deletes it. A witness keeps no copy of damaged files: it has only the end of the log, from which
-    /// nothing can be restored, and its disk may have no space for a second log.
-    /// </summary>
-    private static void DeleteHistory(IFileSystem files, string directory)
-    {
-        files.Delete(Path.Combine(directory, FileNames.CurrentEpoch));
-        files.FlushDirectory(directory);
-        MarkLost(files, directory);
-        RemoveHistory(files, directory);
-    }
-
-    private static void MarkLost(IFileSystem files, string directory) =>
-        SmallFiles.Lost.Write(files, directory, LostMark);
-
-    private static void RemoveHistory(IFileSystem files, string directory)
-    {
-        foreach (var name in files.List(directory).Where(IsHistory))
-        {
-            files.Delete(Path.Combine(directory, name));
-        }
-
-        files.FlushDirectory(directory);
-    }
+        || FileNames.ZxidOf(name) is not null;
 
     /// <summary>
     /// Returns the file name prefix for the next set of quarantined files. If a crash has interrupted the renaming of a set, the prefix of that set
@@ -354,11 +276,21 @@ public static class DamagedReplicaQuarantine
             + "and the last may contain acknowledged writes: run 'gk log export --remove', and check the disk");
     }
 
-    private static void Move(IFileSystem files, string directory, string name, string set)
+    /// <summary>Moves files to a set, durably. Without a set, deletes them.</summary>
+    private static void Move(IFileSystem files, string directory, Func<string, bool> isMoved, string? set)
     {
-        if (files.FileExists(Path.Combine(directory, name)))
+        foreach (var name in files.List(directory).Where(isMoved))
         {
-            files.Rename(Path.Combine(directory, name), Path.Combine(directory, set + name));
+            if (set is null)
+            {
+                files.Delete(Path.Combine(directory, name));
+            }
+            else
+            {
+                files.Rename(Path.Combine(directory, name), Path.Combine(directory, set + name));
+            }
         }
+
+        files.FlushDirectory(directory);
     }
 }

@@ -61,6 +61,10 @@ internal static class FileNames
 
     public static bool TryParseSnapshot(string name, out Zxid zxid) => TryParse(name, SnapshotPrefix, out zxid);
 
+    /// <summary>Returns the zxid in the name of a segment or snapshot; null for any other file.</summary>
+    public static Zxid? ZxidOf(string name) =>
+        TryParseLogSegment(name, out var zxid) || TryParseSnapshot(name, out zxid) ? zxid : null;
+
     private static bool TryParse(string name, string prefix, out Zxid zxid)
     {
         zxid = default;

@@ -11,22 +11,17 @@ namespace GrainKeeper.Storage;
 internal static class ReplicaSalvage
 {
     /// <summary>Reads all files of a replica that is not open. Changes nothing, and throws for no damage.</summary>
-    public static ReadableHistory Inspect(StorageOptions options) => Inspect(DiskFileSystem.Instance, options);
+    public static ReplicaSummary Inspect(IFileSystem files, StorageOptions options) =>
+        Describe(files, options, FindPrefix(files, options.Directory).Last);
 
     /// <summary>Makes the readable history a replica that opens, and sets the rest aside. May be repeated.</summary>
     /// <exception cref="StorageException">The directory is in use or has another owner, or the disk fails.</exception>
-    public static void Keep(StorageOptions options, ILogger logger) => Keep(DiskFileSystem.Instance, options, logger);
-
-    internal static ReadableHistory Inspect(IFileSystem files, StorageOptions options) =>
-        Describe(files, options.Directory, FindPrefix(files, options.Directory).Last);
-
-    internal static void Keep(IFileSystem files, StorageOptions options, ILogger logger)
+    public static void Keep(IFileSystem files, StorageOptions options, ILogger logger)
     {
         var directory = options.Directory;
         using var held = files.Lock(directory);
-        _ = ServerIdentity.IsSound(files, options);
         var prefix = FindPrefix(files, directory);
-        var history = Describe(files, directory, prefix.Last);
+        var history = Describe(files, options, prefix.Last);
 
         // Until the last step, a crash leaves the replica damaged.
         DamagedReplicaQuarantine.MarkDiverged(files, directory);
@@ -34,20 +29,12 @@ internal static class ReplicaSalvage
         ExtentFile.Delete(files, directory);
         files.Delete(Path.Combine(directory, FileNames.Lost));
         files.Delete(Path.Combine(directory, FileNames.Foreign));
-        var loss = OriginFiles.FindLoss(files, directory) ?? default;
-        OriginFiles.WriteLoss(files, directory, loss.Stage == LossStage.Abandoned ? default : loss);
-        Epoch[] promised =
-        [
-            EpochFile.Find(files, directory, FileNames.AcceptedEpoch) ?? Epoch.None,
-            history.CurrentEpoch,
-            history.Extent.Epoch,
-        ];
-        EpochFile.Write(files, directory, FileNames.AcceptedEpoch, promised.Max());
+        OriginFiles.WriteLoss(files, directory, history.Loss.Stage == LossStage.Abandoned ? default : history.Loss);
+        EpochFile.Write(files, directory, FileNames.AcceptedEpoch, history.AcceptedEpoch);
         EpochFile.Write(files, directory, FileNames.CurrentEpoch, history.CurrentEpoch);
-        OriginFiles.WriteId(files, directory, history.Id);
+        OriginFiles.WriteId(files, directory, history.History);
         ServerIdentity.Write(files, options);
-        files.Delete(Path.Combine(directory, FileNames.Diverged));
-        files.FlushDirectory(directory);
+        SmallFiles.Diverged.Write(files, directory, null);
     }
 
     private static void SetRestAside(IFileSystem files, string directory, Prefix prefix, Zxid end, ILogger logger)
@@ -69,24 +56,33 @@ internal static class ReplicaSalvage
                 file.SetLength(length);
                 file.Flush();
             }
-            else if (name == FileNames.Install || FileNames.TryParseLogSegment(name, out _)
-                || FileNames.TryParseSnapshot(name, out _))
+            else if (name == FileNames.Install || FileNames.ZxidOf(name) is not null)
             {
                 files.Rename(path, Path.Combine(directory, set + name));
             }
         }
     }
 
-    private static ReadableHistory Describe(IFileSystem files, string directory, Zxid last)
+    private static ReplicaSummary Describe(IFileSystem files, StorageOptions options, Zxid last)
     {
+        // This throws for the directory of another server.
+        _ = ServerIdentity.IsSound(files, options);
+        var directory = options.Directory;
         var extent = DurableExtent.Find(files, directory);
         var id = OriginFiles.FindId(files, directory);
+        var end = extent?.Last > last ? extent.Value.Last : last;
         var current = EpochFile.Find(files, directory, FileNames.CurrentEpoch) ?? extent?.Epoch ?? last.Epoch;
-        return new ReadableHistory(
-            id == HistoryId.None ? extent?.Id ?? id : id,
-            last == Zxid.Zero ? Epoch.None : current,
-            last,
-            extent?.Last > last ? extent.Value.Last : last);
+        var accepted = EpochFile.Find(files, directory, FileNames.AcceptedEpoch) ?? Epoch.None;
+        var hasDiverged = SmallFiles.Diverged.Exists(files, directory);
+        return new(options.Server, hasDiverged ? ReplicaCondition.Diverged : ReplicaCondition.Damaged)
+        {
+            History = id == HistoryId.None ? extent?.Id ?? id : id,
+            AcceptedEpoch = Epoch.Max(accepted, Epoch.Max(current, end.Epoch)),
+            CurrentEpoch = last == Zxid.Zero ? Epoch.None : current,
+            LastZxid = last,
+            Extent = end,
+            Loss = OriginFiles.FindLoss(files, directory) ?? default,
+        };
     }
 
     private static Prefix FindPrefix(IFileSystem files, string directory)
@@ -147,10 +143,3 @@ internal static class ReplicaSalvage
     /// <summary>A snapshot, and the segments that continue it, each with its usable length.</summary>
     private sealed record Prefix(string? Snapshot, Dictionary<string, long> Segments, Zxid Last);
 }
-
-/// <summary>What remains of a replica's history.</summary>
-/// <param name="Id">Its identity, if known.</param>
-/// <param name="CurrentEpoch">The last epoch that the replica has entered; none if nothing is readable.</param>
-/// <param name="Readable">The last zxid that can be loaded; zero if there is none.</param>
-/// <param name="Extent">The last zxid that is known to have been durable.</param>
-internal sealed record ReadableHistory(HistoryId Id, Epoch CurrentEpoch, Zxid Readable, Zxid Extent);

@@ -252,8 +252,7 @@ internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogg
             return Find(g => g.Contains(Parse(set.Prefix.AsSpan()[Prefix.Length..^1])));
         }
 
-        var named = set.Names.Max(n =>
-            FileNames.TryParseLogSegment(n, out var zxid) || FileNames.TryParseSnapshot(n, out zxid) ? zxid : default);
+        var named = set.Names.Max(FileNames.ZxidOf) ?? Zxid.Zero;
         var extent = DurableExtent.Find(files, directory, set.Prefix + FileNames.Extent);
         return named == Zxid.Zero ? null
             : extent is not { } known ? Find(g => named.Epoch < g.Next)

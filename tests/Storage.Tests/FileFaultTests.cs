@@ -62,14 +62,14 @@ public sealed class FileFaultTests
         Damage(files, name, fault);
         var readable = ReplicaSalvage.Inspect(files, Options);
         var isNeeded = FileNames.TryParseLogSegment(name, out var first) && first >= Z(1, 21);
-        Assert.InRange(readable.Readable.Counter, isNeeded ? Math.Max(23, first.Counter - 1) : 40, 40u);
-        Assert.Equal((Id, new Epoch(1), Z(1, 40)), (readable.Id, readable.CurrentEpoch, readable.Extent));
+        Assert.InRange(readable.LastZxid.Counter, isNeeded ? Math.Max(23, first.Counter - 1) : 40, 40u);
+        Assert.Equal((Id, new Epoch(1), Z(1, 40)), (readable.History, readable.CurrentEpoch, readable.Extent));
 
         ReplicaSalvage.Keep(files, Options, NullLogger.Instance);
 
-        AssertHistory(files, readable.Readable.Counter);
+        AssertHistory(files, readable.LastZxid.Counter);
         using var storage = Open(files);
-        Assert.Equal(readable.Readable < readable.Extent ? 1 : 0, storage.Storage.Alarms);
+        Assert.Equal(readable.LastZxid < readable.Extent ? 1 : 0, storage.Storage.Alarms);
     });
 
     [Theory]

@@ -111,7 +111,7 @@ internal sealed class EmptyVoters
 
     /// <summary>An order that accepts no loss needs all voters.</summary>
     private bool IsAwaitedByOrder(ServerId voter) =>
-        _peer.Survey.IsConnected(voter) || _peer.OwnOrder!.AreEmptyVotersNew;
+        _peer.Survey.Connected.Any(other => other.Server == voter) || _peer.OwnOrder!.AreEmptyVotersNew;
 
     private string DescribeWait(ServerId[] missing)
     {

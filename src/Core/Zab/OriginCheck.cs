@@ -58,6 +58,13 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
             return false;
         }
 
+        if (info.Branch is null && info.AcceptedEpoch > History.AcceptedEpoch && peer.Survey.MayBeRival(learner))
+        {
+            // Version 0.6.0 reports its branch only to the survey. Its epoch would end this leadership.
+            peer.Refuse(learner, first, effects);
+            return false;
+        }
+
         if (own == HistoryId.None && origin.Id != HistoryId.None)
         {
             // The learner has no transactions if its identity is original, and this leader's are older than that.

@@ -15,12 +15,12 @@ namespace GrainKeeper.Core.Zab;
 /// </remarks>
 internal sealed class PeerSurvey(ZabPeer peer)
 {
-    private readonly SortedDictionary<ServerId, ReplicaSummary> _connected = [];
+    private readonly SortedDictionary<ServerId, ReplicaSummary?> _connected = [];
     private readonly SortedDictionary<ServerId, Rival> _rivals = [];
     private readonly HashSet<ServerId> _elsewhere = [];
 
     /// <summary>The last report of each connected server.</summary>
-    public IEnumerable<ReplicaSummary> Connected => _connected.Values;
+    public IEnumerable<ReplicaSummary> Connected => _connected.Values.OfType<ReplicaSummary>();
 
     /// <summary>Names the servers of another history, with the remedy; null if none is known.</summary>
     public string? Conflict => _rivals.Count == 0 || Rivals is not [_, ..] rivals ? null
@@ -34,7 +34,9 @@ internal sealed class PeerSurvey(ZabPeer peer)
 
     private bool Serves => peer.Phase == ZabPhase.Broadcast;
 
-    public bool IsConnected(ServerId server) => _connected.ContainsKey(server);
+    /// <summary>Whether a server has another history, or has not yet told this serving one which it has.</summary>
+    public bool MayBeRival(ServerId server) => Rivals.Exists(r => r.Server == server)
+        || (Serves && _connected.GetValueOrDefault(server)?.Condition == ReplicaCondition.Unknown);
 
     /// <summary>Explains an election that cannot end, because too many voters are damaged; otherwise null.</summary>
     public string? FindLackOfCopies()
@@ -62,15 +64,7 @@ internal sealed class PeerSurvey(ZabPeer peer)
     public void Note(ServerId server, ReplicaSummary? other, bool isElsewhere)
     {
         _ = isElsewhere && peer.Configuration.Contains(server) ? _elsewhere.Add(server) : _elsewhere.Remove(server);
-        if (other is null)
-        {
-            _connected.Remove(server);
-        }
-        else
-        {
-            _connected[server] = other;
-        }
-
+        _connected[server] = other;
         if (other is { Serves: true } && other.History == peer.HistoryId && other.History != HistoryId.None)
         {
             // The files are back in their own ensemble, where servers of the other one may never report.

@@ -29,13 +29,17 @@ public sealed class RecoveryPlan
         NeedsConsent = !IsServed && !(source.Condition == ReplicaCondition.Complete
             && IsQuorum([.. kept.Where(r => r.Condition == ReplicaCondition.Complete).Select(r => r.Server)]));
         Situation = Classify();
-        (SetAside, Doubt) = Situation switch
+        SetAside = [.. replicas.Where(r =>
+            MustGiveWay(r) || (NeedsConsent && r != source && r.Condition.NeedsCopy() && !r.IsLoaded))];
+        Doubt = Situation switch
         {
-            TreeSituation.Healthy => ([], null),
-            TreeSituation.Obstructed => (Discarded(withDamaged: false), Replicas.Any(IsStopped) ? Stopped : null),
-            TreeSituation.LacksCopies => (Discarded(withDamaged: true), FindDoubt()),
-            TreeSituation.GoesBack => (Discarded(withDamaged: true), Stopped),
-            TreeSituation.TwoHistories => (Discarded(withDamaged: NeedsConsent), "two histories"),
+            TreeSituation.Healthy => SetAside.Count > 0 && replicas.Any(IsStopped) ? Stopped : null,
+            TreeSituation.LacksCopies when StandbyMayHaveMore => "a standby, which may have a better copy",
+            TreeSituation.LacksCopies when KeepsPartialWrites => "an unfinished copy",
+            TreeSituation.LacksCopies =>
+                source.LastZxid == Zxid.Zero && source.Condition.NeedsCopy() ? "no copy with data" : null,
+            TreeSituation.GoesBack => Stopped,
+            TreeSituation.TwoHistories => "two histories",
             _ => throw new UnreachableException(),
         };
     }
@@ -75,13 +79,10 @@ public sealed class RecoveryPlan
     public bool NeedsConsent { get; }
 
     /// <summary>Whether the servers need orders. Otherwise they serve, or elect a leader by themselves.</summary>
-    public bool IsNeeded => Situation != TreeSituation.Healthy;
+    public bool IsNeeded => Situation != TreeSituation.Healthy || SetAside.Count > 0;
 
     /// <summary>Whether no running server has a trace of data.</summary>
     public bool IsFounding => !Replicas.Any(r => r.ProvesHistory(_list));
-
-    /// <summary>Whether copies of several histories exist. Only the operator knows the right one.</summary>
-    public bool HasSeveralHistories => Situation == TreeSituation.TwoHistories;
 
     /// <summary>Whether a promotion of the standby may keep writes that this plan would lose.</summary>
     public bool StandbyMayHaveMore => MayLoseWrites && Replicas.Any(r => r.HasStandby);
@@ -229,17 +230,8 @@ public sealed class RecoveryPlan
         _ when Replicas.Any(r => IsOfOtherHistory(r) && (IsIntact(r) || NeedsConsent)) => TreeSituation.TwoHistories,
         true when Replicas.Any(r => IsStopped(r) || IsAbandoned(r)) => TreeSituation.GoesBack,
         true => TreeSituation.LacksCopies,
-        false => Replicas.Any(MustGiveWay) ? TreeSituation.Obstructed : TreeSituation.Healthy,
+        false => TreeSituation.Healthy,
     };
-
-    private ReplicaSummary[] Discarded(bool withDamaged) => [.. Replicas.Where(r =>
-        MustGiveWay(r) || (withDamaged && r != Source && r.Condition.NeedsCopy() && !r.IsLoaded))];
-
-    private string? FindDoubt() =>
-        StandbyMayHaveMore ? "a standby, which may have a better copy"
-        : KeepsPartialWrites ? "an unfinished copy"
-        : Source.LastZxid == Zxid.Zero && Source.Condition.NeedsCopy() ? "no copy with data"
-        : null;
 
     private bool IsQuorum(ServerId[] servers) => _list.IsQuorum(servers) && _proposed.IsQuorum(servers);
 
@@ -258,11 +250,8 @@ public sealed class RecoveryPlan
 /// <summary>What the reports of a tree show, given the copy that is to continue.</summary>
 internal enum TreeSituation
 {
-    /// <summary>A quorum serves, or elects a leader by itself.</summary>
+    /// <summary>A quorum serves, or elects a leader by itself. A further copy may be unable to follow it.</summary>
     Healthy,
-
-    /// <summary>A quorum exists, but a further copy of its history cannot follow it.</summary>
-    Obstructed,
 
     /// <summary>The complete copies are no quorum.</summary>
     LacksCopies,

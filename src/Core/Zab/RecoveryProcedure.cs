@@ -8,8 +8,7 @@ namespace GrainKeeper.Core.Zab;
 /// decides by the present reports, so orders may be lost, and an interrupted command can be repeated.
 /// </summary>
 /// <param name="request">The options of the command.</param>
-/// <param name="readClock">The wall-clock time of the host in ms, which must agree with the servers'.</param>
-internal sealed class RecoveryProcedure(RecoveryRequest request, Func<long>? readClock = null)
+internal sealed class RecoveryProcedure(RecoveryRequest request)
 {
     /// <summary>The time in ms after which a standby is assumed to refuse its permission.</summary>
     private const int PermissionTimeout = 15_000;
@@ -108,13 +107,24 @@ internal sealed class RecoveryProcedure(RecoveryRequest request, Func<long>? rea
 
         // The root tree lists the others, so a server starts them only when it has the root tree.
         var due = open[0].Tree == all[0].Tree ? [open[0]] : open;
-        return due.Find(t => t.Plan.AwaitsReports) is { } loading ? new RecoveryAction.Wait(loading)
-            : now - _splitSince < BranchTimeout ? new RecoveryAction.Wait(due[0])
-            : request.Grows && due.Find(t => t.Plan.Absent.Count > 0) is { } starting ? AwaitAbsent(starting)
-            : due.Exists(t => Loses(t.Plan)) && FindClockProblem(all) is { } problem
-                ? new RecoveryAction.Refuse(due, problem)
-            : due.Exists(NeedsConfirmation) ? Ask(open.FindAll(NeedsConfirmation), all[0].Tree)
-            : Send(due[0], due.SelectMany(tree => OrdersOfRecovery(all, tree)));
+        if (due.Find(t => t.Plan.AwaitsReports || now - _splitSince < BranchTimeout) is { } unsettled)
+        {
+            return new RecoveryAction.Wait(unsettled);
+        }
+
+        if (request.Grows && due.Find(t => t.Plan.Absent.Count > 0) is { } starting)
+        {
+            return AwaitAbsent(starting);
+        }
+
+        if (due.Exists(t => Loses(t.Plan)) && FindClockProblem(all) is { } problem)
+        {
+            return new RecoveryAction.Refuse(due, problem);
+        }
+
+        return due.Exists(NeedsConfirmation)
+            ? Ask(open.FindAll(NeedsConfirmation), all[0].Tree)
+            : Send(due[0], due.Where(t => t.Plan.NextOrders.Count > 0).SelectMany(t => OrdersOfRecovery(all, t)));
     }
 
     /// <summary>
@@ -157,25 +167,20 @@ internal sealed class RecoveryProcedure(RecoveryRequest request, Func<long>? rea
 
     private TreePlan? Plan(TreeReports reports, bool isRoot)
     {
-        var best = RecoveryPlan.For(reports.Replicas, from: null, request.Grows);
-        if (request.From is null || best is null)
-        {
-            return best is null ? null : new TreePlan(reports.Tree, best);
-        }
-
         // A server that is named for all trees must not cost a tree that is healthy, or that it does not have.
+        var best = RecoveryPlan.For(reports.Replicas, from: null, request.Grows);
         var named = RecoveryPlan.For(reports.Replicas, request.From, request.Grows);
-        var isSpared = !isRoot && request.Tree is null
+        var isSpared = !isRoot && request.Tree is null && best is not null
             && (!best.IsNeeded || (named?.Source.LastZxid == Zxid.Zero && best.Source.LastZxid != Zxid.Zero));
-        return named is null ? null : new TreePlan(reports.Tree, isSpared ? best : named);
+        return named is null ? null : new TreePlan(reports.Tree, isSpared ? best! : named);
     }
 
     private bool NeedsConfirmation(TreePlan tree) =>
         tree.Plan.IsNeeded && !(_confirmed.TryGetValue(tree.Tree, out var earlier) && tree.Plan.IsCoveredBy(earlier));
 
     /// <summary>Whether this command has begun a branch that a running server has missed.</summary>
-    private bool IsOwnSplit(TreePlan tree) => tree.Plan.HasSeveralHistories && _ordered.Contains(tree.Tree)
-        && _next != Epoch.None && tree.Plan.Replicas.Any(r => r.Loss.Epoch >= _next);
+    private bool IsOwnSplit(TreePlan tree) => tree.Plan.Situation == TreeSituation.TwoHistories
+        && _ordered.Contains(tree.Tree) && _next != Epoch.None && tree.Plan.Replicas.Any(r => r.Loss.Epoch >= _next);
 
     private RecoveryAction Ask(List<TreePlan> trees, string root)
     {
@@ -214,8 +219,7 @@ internal sealed class RecoveryProcedure(RecoveryRequest request, Func<long>? rea
     private string? FindClockProblem(IReadOnlyList<TreeReports> all) =>
         request.Above != Zxid.Zero || all[0].Clocks is not [_, ..] clocks || all[0].Replicas.Any(r => r.IsPaired)
             ? null
-            : LossEpoch.FindClockProblem(
-                [.. clocks, readClock?.Invoke() ?? clocks[0]], all.SelectMany(t => t.Replicas).Max(r => r.LastWrite));
+            : LossEpoch.FindClockProblem(clocks, all.SelectMany(t => t.Replicas).Max(r => r.LastWrite));
 
     /// <summary>Applies the rule to all trees, because a participant compares its epochs with other trees'.</summary>
     private Epoch ChooseEpoch(IReadOnlyList<TreeReports> all) => LossEpoch.Choose(
@@ -225,13 +229,8 @@ internal sealed class RecoveryProcedure(RecoveryRequest request, Func<long>? rea
 
     private IEnumerable<PlannedOrder> OrdersOfRecovery(IReadOnlyList<TreeReports> all, TreePlan tree)
     {
-        var plan = tree.Plan;
-        if (plan.NextOrders.Count == 0)
-        {
-            return [];
-        }
-
         // Later reports show this recovery's own elections. So of a tree that has loaded late, only the writes count.
+        var plan = tree.Plan;
         var written = plan.Replicas.Max(r => Epoch.Max(r.LastZxid.Epoch, r.Extent.Epoch));
         _next = Loses(plan) ? Epoch.Max(_next == Epoch.None ? ChooseEpoch(all) : _next, written.Next()) : _next;
         return Orders(tree, new(plan.Leader)

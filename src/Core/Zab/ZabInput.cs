@@ -112,10 +112,11 @@ public abstract record ZabInput
         public bool AreEmptyVotersNew { get; init; }
     }
 
-    /// <summary>The server at a listed address serves after a loss. It may have refused the connection.</summary>
+    /// <summary>The server at a listed address has served there after a loss. It may have refused this one.</summary>
     /// <param name="Peer">The server.</param>
     /// <param name="Loss">Its record.</param>
-    internal sealed record LossReported(ServerId Peer, LossRecord Loss) : ZabInput;
+    /// <param name="IsProven">Whether its process has. A disk can be from a trial with the same addresses.</param>
+    internal sealed record LossReported(ServerId Peer, LossRecord Loss, bool IsProven = true) : ZabInput;
 
     /// <summary><see cref="ZabPeer.NextDeadline"/> has passed.</summary>
     public sealed record Tick : ZabInput;

@@ -27,6 +27,7 @@ public sealed class EnsembleDirectory
     /// <exception cref="IOException">The file cannot be read.</exception>
     public EnsembleDirectory(IReadOnlyList<ServerEntry> servers, QuorumConfiguration quorum, string? directory)
     {
+        Loss = new RootLoss(this);
         _file = directory is null ? null : new ServerListFile(directory, servers);
         _view = new View(new MembershipList(Zxid.Zero, servers), quorum, default);
         if (_file?.Read() is { } stored)
@@ -55,7 +56,7 @@ public sealed class EnsembleDirectory
     internal Func<HistoryId> ReadOrigin { get; set; } = static () => HistoryId.None;
 
     /// <summary>The root tree's last loss.</summary>
-    internal RootLoss Loss { get; } = new();
+    internal RootLoss Loss { get; }
 
     /// <summary>Completes with the next change.</summary>
     public Task NextChange
@@ -93,6 +94,7 @@ public sealed class EnsembleDirectory
 
         changed.SetResult();
         Changed?.Invoke();
+        Loss.StoreSite(serves: false);
     }
 
     /// <summary>Applies a peer's list, unless it belongs to another history than this server's data.</summary>

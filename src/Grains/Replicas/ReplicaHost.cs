@@ -50,7 +50,7 @@ internal sealed class ReplicaHost : IAsyncDisposable
         History = new NodeHistoryReader(this, logger);
         if (context.IsRoot)
         {
-            context.Ensemble.Loss.Attach(() => Leader is not null, report => _loop.Post(new ReplicaInput.Zab(report)));
+            context.Ensemble.Loss.Attach(report => _loop.Post(new ReplicaInput.Zab(report)));
         }
     }
 

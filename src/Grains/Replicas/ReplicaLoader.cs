@@ -26,10 +26,13 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     /// <summary>The polling interval in milliseconds, for conditions that raise no event when they change.</summary>
     public const int RetryInterval = 500;
 
+    private static readonly DiskFileSystem Files = DiskFileSystem.Instance;
+
     private ReplicaLoadTask? _begun = begun;
     private volatile State _state = new(new ReplicaSummary(context.Self, ReplicaCondition.Unknown), null);
     private RecoveryOrder? _order;
     private RecoveryOrder? _logged;
+    private string? _failure;
     private long _stamp;
 
     /// <summary>The problem with the replica's data; null if the data is intact. From any thread.</summary>
@@ -39,7 +42,9 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     public ReplicaCondition Condition => _state.Files.Condition;
 
     /// <summary>Whether the files of the loaded replica must be replaced, which needs a further load.</summary>
-    public bool MustReload { get; private set; }
+    public bool MustReload => _order is not null || Condition == ReplicaCondition.Diverged;
+
+    private StorageOptions Options => LoadedReplica.StorageOf(context);
 
     private bool MayWait =>
         ReplicaStart.MayWait(context.Self, context.Ensemble.Quorum, context.IsRoot, context.Options.Replica.Zab);
@@ -59,10 +64,13 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
             }
 
             Set(ReplicaCondition.Unknown, Damage);
-            MustReload = false;
-            await CarryOutOrderAsync();
-            var loading = _begun ?? new ReplicaLoadTask(context);
-            _begun = null;
+            if (_order is { } order)
+            {
+                _order = null;
+                await Task.Run(() => TryChangeFiles(order.Promised, order), stopping);
+            }
+
+            var loading = Interlocked.Exchange(ref _begun, null) ?? new ReplicaLoadTask(context);
             connect(loading.Listener);
             try
             {
@@ -72,19 +80,20 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
             }
             catch (EmptyWitnessException error)
             {
-                Set(ReplicaCondition.HistoryLost, error.Message);
                 logger.LogInformation("Tree {Tree}: {Reason}", context.Tree, error.Message);
-                await WaitUntilMendedAsync(stopping);
+                await WaitUntilMendedAsync(new(context.Self, ReplicaCondition.HistoryLost), error.Message, stopping);
             }
             catch (StorageException error)
                 when (error is StorageCorruptException or WrongDirectoryException { IsDamaged: true } && MayWait)
             {
-                context.HadData |= error is not WrongDirectoryException { IsForeign: true };
-                _state = new State(await Task.Run(() => Inspect(error), stopping), error.Message);
+                var isEmpty = error is WrongDirectoryException { IsForeign: true };
+                var found = await Task.Run(() => ReplicaSalvage.Inspect(Files, Options), stopping);
+                context.HadData |= !isEmpty;
+                found = isEmpty ? found with { Condition = ReplicaCondition.Empty } : found;
                 logger.LogCritical(
                     "Tree {Tree}: this server's replica is damaged and unavailable; other trees are not affected. As soon as a quorum of the other servers serves the tree, the replica is rebuilt from their leader. {Damage}",
                     context.Tree, error.Message);
-                await WaitUntilMendedAsync(stopping);
+                await WaitUntilMendedAsync(found, error.Message, stopping);
             }
             catch (DirectoryInUseException) when (Damage is not null)
             {
@@ -111,12 +120,15 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         var (before, condition, reason) = (Condition, change.Condition, change.Reason);
         if (condition == ReplicaCondition.Diverged)
         {
-            DamagedReplicaQuarantine.MarkDiverged(context.Directory);
-            MustReload = true;
+            DamagedReplicaQuarantine.MarkDiverged(Files, context.Directory);
         }
         else if (condition == ReplicaCondition.Foreign || before == ReplicaCondition.Foreign)
         {
-            OriginFiles.WriteRivals(DiskFileSystem.Instance, context.Directory, change.Rivals);
+            OriginFiles.WriteRivals(Files, context.Directory, change.Rivals);
+        }
+        else if (context.IsRoot && change.Phase == ZabPhase.Broadcast)
+        {
+            context.Ensemble.Loss.StoreSite(serves: true);
         }
 
         var isLost = condition == ReplicaCondition.HistoryLost;
@@ -154,17 +166,11 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         }
 
         (_logged, _order) = (order, order.ChangesFiles ? order : _order);
-        MustReload |= _order is not null;
         return true;
     }
 
     /// <summary>Releases the load that was passed to the constructor, if <see cref="LoadAsync"/> has not used it.</summary>
-    public ValueTask DisposeAsync()
-    {
-        var begun = _begun;
-        _begun = null;
-        return begun?.DisposeAsync() ?? ValueTask.CompletedTask;
-    }
+    public ValueTask DisposeAsync() => Interlocked.Exchange(ref _begun, null)?.DisposeAsync() ?? default;
 
     /// <summary>
     /// The other trees and the acceptor are from the same disk as a discarded root tree. The trees are suspended, and
@@ -172,15 +178,15 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     /// </summary>
     private void DistrustOtherData()
     {
-        var (files, data) = (DiskFileSystem.Instance, context.Options.DataDirectory);
+        var data = context.Options.DataDirectory;
         context.Ensemble.Loss.Discarding?.Invoke();
         var own = OriginFiles.FindId(context.Directory);
-        var isBranch = OriginFiles.ReadRivals(files, context.Directory).Any(rival => rival.History == own);
+        var isBranch = OriginFiles.ReadRivals(Files, context.Directory).Any(rival => rival.History == own);
         foreach (var directory in TreeDirectories.Find(data).Select(t => TreeDirectories.Of(data, t.Name, t.Created)))
         {
             if (isBranch && OriginFiles.FindId(directory) is var id && id != HistoryId.None)
             {
-                OriginFiles.WriteRivals(files, directory, [new StoredRival(context.Self, id, Prevails: true)]);
+                OriginFiles.WriteRivals(Files, directory, [new StoredRival(context.Self, id, Prevails: true)]);
             }
         }
     }
@@ -191,96 +197,55 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
     private void Set(ReplicaCondition condition, string? problem) =>
         _state = new State(new ReplicaSummary(context.Self, condition), problem);
 
-    private ReplicaSummary Inspect(StorageException error)
+    /// <summary>Salvages the files if an order says so, and otherwise sets them aside.</summary>
+    private bool TryChangeFiles(Epoch promised, RecoveryOrder? order)
     {
-        var options = LoadedReplica.StorageOf(context);
-        var condition = error is WrongDirectoryException { IsForeign: true } ? ReplicaCondition.Empty
-            : File.Exists(Path.Combine(options.Directory, FileNames.Diverged)) ? ReplicaCondition.Diverged
-            : ReplicaCondition.Damaged;
-        var readable = ReplicaSalvage.Inspect(options);
-        return new ReplicaSummary(context.Self, condition)
-        {
-            History = readable.Id,
-            AcceptedEpoch = DamagedReplicaQuarantine.FindPromisedEpoch(options)
-                ?? new Epoch(Math.Max(readable.CurrentEpoch.Value, readable.Extent.Epoch.Value)),
-            CurrentEpoch = readable.CurrentEpoch,
-            LastZxid = readable.Readable,
-            Extent = readable.Extent,
-            Loss = OriginFiles.FindLoss(DiskFileSystem.Instance, options.Directory) ?? default,
-        };
-    }
-
-    private async Task CarryOutOrderAsync()
-    {
-        if (_order is not { } order)
-        {
-            return;
-        }
-
-        _order = null;
-        var options = LoadedReplica.StorageOf(context);
         try
         {
-            if (order.Step == RecoveryStep.SetAside)
+            if (order?.Step == RecoveryStep.Salvage)
             {
-                await Task.Run(
-                    () => DamagedReplicaQuarantine.GiveUp(DiskFileSystem.Instance, options, order.Promised, logger));
-            }
-            else
-            {
-                await Task.Run(() => ReplicaSalvage.Keep(options, logger));
+                ReplicaSalvage.Keep(Files, Options, logger);
                 var next = order.Declares is null ? LossEpoch.Choose(context.Clock.Now, order.Lost) : order.Lost.Next();
-                await Task.Run(() => RestoredReplica.Declare(options.Directory, next));
+                RestoredReplica.Declare(context.Directory, next);
+                return true;
             }
+
+            using var held = Files.Lock(context.Directory);
+            DamagedReplicaQuarantine.SetAside(Files, Options, promised, logger, isOrdered: order is not null);
+            return true;
         }
         catch (StorageException error)
         {
-            logger.LogCritical("Tree {Tree}: the operator's order has failed: {Reason}", context.Tree, error.Message);
+            var level = order is null && _failure == error.Message ? LogLevel.Debug : LogLevel.Critical;
+            _failure = error.Message;
+            logger.Log(level, "Tree {Tree}: the replica's files cannot be set aside: {Reason}", context.Tree, _failure);
+            return false;
         }
     }
 
-    private async Task WaitUntilMendedAsync(CancellationToken stopping)
+    private async Task WaitUntilMendedAsync(ReplicaSummary readable, string problem, CancellationToken stopping)
     {
-        var options = LoadedReplica.StorageOf(context);
-        var directory = options.Directory;
+        var directory = context.Directory;
         var found = Directory.GetLastWriteTimeUtc(directory);
         var start = new ReplicaStart(context.Options.Replica.Zab, Environment.TickCount64);
-        string? reported = null;
-        _state = _state with { IsWaiting = true };
+        _state = new State(readable, problem, IsWaiting: true);
         while (true)
         {
             turnAway();
             var askedAt = Environment.TickCount64;
             var reports = await EnsembleStatusPoll.RunAsync(context, stopping);
             var files = new DamagedFiles(
-                reports.Leader is null ? null : DamagedReplicaQuarantine.FindPromisedEpoch(options),
+                reports.Leader is null ? null : DamagedReplicaQuarantine.FindPromisedEpoch(Files, Options),
                 _order is not null
                     || (Directory.GetLastWriteTimeUtc(directory) != found && Directory.Exists(directory)));
             var step = start.Step(files, reports, askedAt);
-            if (step is StartStep.Load)
+            if (step is StartStep.Load || (step is StartStep.SetAside(var promised)
+                && await Task.Run(() => TryChangeFiles(promised, order: null), stopping)))
             {
                 return;
             }
 
-            if (step is StartStep.SetAside(var promised))
-            {
-                try
-                {
-                    await Task.Run(() => DamagedReplicaQuarantine.SetAside(options, promised, logger), stopping);
-                    return;
-                }
-                catch (StorageException error)
-                {
-                    if (reported != error.Message)
-                    {
-                        reported = error.Message;
-                        logger.LogCritical("Tree {Tree}: the files of the damaged replica cannot be set aside: {Reason}", context.Tree, reported);
-                    }
-
-                    found = Directory.GetLastWriteTimeUtc(directory);
-                }
-            }
-
+            found = step is StartStep.SetAside ? Directory.GetLastWriteTimeUtc(directory) : found;
             await Task.Delay(RetryInterval, stopping);
         }
     }

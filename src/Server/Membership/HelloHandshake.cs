@@ -160,7 +160,8 @@ internal sealed class HelloAuthenticator(ServerConfiguration configuration, Ense
     {
         var nonce = RandomNumberGenerator.GetBytes(HelloProtocol.NonceBytes);
         HelloProtocol.NonceMark.CopyTo(nonce);
-        HelloIdentity.WriteLoss(nonce, ensemble.Loss.Announce());
+        var (loss, isProven) = ensemble.Loss.Announce();
+        HelloIdentity.WriteLoss(nonce, loss, isProven);
         return new(configuration.ClusterId, configuration.Self, peer, silo, ListDigest, nonce);
     }
 

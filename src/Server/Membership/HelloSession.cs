@@ -234,7 +234,7 @@ internal sealed class PeerAdmission(PeerTracker peers, AddressConflict conflict,
         var succeeds = isOther && dialled && peer.Loss.Stage == LossStage.Recorded && peer.Loss.Epoch > own.Epoch;
         if (succeeds)
         {
-            peers.Ensemble.Loss.Report(new ZabInput.LossReported(peer.From, peer.Loss));
+            peers.Ensemble.Loss.Report(new ZabInput.LossReported(peer.From, peer.Loss, peer.HasServed));
         }
 
         if (!dialled && (own.IsFinal || isOther) && peers.Ensemble.List.Find(peer.From) is not null && IsElsewhere())
@@ -250,7 +250,7 @@ internal sealed class PeerAdmission(PeerTracker peers, AddressConflict conflict,
             }
         }
 
-        return peer with { HasOtherList = isOther && !succeeds };
+        return peer with { HasOtherList = isOther && !(succeeds && peer.HasServed) };
 
         // A server of another history or of an earlier version may be a replacement, but displaces none.
         bool IsElsewhere() => peers.FindDialled(peer.From) is { } listed

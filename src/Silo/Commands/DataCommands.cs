@@ -6,6 +6,7 @@ using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Storage;
+using GrainKeeper.Storage.Files;
 using GrainKeeper.Storage.ZooKeeper;
 using Microsoft.Extensions.Logging.Abstractions;
 
@@ -84,7 +85,8 @@ internal static class AcceptLossCommand
                 return ExitCodes.Stopped;
             }
 
-            DamagedReplicaQuarantine.AcceptLoss(Path.GetFullPath(directory), new ReplicaRecoveryTarget(), NullLogger.Instance);
+            DamagedReplicaQuarantine.AcceptLoss(
+                DiskFileSystem.Instance, Path.GetFullPath(directory), new ReplicaRecoveryTarget(), NullLogger.Instance);
             Console.WriteLine($"The replica in {directory} is now empty, and votes. Its damaged files are kept there as damaged-*. If the server is running, it continues automatically; otherwise start it.");
             return ExitCodes.Stopped;
         }

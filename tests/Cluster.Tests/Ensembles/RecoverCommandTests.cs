@@ -1,6 +1,7 @@
 using System.Numerics;
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Core.Zab;
+using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
@@ -205,7 +206,10 @@ public sealed class RecoverCommandTests
             }
         }
 
-        await cluster.StartAsync(1, 2, 3);
+        // This trial has had the original's addresses, so only a quorum that already serves ignores its disk.
+        await cluster.StartAsync(1, 2);
+        await (wasAbandoned ? Task.CompletedTask : cluster.WaitForLeaderAsync());
+        await cluster.StartAsync(3);
         await WaitUntilStoppedAsync(cluster, 3);
         string[] recover = ["recover", "--yes", .. Administrator];
         await (wasAbandoned
@@ -218,6 +222,45 @@ public sealed class RecoverCommandTests
         Assert.Equal(["paid", "saved", "zookeeper"], await cluster.ChildrenAsync(3, "/", "orders"));
 
         string DataOf(int id) => cluster.ConfigurationOf(id).DataDirectory;
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Old_disks_that_replace_a_majority_at_once_do_not_undo_a_recovery()
+    {
+        await using var cluster = await StartAsync(isExplicit: true);
+        await ExpectAsync(cluster, 0, "is founded", ["init", .. Administrator]);
+        await ExpectAsync(cluster, 0, "/old", "create", "/old");
+        await cluster.WaitUntilSynchronizedAsync("root");
+        await ReplaceMajorityAsync(data => Directory.Move(data, data + ".lost"));
+        await cluster.WaitForFullMeshAsync();
+        await ExpectAsync(cluster, 0, "serve: root", ["recover", "--yes", .. Administrator]);
+        await ExpectAsync(cluster, 0, "/new", "create", "/new");
+        await cluster.WaitUntilSynchronizedAsync("root");
+        var loss = cluster[3].Services.GetRequiredService<EnsembleDirectory>().Loss;
+        await Eventually.Is(() => loss.Read().IsFinal, "the record of the recovery");
+
+        await ReplaceMajorityAsync(data =>
+        {
+            Directory.Delete(data, recursive: true);
+            Directory.Move(data + ".lost", data);
+        });
+
+        await WaitUntilStoppedAsync(cluster, 1);
+        await WaitUntilStoppedAsync(cluster, 2);
+        await ExpectAsync(cluster, 0, "serve: root", ["recover", "--yes", "--from", "3", .. Administrator]);
+        Assert.Equal(["new", "old", "zookeeper"], await cluster.ChildrenAsync(1, "/"));
+
+        async Task ReplaceMajorityAsync(Action<string> replace)
+        {
+            for (var id = 1; id <= 2; id++)
+            {
+                await cluster.KillAsync(id);
+                replace(cluster.ConfigurationOf(id).DataDirectory);
+            }
+
+            await cluster.StartAsync(1, 2);
+        }
     }
 
     [Fact]

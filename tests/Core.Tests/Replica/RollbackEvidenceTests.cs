@@ -76,15 +76,27 @@ public class RollbackEvidenceTests
 
     [Theory]
     [InlineData(0, true)]
-    [InlineData(1, false)]
+    [InlineData(1, true)]
+    [InlineData(7, true)]
     [InlineData(1_000, false)]
-    public void Unknown_session_raises_the_alarm_only_for_an_ended_epoch_of_this_history(long elections, bool isRaised)
+    public void Unknown_session_raises_the_alarm_only_for_an_epoch_near_that_of_the_files(long elections, bool isRaised)
     {
         var stranger = new TestClient(new TestEnsemble(3)[2]).Connect();
 
         var refused = Attach(stranger, new Zxid(_last.Value + 9 + (elections << 32)));
 
         Assert.Equal((0, isRaised), (refused.SessionId, Alarm is not null));
+    }
+
+    [Fact]
+    public void Unknown_session_raises_no_alarm_on_servers_that_have_started_without_files()
+    {
+        var fresh = new TestEnsemble(3);
+
+        new TestClient(fresh[1]).BeginConnect(session: _client.SessionId, password: _client.Password, seen: 2L << 32);
+        fresh.Run();
+
+        Assert.Null(fresh[1].Core.Status.Rollback);
     }
 
     [Fact]

@@ -82,6 +82,37 @@ public sealed class LossChainTests
         Assert.Equal(isElsewhere ? ReplicaCondition.Complete : ReplicaCondition.Foreign, _ensemble[3].Peer.Condition);
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Disk_that_was_recovered_at_these_addresses_stops_only_servers_that_have_not_served(bool hasServed)
+    {
+        var (lost, recovered) = Fork("recovered");
+        Start(recovered, lost, lost);
+        Elect(new(3), hasServed ? [2, 3] : [3]);
+
+        _ensemble[3].Run(new ReplicaInput.Zab(new ZabInput.LossReported(new(1), recovered.Loss, IsProven: false)));
+
+        Assert.Equal(hasServed ? ReplicaCondition.Complete : ReplicaCondition.Foreign, _ensemble[3].Peer.Condition);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Trial_server_that_reports_no_branch_does_not_end_a_leadership(bool hasAnswered)
+    {
+        var (original, trial) = Fork("recovered");
+        Start(trial, original, original);
+        Elect(new(3), 2, 3);
+        _ensemble[1].Step(new ReplicaInput.PeersChanged(new(new PeerFeatures.Peer(new(3), PeerFeature.Losses))));
+        var report = hasAnswered ? _ensemble[1].Core.Summary : new(new(1), ReplicaCondition.Unknown);
+        _ensemble[3].Run(new ReplicaInput.Zab(new ZabInput.PeerSurveyed(new(1), report)));
+
+        Elect(new(3), 1);
+
+        Assert.Equal([false, true, true], _ensemble.Servers.Select(s => s.Core.Status.Serving));
+    }
+
     [Fact]
     public void Trial_and_real_recovery_with_the_same_epoch_do_not_mix()
     {

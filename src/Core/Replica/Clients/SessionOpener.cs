@@ -14,7 +14,11 @@ internal sealed class SessionOpener(
     ReplicaOptions options, ReplicaState state, ConnectedClients connections, SessionIdGenerator ids,
     RollbackEvidence evidence)
 {
+    /// <summary>The elections that a rollback is assumed to undo at most. A trial skips more epochs.</summary>
+    private const int LostElections = 100;
+
     private readonly SessionPasswordPolicy _passwords = new(options, state);
+    private readonly Epoch _loaded = state.LastApplied.Epoch;
 
     /// <summary>Whether read-only clients may read what a standby server has copied.</summary>
     private bool OffersCopy => state.LastApplied > Zxid.Zero && state.Tree.IsExact;
@@ -236,7 +240,8 @@ internal sealed class SessionOpener(
     {
         var isOfOwnEpoch = seen.Epoch < present
             && (seen.Epoch == state.LastApplied.Epoch || state.EpochEnds.Any(end => end.Last.Epoch == seen.Epoch));
-        if (client.RequestedReadOnly != true && (isOfOwnEpoch || state.Sessions.Contains(session)))
+        var followsFiles = _loaded != Epoch.None && seen.Epoch.Value - _loaded.Value is >= 0 and <= LostElections;
+        if (client.RequestedReadOnly != true && (isOfOwnEpoch || followsFiles || state.Sessions.Contains(session)))
         {
             evidence.NoteClient(session, seen);
         }
