@@ -35,13 +35,12 @@ internal readonly record struct DurableExtent(Epoch Epoch, Zxid Last, Zxid Commi
                 + $"'{FileNames.ExtentMark}' in the same directory instead");
         }
 
-        if (current == Epoch.None || !files.FileExists(path))
+        if (current == Epoch.None || SmallFiles.Extent.Read(files, directory) is null)
         {
             return null;
         }
 
-        var extent = Find(files, directory) ?? throw new StorageCorruptException(
-            path, 0, "the file is damaged, so the log may be incomplete", StorageCorruptException.TakeFromLeader);
+        var extent = Find(files, directory) ?? throw SmallFiles.Extent.Corrupt(directory);
 
         // Earlier versions truncate the log without lowering the extent.
         return extent.Epoch < current ? null : extent;
@@ -56,13 +55,11 @@ internal sealed class ExtentFile
 {
     public const string Missing = "the file is missing, so the log may be incomplete";
 
-    private const string Magic = "GKEXTENT1";
     private const string Mark = "\n";
-    private const int SlotSize = 512;
 
     private readonly IFileSystem _files;
     private readonly string _directory;
-    private readonly string _name;
+    private readonly SmallFile _file;
     private readonly string _path;
     private long _sequence;
     private int _slot;
@@ -71,7 +68,8 @@ internal sealed class ExtentFile
     /// <summary>Reads the file, if it exists.</summary>
     public ExtentFile(IFileSystem files, string directory, string name = FileNames.Extent)
     {
-        (_files, _directory, _name, _path) = (files, directory, name, Path.Combine(directory, name));
+        (_files, _directory, _path) = (files, directory, Path.Combine(directory, name));
+        _file = SmallFiles.Extent with { Name = name };
         var (first, second) = (ReadSlot(0), ReadSlot(1));
 
         // A killed process may not have flushed the newer slot, so the next write uses it again.
@@ -102,8 +100,7 @@ internal sealed class ExtentFile
     /// <summary>Creates or replaces the file, durably.</summary>
     public void Replace(DurableExtent extent)
     {
-        var slot = Format(++_sequence, extent);
-        AtomicFile.Replace(_files, _directory, _name, slot + slot);
+        _file.Write(_files, _directory, Format(++_sequence, extent));
         (Value, _isFlushed) = (extent, true);
         if (!HasMark())
         {
@@ -148,7 +145,7 @@ internal sealed class ExtentFile
 
         using var file = _files.OpenWrite(_path);
         (Value, _isFlushed) = (extent, false);
-        file.Write(_slot * SlotSize, Encoding.ASCII.GetBytes(Format(++_sequence, extent)));
+        file.Write(_slot * SmallFile.SlotSize, Encoding.ASCII.GetBytes(_file.EncodeSlot(Format(++_sequence, extent))));
         if (flush)
         {
             file.FlushData();
@@ -156,20 +153,15 @@ internal sealed class ExtentFile
         }
     }
 
-    private static string Format(long sequence, DurableExtent extent)
-    {
-        var line = string.Create(
-            CultureInfo.InvariantCulture,
-            $"{Magic} {sequence:x} {extent.Epoch.Value:x} {extent.Last.Value:x} {extent.Committed.Value:x} "
-            + $"{extent.Id}");
-        return $"{line} {Crc32C.TextOf(line)}".PadRight(SlotSize - 1) + "\n";
-    }
+    private static string Format(long sequence, DurableExtent extent) => string.Create(
+        CultureInfo.InvariantCulture,
+        $"{sequence:x} {extent.Epoch.Value:x} {extent.Last.Value:x} {extent.Committed.Value:x} {extent.Id}");
 
     private (long Sequence, DurableExtent Extent)? ReadSlot(int slot)
     {
-        var text = _files.FileExists(_path) ? AtomicFile.Read(_files, _path, slot * SlotSize, SlotSize) : "";
-        var numbers = Array.ConvertAll(text.Split(' ', 7), Parse);
-        if (numbers is not [_, var sequence, var epoch, var last, var end, var id, _])
+        var text = _file.FindSlot(_files, _directory, slot) ?? string.Empty;
+        var numbers = Array.ConvertAll(text.Split(' '), Parse);
+        if (numbers is not [var sequence, var epoch, var last, var end, var id])
         {
             return null;
         }

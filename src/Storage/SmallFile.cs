@@ -11,10 +11,18 @@ namespace GrainKeeper.Storage;
 internal sealed record SmallFile(
     string Name, string Prefix, SmallFileFormat Format, SmallFileRule IfMissing, SmallFileRule IfDamaged)
 {
+    /// <summary>The bytes of each of the <see cref="SmallFileFormat.Slots"/>.</summary>
+    public const int SlotSize = 512;
+
     private const int MaxLength = 4 << 20;
 
     /// <summary>For <see cref="SmallFileFormat.Copied"/>: whether an earlier version may have written a text.</summary>
     public Func<string, bool> IsValid { get; init; } = static _ => false;
+
+    /// <summary>For <see cref="SmallFileFormat.Edited"/>: whether a text differs from its copy on purpose.</summary>
+    public Func<string, string, bool> IsEdit { get; init; } = static (_, _) => false;
+
+    private bool HasCopy => Format is SmallFileFormat.Copied or SmallFileFormat.Edited;
 
     public bool Exists(IFileSystem files, string directory) => files.FileExists(Path.Combine(directory, Name));
 
@@ -39,16 +47,44 @@ internal sealed record SmallFile(
     /// <summary>Returns the content; null if the file is missing or damaged.</summary>
     public string? Find(IFileSystem files, string directory)
     {
-        var text = ReadText(files, directory);
-        if (Format == SmallFileFormat.Copied)
+        var (text, copy) = (ReadText(files, directory), ReadCopy(files, directory));
+        return Format switch
         {
-            return CheckedCopy.Read(files, directory, Name) is { } copy && !IsOfEarlierVersion(text, copy) ? copy
-                : text?.StartsWith(Prefix, StringComparison.Ordinal) == true ? text[1..]
-                : text;
+            SmallFileFormat.Copied when copy is not null && !IsOfEarlierVersion(text, copy) => copy,
+            SmallFileFormat.Copied => text?.StartsWith(Prefix, StringComparison.Ordinal) == true ? text[1..] : text,
+            SmallFileFormat.Edited when Trim(text) is { } edit => copy is null || IsEdit(edit, copy) ? edit : copy,
+            SmallFileFormat.Slots => FindSlot(files, directory, 0) ?? FindSlot(files, directory, 1),
+            _ => text?.Length - Encode(string.Empty).Length is >= 0 and int length
+                && text!.Substring(Prefix.Length, length) is var content && Encode(content) == text ? content : null,
+        };
+    }
+
+    /// <summary>Returns the content of one slot; null if that is missing or damaged.</summary>
+    public string? FindSlot(IFileSystem files, string directory, int slot) => Exists(files, directory)
+        && AtomicFile.Read(files, Path.Combine(directory, Name), slot * SlotSize, SlotSize) is var text
+        && text.TrimEnd().LastIndexOf(' ') is var end && end >= Prefix.Length
+        && text[Prefix.Length..end] is var content && EncodeSlot(content) == text ? content : null;
+
+    /// <summary>Returns the text of one slot.</summary>
+    public string EncodeSlot(string content) =>
+        $"{Prefix}{content} {Crc32C.TextOf(Prefix + content)}".PadRight(SlotSize - 1) + "\n";
+
+    /// <summary>Removes what editors add to a text.</summary>
+    public static string? Trim(string? text) => text?.TrimStart('\uFEFF').TrimEnd('\n');
+
+    /// <summary>Returns the content of the <see cref="CheckedCopy"/>; null if there is no valid one.</summary>
+    public string? ReadCopy(IFileSystem files, string directory) =>
+        HasCopy ? CheckedCopy.Read(files, FolderOfCopy(directory), Name) : null;
+
+    /// <summary>Replaces only that copy, durably.</summary>
+    public void WriteCopy(IFileSystem files, string directory, string content)
+    {
+        if (Format == SmallFileFormat.Edited)
+        {
+            files.CreateDirectory(FolderOfCopy(directory));
         }
 
-        return text?.Length - Encode(string.Empty).Length is >= 0 and int length
-            && text!.Substring(Prefix.Length, length) is var content && Encode(content) == text ? content : null;
+        CheckedCopy.Write(files, FolderOfCopy(directory), Name, content);
     }
 
     /// <summary>Reads from the disk whether the file, and its copy, have a content. Null stands for no file.</summary>
@@ -56,7 +92,7 @@ internal sealed record SmallFile(
     {
         files.DropFromCache(Path.Combine(directory, Name));
         return ReadText(files, directory) == (content is null ? null : Encode(content))
-            && (Format != SmallFileFormat.Copied || CheckedCopy.Read(files, directory, Name) == content);
+            && (!HasCopy || ReadCopy(files, directory) == content);
     }
 
     /// <summary>Replaces the file durably. Null removes it.</summary>
@@ -64,9 +100,9 @@ internal sealed record SmallFile(
     {
         if (content is not null)
         {
-            if (Format == SmallFileFormat.Copied)
+            if (HasCopy)
             {
-                CheckedCopy.Write(files, directory, Name, content);
+                WriteCopy(files, directory, content);
             }
 
             AtomicFile.Replace(files, directory, Name, Encode(content));
@@ -89,11 +125,16 @@ internal sealed record SmallFile(
         exists ? "it has no content with a valid checksum" : "the file is missing",
         StorageCorruptException.TakeFromLeader);
 
-    private string Encode(string content) => Prefix + content + Format switch
+    private string FolderOfCopy(string directory) =>
+        Format == SmallFileFormat.Edited ? Path.Combine(directory, "trees") : directory;
+
+    private string Encode(string content) => Format switch
     {
-        SmallFileFormat.Line => $" {Crc32C.TextOf(Prefix + content)}\n",
-        SmallFileFormat.Lines => $"{Crc32C.TextOf(Prefix + content)}\n",
-        _ => string.Empty,
+        SmallFileFormat.Line => $"{Prefix}{content} {Crc32C.TextOf(Prefix + content)}\n",
+        SmallFileFormat.Lines => $"{Prefix}{content}{Crc32C.TextOf(Prefix + content)}\n",
+        SmallFileFormat.Slots => EncodeSlot(content) + EncodeSlot(content),
+        SmallFileFormat.Edited => content + "\n",
+        _ => Prefix + content,
     };
 
     private bool IsOfEarlierVersion(string? text, string copy) =>
@@ -117,6 +158,12 @@ internal enum SmallFileFormat
     /// from damage, the prefix is a character that they ignore, and never write.
     /// </summary>
     Copied,
+
+    /// <summary>A text that operators may edit or delete, with a <see cref="CheckedCopy"/> beside the trees.</summary>
+    Edited,
+
+    /// <summary>Two lines with checksums, each in its own sector, so that one can be overwritten in place.</summary>
+    Slots,
 }
 
 /// <summary>What a missing or damaged small file means.</summary>

@@ -20,6 +20,7 @@ internal static class SmallFiles
     public static readonly SmallFile Voter = Add(FileNames.Voter, "GKVOTER1", Mark, Absent, Absent);
     public static readonly SmallFile Lost = Add(FileNames.Lost, "GKLOST1", Mark, Absent, Present);
     public static readonly SmallFile Diverged = Add(FileNames.Diverged, "GKDIVERGED1", Mark, Absent, Present);
+    public static readonly SmallFile Extent = Add(FileNames.Extent, "GKEXTENT1 ", Slots, Absent, Refuse);
     public static readonly SmallFile ExtentMark = Add(FileNames.ExtentMark, "GKHASEXTENT1", Mark, Absent, Present);
     public static readonly SmallFile Number = Add("incarnation", "0", Copied, Absent, Present);
 
@@ -29,6 +30,7 @@ internal static class SmallFiles
     public static readonly SmallFile Pending = Add("pending", "", Mark, Absent, Present);
 
     // The files of a server.
+    public static readonly SmallFile ServerList = Add("ensemble.dynamic", "", Edited, Absent, Refuse);
     public static readonly SmallFile Horizon = Add("horizon", "GKHORIZON1 ", Lines, Absent, Present);
     public static readonly SmallFile Migration = Add("migration", " ", Copied, Absent, Present);
     public static readonly SmallFile Bound = Add("standby-bound", "", Line, Absent, Absent);

@@ -237,6 +237,17 @@ internal sealed class StorageEngine : IDisposable
                 () => file.Write(_files, directory, content()));
         }
 
+        // The content of the other rows is not in memory, so they can only be reported.
+        foreach (var file in SmallFiles.All.Except([.. remembered.Keys, SmallFiles.Extent, SmallFiles.ExtentMark]))
+        {
+            _files.DropFromCache(Path.Combine(directory, file.Name));
+            if (file.Exists(_files, directory) && file.Find(_files, directory) is null
+                && file.Exists(_files, directory))
+            {
+                _logger.LogError("{File} is damaged. Check the disk", Path.Combine(directory, file.Name));
+            }
+        }
+
         string AtLeast(string name, Epoch epoch) =>
             Epoch.Max(epoch, EpochFile.Find(_files, directory, name) ?? epoch).ToString();
 

@@ -37,13 +37,14 @@ public sealed class SmallFileTableTests
     {
         var (file, disk, path) = (SmallFiles.Named(name), new SimFileSystem(), Path.Combine(Folder, name));
         var content = file.Format == SmallFileFormat.Mark ? string.Empty : "12";
+        var isRedundant = file.Format is SmallFileFormat.Copied or SmallFileFormat.Edited or SmallFileFormat.Slots;
         Assert.Equal(Expected(file.IfMissing), Read());
         file.Write(disk, Folder, content);
         for (var bit = 0; bit < disk.ReadAll(path).Length * 8; bit++)
         {
             disk.FlipBit(path, bit / 8, bit % 8);
             Assert.False(file.Holds(disk, Folder, content));
-            Assert.Equal(file.Format == SmallFileFormat.Copied ? content : Expected(file.IfDamaged), Read());
+            Assert.Equal(isRedundant ? content : Expected(file.IfDamaged), Read());
             disk.FlipBit(path, bit / 8, bit % 8);
         }
 
@@ -55,6 +56,19 @@ public sealed class SmallFileTableTests
 
         static string? Expected(SmallFileRule rule) =>
             rule == SmallFileRule.Refuse ? "refused" : rule == SmallFileRule.Present ? string.Empty : null;
+    }
+
+    [Fact]
+    public void Verification_reports_a_damaged_row_whose_content_it_does_not_know()
+    {
+        var disk = new SimFileSystem();
+        using var replica = StorageHarness.Open(disk);
+        SmallFiles.Site.Write(disk, Folder, "1");
+        disk.FlipBit(Path.Combine(Folder, SmallFiles.Site.Name), 0, 0);
+
+        replica.Storage.RepairSmallFiles(name => Assert.Fail(name));
+
+        Assert.EndsWith("site is damaged. Check the disk", replica.Logged[^1].Message, StringComparison.Ordinal);
     }
 
     [Fact]

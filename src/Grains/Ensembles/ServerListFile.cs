@@ -17,8 +17,6 @@ internal sealed class ServerListFile(string directory, IReadOnlyList<ServerEntry
     private const string Name = EnsembleDirectory.FileName;
     private static readonly DiskFileSystem Files = DiskFileSystem.Instance;
 
-    private readonly string _trees = Path.Combine(directory, "trees");
-
     public string FilePath { get; } = Path.Combine(directory, Name);
 
     /// <summary>
@@ -29,8 +27,8 @@ internal sealed class ServerListFile(string directory, IReadOnlyList<ServerEntry
     {
         try
         {
-            var (text, copy) = ReadBoth();
-            return text is null ? null : Parse(copy is null || IsIntended(text, copy) ? text : copy);
+            var file = SmallFiles.ServerList with { IsEdit = IsIntended };
+            return file.Read(Files, directory) is { } text ? Parse(text) : null;
         }
         catch (FormatException e)
         {
@@ -42,18 +40,15 @@ internal sealed class ServerListFile(string directory, IReadOnlyList<ServerEntry
     }
 
     /// <summary>Replaces the file and its copy, durably.</summary>
-    public void Write(string text)
-    {
-        WriteCopy(text);
-        AtomicFile.Replace(Files, directory, Name, text + "\n");
-    }
+    public void Write(string text) => SmallFiles.ServerList.Write(Files, directory, text);
 
     /// <summary>Writes the file or its copy again if necessary. Edited addresses remain for the next start.</summary>
     /// <param name="inForce">The list in memory.</param>
     /// <returns>Whether the file was damaged.</returns>
     public bool Repair(string inForce)
     {
-        var (text, copy) = ReadBoth();
+        var text = SmallFile.Trim(CheckedCopy.ReadOriginal(Files, directory, Name));
+        var copy = SmallFiles.ServerList.ReadCopy(Files, directory);
         if (text is null || Find(text)?.Version != Find(inForce)?.Version || !HasVotesOf(text, inForce)
             || (copy is not null && !IsIntended(text, copy)))
         {
@@ -63,7 +58,7 @@ internal sealed class ServerListFile(string directory, IReadOnlyList<ServerEntry
 
         if (copy != inForce)
         {
-            WriteCopy(inForce);
+            SmallFiles.ServerList.WriteCopy(Files, directory, inForce);
         }
 
         return false;
@@ -88,16 +83,6 @@ internal sealed class ServerListFile(string directory, IReadOnlyList<ServerEntry
 
     private static bool HasVotesOf(string text, string other) =>
         Parse(text).Quorum.Members.SequenceEqual(Parse(other).Quorum.Members);
-
-    private (string? Text, string? Copy) ReadBoth() => (
-        CheckedCopy.ReadOriginal(Files, directory, Name)?.TrimStart('\uFEFF').TrimEnd('\n'),
-        CheckedCopy.Read(Files, _trees, Name));
-
-    private void WriteCopy(string text)
-    {
-        Files.CreateDirectory(_trees);
-        CheckedCopy.Write(Files, _trees, Name, text);
-    }
 
     private bool IsIntended(string text, string copy)
     {

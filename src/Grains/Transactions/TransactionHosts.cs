@@ -74,6 +74,9 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     /// <summary>The host of the acceptor; null before the silo has started and after it has stopped.</summary>
     public TransactionHost? Acceptor => _acceptor;
 
+    /// <summary>Decides when the acceptor abstains; null until it runs.</summary>
+    public AcceptorHorizonTracker? Horizon => _horizon;
+
     /// <summary>The log of the acceptor; null until it runs.</summary>
     public AcceptorLog? AcceptorLog => _acceptor is null ? null : _acceptorLog;
 

@@ -1,7 +1,10 @@
 using System.Numerics;
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Ensembles;
+using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
@@ -265,7 +268,7 @@ public sealed class RecoverCommandTests
 
     [Fact]
     [Trait("Tier", "Full")]
-    public async Task Other_tree_of_a_returned_server_stays_stopped_when_its_root_tree_is_replaced()
+    public async Task Other_tree_and_acceptor_of_a_returned_server_stay_out_when_its_root_tree_is_replaced()
     {
         await using var cluster = await StartAsync(isExplicit: false);
         await FillAsync(cluster, "/kept");
@@ -278,12 +281,45 @@ public sealed class RecoverCommandTests
         await ExpectAsync(cluster, 0, "serve: root", recover);
         await cluster.StartAsync(3);
         await WaitUntilStoppedAsync(cluster, 3);
+        var (acceptor, missed) = (cluster[3].Services.GetRequiredService<TransactionHosts>(), await AllotAsync());
+        Assert.True(acceptor.Horizon!.MayHaveLostVotes(missed));
 
         await ExpectAsync(cluster, 0, "serve: root", [.. recover, "--tree", "root"]);
 
         await WaitUntilStoppedAsync(cluster, 3, "orders");
         await ExpectAsync(cluster, 0, "serve: root, orders", recover);
         Assert.Equal(["kept", "zookeeper"], await cluster.ChildrenAsync(3, "/", "orders"));
+        await Eventually.Is(async () => !acceptor.Horizon.MayHaveLostVotes(await AllotAsync()), "new votes");
+        Assert.True(acceptor.Horizon.MayHaveLostVotes(missed));
+
+        async Task<TransactionId> AllotAsync()
+        {
+            var grains = cluster[1].Services.GetRequiredService<IGrainFactory>();
+            var (id, server) = (default(TransactionId), 0);
+            await Eventually.Is(
+                async () => await grains.GetGrain<ITransactionGrain>($"root/{(server++ % 3) + 1}").AllotTransaction()
+                    is { Status: TransactionStatus.Allotted } answer
+                    && TransactionId.TryParse(answer.Transaction, out id),
+                "an id");
+            return id;
+        }
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Server_that_cannot_store_its_stop_ends()
+    {
+        await using var cluster = await StartAsync(isExplicit: false, size: 1);
+        await ExpectAsync(cluster, 0, "/old", "create", "/old");
+        var loss = cluster[1].Services.GetRequiredService<EnsembleDirectory>().Loss;
+        Directory.CreateDirectory(Path.Combine(loss.Directory(), "foreign"));
+
+        loss.Report(new(new(2), loss.Read() with { Epoch = new(900), Stage = LossStage.Recorded }));
+
+        await Eventually.Is(() => !cluster.FatalErrors.IsEmpty, "the end of the server");
+        await cluster.KillAsync(1);
+        Assert.Contains("foreign", cluster.FatalErrors.First(), StringComparison.Ordinal);
+        cluster.FatalErrors.Clear();
     }
 
     [Fact]

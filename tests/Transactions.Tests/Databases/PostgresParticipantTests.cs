@@ -270,12 +270,19 @@ public sealed class PostgresParticipantTests(PostgresServer server) : IClassFixt
         await Eventually.Is(() => other.Database.Prefix == rig.Database.Prefix, "the same prefix");
     }
 
-    [Fact]
-    public async Task Restored_ensemble_leaves_the_fence_to_its_original_until_its_first_transaction()
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Restored_ensemble_leaves_the_fence_to_its_original_until_its_first_transaction(bool recordsLoss)
     {
         await using var rig = await ReadyAsync();
         var (original, fence) = (rig.Database.Leadership!.Epoch, new PostgresFence(rig.Identity));
-        rig.Rig.LogOf("db").Lineage = default(Lineage).WithLossBefore(new((int)original + 1));
+        rig.Rig.LogOf("db").Lineage = recordsLoss ? default(Lineage).WithLossBefore(new((int)original + 1)) : default;
+        for (var skipped = 0; skipped < (recordsLoss ? 0 : 1_000); skipped++)
+        {
+            rig.Rig.LogOf("db").Lead();
+        }
+
         rig.Rig.Replace("db");
         await Eventually.Is(() => rig.Database.Leadership?.LastCheckedAt is not null, "the first check");
         await using var connection = await rig.Database.OpenAsync(default);
