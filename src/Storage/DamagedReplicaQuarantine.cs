@@ -53,8 +53,8 @@ internal static class DamagedReplicaQuarantine
         var directory = options.Directory;
         if (FindPromisedEpoch(files, options) is null)
         {
-            // The epoch is written first. The names of the log and snapshot files may be the only proof that the old epoch file is outdated, and they
-            // are removed below.
+            // The epoch is written first. The names of the log and snapshot files may be the only proof that the old
+            // epoch file is outdated, and they are removed below.
             EpochFile.Write(files, directory, FileNames.AcceptedEpoch, promised);
         }
 

@@ -16,7 +16,7 @@ internal static class ReplicaSalvage
 
     /// <summary>Makes the readable history a replica that opens, and sets the rest aside. May be repeated.</summary>
     /// <exception cref="StorageException">The directory is in use or has another owner, or the disk fails.</exception>
-    public static void Keep(IFileSystem files, StorageOptions options, ILogger logger)
+    public static void Keep(IFileSystem files, StorageOptions options, ILogger logger, bool hasWitness = false)
     {
         var directory = options.Directory;
         using var held = files.Lock(directory);
@@ -25,7 +25,16 @@ internal static class ReplicaSalvage
 
         // Until the last step, a crash leaves the replica damaged.
         DamagedReplicaQuarantine.MarkDiverged(files, directory);
-        SetRestAside(files, directory, prefix, history.Extent, logger);
+        var aside = new SetAsideRecords(files, directory, logger);
+        var set = SetAsideRecords.PrefixOf(history.Extent);
+        if (history.Extent > prefix.Last)
+        {
+            // A witness may supply the rest. The review of the set then decides on its alarm.
+            Action<string, Zxid> note = hasWitness ? aside.NoteUnproven : aside.RaiseAlarm;
+            note(set, hasWitness ? history.Extent : prefix.Last);
+        }
+
+        SetRestAside(files, directory, prefix, aside, set);
         ExtentFile.Delete(files, directory);
         files.Delete(Path.Combine(directory, FileNames.Lost));
         files.Delete(Path.Combine(directory, FileNames.Foreign));
@@ -37,15 +46,9 @@ internal static class ReplicaSalvage
         SmallFiles.Diverged.Write(files, directory, null);
     }
 
-    private static void SetRestAside(IFileSystem files, string directory, Prefix prefix, Zxid end, ILogger logger)
+    private static void SetRestAside(
+        IFileSystem files, string directory, Prefix prefix, SetAsideRecords aside, string set)
     {
-        var aside = new SetAsideRecords(files, directory, logger);
-        var set = SetAsideRecords.PrefixOf(end);
-        if (end > prefix.Last)
-        {
-            aside.RaiseAlarm(set, prefix.Last);
-        }
-
         foreach (var name in files.List(directory).Where(n => n != prefix.Snapshot).Reverse())
         {
             var path = Path.Combine(directory, name);

@@ -212,6 +212,21 @@ public sealed class FileFaultTests
         AssertHistory(files, 35);
     }
 
+    [Theory]
+    [InlineData(40u, 0)]
+    [InlineData(39u, 1)]
+    public void Salvage_raises_no_alarm_if_the_witness_has_supplied_the_rest(uint supplied, int alarms)
+    {
+        var files = Stopped();
+        Damage(files, FileNames.LogSegment(Z(1, 36)), FileFault.Removed);
+        ReplicaSalvage.Keep(files, Options, NullLogger.Instance, hasWitness: true);
+        using var storage = Open(files);
+
+        storage.Storage.ReviewSets(storage.History.AcceptedEpoch, [new(Z(1, supplied), new(900))], long.MaxValue);
+
+        Assert.Equal(alarms, storage.Storage.Alarms);
+    }
+
     [Fact]
     public void Complete_log_without_its_extent_opens_after_the_printed_remedy()
     {

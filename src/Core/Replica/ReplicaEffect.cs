@@ -186,6 +186,10 @@ public abstract record ReplicaEffect : Effect
     /// <param name="At">Monotonic ms up to which the other trees must catch up.</param>
     internal sealed record TreeOvertook(long At) : ReplicaEffect;
 
+    /// <summary>A standby's replica has learned whether the state that it has received is a full copy.</summary>
+    /// <param name="MayBeNewer">False if its leader, whose data it has, is not newer than the other trees.</param>
+    internal sealed record CopyJudged(bool MayBeNewer) : ReplicaEffect;
+
     /// <summary>Stop reading from a client's connection, or continue. Frames that arrive after a stop are accepted up to a limit; beyond it the connection is closed.</summary>
     /// <param name="Connection">The connection.</param>
     /// <param name="Paused">Whether to stop.</param>

@@ -29,6 +29,12 @@ public static class EpochFloor
     /// <summary>Returns the floor of a tree; <see cref="Epoch.None"/> if it has no valid one.</summary>
     internal static Epoch Read(DataTree tree) => tree.TryFind(Utf8Path, out var node) ? Decode(node.Data) : default;
 
+    /// <summary>Marks a floor that other trees do not follow by a leading zero, which all versions can read.</summary>
+    internal static byte[] KeepLocal(ReadOnlySpan<byte> data) => [(byte)'0', .. data];
+
+    /// <summary>Whether the floor of a tree has that mark.</summary>
+    internal static bool IsLocal(DataTree tree) => tree.TryFind(Utf8Path, out var node) && node.Data is [(byte)'0', ..];
+
     internal static Epoch Decode(ReadOnlySpan<byte> data) =>
         int.TryParse(data, NumberStyles.None, CultureInfo.InvariantCulture, out var value) && value <= Max
             ? new Epoch(value)

@@ -119,6 +119,7 @@ internal sealed partial class RequestPreparer
             }
 
             acl = AclList.ReadOnly;
+            record = new(record.Path, FloorOfClient(record.Data), false, record.Acl, record.Flags);
         }
         else if (restoreFlag == RestoreFlags.RaiseSequence && !Allows(parent.Acl, Permissions.Admin, request.Who))
         {
@@ -294,6 +295,7 @@ internal sealed partial class RequestPreparer
             return code;
         }
 
+        record = code == ErrorCode.Ok ? record : new(record.Path, FloorOfClient(record.Data), false, record.Version);
         var growth = record.Data.Length - node.DataLength;
         if (ExceedsQuota(request, path.Span, CreateMode.Persistent, 0, growth))
         {

@@ -62,8 +62,8 @@ internal sealed partial class RequestPreparer
 
     /// <summary>
     /// Whether a client may write the <see cref="EpochFloor"/> against its ACL. A client that controls the root node
-    /// may do that once a minute, if the tree is empty or the servers have no administrator. Other trees follow the
-    /// floor of the root tree, so it must not take them ahead of the clock.
+    /// may do that once a minute, if the tree is empty or the servers have no administrator. In a pair, other trees
+    /// follow the root tree in any case, so it must not take them ahead of the clock.
     /// </summary>
     private bool MayWriteFloor(ReadOnlySpan<byte> path, ReadOnlySpan<byte> data, Credentials caller, long wall) =>
         path.SequenceEqual(EpochFloor.Utf8Path)
@@ -71,9 +71,15 @@ internal sealed partial class RequestPreparer
         && (!changes.TryGet(path, out var floor) || Math.Abs(wall - floor.Mtime) >= FloorInterval)
         && changes.TryGet(RootPath.Span, out var root)
         && (root.Children == 1 || !HasAdministrator)
-        && !(HasAdministrator && changes.TryGet("/zookeeper/trees"u8, out var trees) && trees.Children > 0
-            && LossEpoch.TimeOf(EpochFloor.Decode(data)) > wall + LossEpoch.ClockTolerance)
+        && !(ListsProtectedTrees() && LossEpoch.TimeOf(EpochFloor.Decode(data)) > wall + LossEpoch.ClockTolerance)
         && Allows(root.Acl, Permissions.Admin, caller);
+
+    private bool ListsProtectedTrees() =>
+        HasAdministrator && changes.TryGet(SystemPaths.Trees, out var trees) && trees.Children > 0;
+
+    /// <summary>Returns the data of such a floor. That client has no right to raise other trees' tokens.</summary>
+    private ReadOnlySpan<byte> FloorOfClient(ReadOnlySpan<byte> data) =>
+        ListsProtectedTrees() ? EpochFloor.KeepLocal(data) : data;
 
     /// <summary>Whether a client may create <see cref="SystemPaths.RestoreMark"/>: it controls an empty tree.</summary>
     private bool MayMarkRestore(ReadOnlySpan<byte> path, Credentials caller) =>

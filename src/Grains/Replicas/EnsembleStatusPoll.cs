@@ -62,7 +62,7 @@ internal static class EnsembleStatusPoll
         status.Summary with { AcceptedEpoch = new(status.AcceptedEpoch), CurrentEpoch = new(status.CurrentEpoch) },
         status is { Role: ServerRole.Leading, Phase: ServerPhase.Broadcast });
 
-    private static async Task<ServerStatus?> AskAsync(
+    public static async Task<ServerStatus?> AskAsync(
         TreeContext context, ServerId server, CancellationToken cancellationToken, TimeSpan? limit = null)
     {
         try

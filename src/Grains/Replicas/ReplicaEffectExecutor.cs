@@ -75,8 +75,12 @@ internal sealed class ReplicaEffectExecutor(
         switch (effect)
         {
             case ZabEffect.BeginSnapshotInstall begin:
-                context.Standby.ChangeMark(m => m.OnStateReceived(core.Status.Standby, MonotonicClock.Milliseconds));
+                context.Standby.ChangeMark(
+                    m => m.OnStateReceived(context.Tree, core.Status.Standby, MonotonicClock.Milliseconds));
                 storage.Execute(begin);
+                break;
+            case ReplicaEffect.CopyJudged(var mayBeNewer):
+                context.Standby.ChangeMark(m => m.OnJudged(context.Tree, mayBeNewer, MonotonicClock.Milliseconds));
                 break;
             case ReplicaEffect.TreeOvertook overtook:
                 context.Standby.ChangeMark(m => m.OnOvertaken(overtook.At));

@@ -46,8 +46,9 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
 
     private StorageOptions Options => LoadedReplica.StorageOf(context);
 
-    private bool MayWait =>
-        ReplicaStart.MayWait(context.Self, context.Ensemble.Quorum, context.IsRoot, context.Options.Replica.Zab);
+    private QuorumConfiguration Quorum => context.Ensemble.Quorum;
+
+    private bool MayWait => ReplicaStart.MayWait(context.Self, Quorum, context.IsRoot, context.Options.Replica.Zab);
 
     /// <summary>Loads the replica as soon as its data is usable.</summary>
     /// <param name="connect">Connects the storage's listener to the event loop, before the storage is opened.</param>
@@ -204,7 +205,7 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         {
             if (order?.Step == RecoveryStep.Salvage)
             {
-                ReplicaSalvage.Keep(Files, Options, logger);
+                ReplicaSalvage.Keep(Files, Options, logger, Quorum.Participants.Any(Quorum.IsWitness));
                 var next = order.Declares is null ? LossEpoch.Choose(context.Clock.Now, order.Lost) : order.Lost.Next();
                 RestoredReplica.Declare(context.Directory, next);
                 return true;

@@ -28,7 +28,7 @@ internal sealed class RootStandby
 
     /// <summary>The state.</summary>
     public RootStandbyState State =>
-        CopyMark is { IsSet: true } && _listedTrees.Count > 0 ? _state with { HasCopyMark = true } : _state;
+        CopyMark is { IsSet: true } ? _state with { IsMarked = true, HasCopyMark = _listedTrees.Count > 0 } : _state;
 
     /// <summary>Whether this ensemble belongs to a pair.</summary>
     public bool IsPaired => _state.Record is not null;
@@ -68,7 +68,7 @@ internal sealed class RootStandby
     /// <summary>Sets the state.</summary>
     public void Set(RootStandbyState state)
     {
-        _state = state with { HasCopyMark = false };
+        _state = state with { HasCopyMark = false, IsMarked = false };
         Changed?.Invoke();
     }
 

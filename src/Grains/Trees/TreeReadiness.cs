@@ -15,6 +15,7 @@ internal sealed class TreeReadiness(TreeHosts trees)
 
     private readonly Lock _gate = new();
     private Task<string?> _search = Task.FromResult<string?>(null);
+    private Task<(string Tree, string? Reason)[]> _blocked = Task.FromResult<(string, string?)[]>([]);
 
     /// <summary>Returns what this server waits for, or null. Concurrent callers share one search.</summary>
     public Task<string?> FindObstacleAsync()
@@ -23,6 +24,31 @@ internal sealed class TreeReadiness(TreeHosts trees)
         {
             return _search = _search.IsCompleted ? SearchAsync() : _search;
         }
+    }
+
+    /// <summary>Returns why a tree gets no leader by itself, or null. Only the elected server knows that.</summary>
+    /// <param name="tree">The tree; null for any.</param>
+    public async Task<string?> FindLackOfLeaderAsync(string? tree)
+    {
+        Task<(string Tree, string? Reason)[]> search;
+        lock (_gate)
+        {
+            search = _blocked = _blocked.IsCompleted
+                ? Task.WhenAll(trees.All.Where(t => t.Replica?.Leader is null).Select(t => AskAsync(t.Context)))
+                : _blocked;
+        }
+
+        return (await search).Where(found => found.Reason is not null && found.Tree == (tree ?? found.Tree))
+            .Select(found => $"no server can lead tree {found.Tree}: {found.Reason}").Min(StringComparer.Ordinal);
+    }
+
+    private static async Task<(string Tree, string? Reason)> AskAsync(TreeContext context)
+    {
+        var others = await Task.WhenAll(context.Ensemble.Quorum.Participants
+            .Where(p => p != context.Self && context.Liveness.IsUp(p))
+            .Select(p => EnsembleStatusPoll.AskAsync(context, p, CancellationToken.None, Timeout)));
+        var isServed = others.Any(other => other is { Summary.Serves: true });
+        return (context.Tree, isServed ? null : others.Select(o => o?.LeadershipObstacle).Min(StringComparer.Ordinal));
     }
 
     private static async Task<string?> CheckAsync(TreeHost tree)

@@ -28,7 +28,7 @@ internal sealed class HealthProbe(IServiceProvider services, ITreeStatusSource t
         var root = await CheckAsync(Root);
         return root?.Health is ServerHealth.Ready or ServerHealth.Standby
             && services.GetService<TreeReadiness>() is { } others && await others.FindObstacleAsync() is { } obstacle
-            ? new HealthReport(ServerHealth.CatchingUp, obstacle, root.Role)
+            ? await ExplainAsync(new HealthReport(ServerHealth.CatchingUp, obstacle, root.Role), tree: null)
             : root;
     }
 
@@ -53,7 +53,7 @@ internal sealed class HealthProbe(IServiceProvider services, ITreeStatusSource t
             : HealthEvaluator.Evaluate(tree, isLoaded, damage, status, ensemble.Quorum, isUp);
         return health.Health == ServerHealth.WithoutQuorum && !ensemble.Text.IsEmpty
             ? health with { Reason = $"{health.Reason}. The addresses are those of {EnsembleDirectory.FileName}" }
-            : health;
+            : await ExplainAsync(health, tree);
     }
 
     /// <summary>
@@ -70,6 +70,13 @@ internal sealed class HealthProbe(IServiceProvider services, ITreeStatusSource t
 
         return null;
     }
+
+    /// <summary>A server does not catch up while the one with the data waits for the operator.</summary>
+    private async Task<HealthReport> ExplainAsync(HealthReport health, string? tree) =>
+        health.Health == ServerHealth.CatchingUp && services.GetService<TreeReadiness>() is { } readiness
+        && await readiness.FindLackOfLeaderAsync(tree) is { } reason
+            ? health with { Health = ServerHealth.WithoutQuorum, Reason = reason }
+            : health;
 }
 
 /// <summary>Determines the health of a replica from its state.</summary>

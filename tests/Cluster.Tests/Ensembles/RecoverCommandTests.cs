@@ -6,6 +6,7 @@ using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Trees;
+using GrainKeeper.Silo.Admin;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
 using Microsoft.Extensions.DependencyInjection;
@@ -39,6 +40,7 @@ public sealed class RecoverCommandTests
         await cluster.StartAsync(2, 3);
         const string Lacks = "this server needs the data of tree orders from server 1";
         await WaitForReadinessAsync(cluster, null, Lacks, Lacks);
+        await WaitForAdviceAsync();
         await ExpectAsync(cluster, 0, "orders (damaged on server 3; incomplete on server 2)", "status");
 
         await EmptyAsync(cluster, 2);
@@ -59,6 +61,13 @@ public sealed class RecoverCommandTests
         Assert.Equal(["kept", "zookeeper"], await cluster.ChildrenAsync(2, "/", "orders"));
         Assert.Equal(["lineage"], await cluster.ChildrenAsync(2, "/zookeeper/config", "orders"));
         await WaitForReadinessAsync(cluster, null, null);
+
+        Task WaitForAdviceAsync() => Eventually.Is(
+            async () => await ActivatorUtilities.CreateInstance<HealthProbe>(cluster[2].Services).CheckServerAsync()
+                is { Name: "without a quorum", Reason: var reason }
+                && reason.Contains("tree orders", StringComparison.Ordinal)
+                && reason.Contains("'gk recover'", StringComparison.Ordinal),
+            "the advice of /readyz");
     }
 
     [Fact]

@@ -218,7 +218,7 @@ public sealed class HelloSessionTests
 
         (LossRecord Loss, bool) AnnounceAfterRestart(Func<ServerEntry, ServerEntry> move)
         {
-            var before = recovered.GetRequiredService<EnsembleDirectory>();
+            var before = recovered.GetRequiredService<PeerTracker>().Ensemble;
             var after = new EnsembleDirectory([.. before.List.Servers.Select(move)], before.Quorum, null);
             after.Loss.Directory = stored.Directory;
             return after.Loss.Announce();

@@ -85,6 +85,21 @@ public class RestoreRequestTests
         Assert.Equal(ErrorCode.Ok, client.Error(OpCode.Create, Frames.Create(EpochFloor.Path, "122163200")));
     }
 
+    [Theory]
+    [InlineData(true, 500_000)]
+    [InlineData(false, 0)]
+    public void Further_trees_follow_only_the_floor_of_the_administrator(bool isAdministrator, int common)
+    {
+        Super().Create("/zookeeper/trees/shop");
+        var client = isAdministrator ? Super() : new TestClient(_ensemble.Leader).Connect();
+
+        client.Ask(OpCode.Create, Frames.Create(EpochFloor.Path, "500000"));
+        _ensemble.Elect(1);
+
+        var status = _ensemble[1].Core.Status;
+        Assert.Equal((500_000, common), (status.CurrentEpoch.Value, status.CommonEpoch.Value));
+    }
+
     [Fact]
     public void Without_an_administrator_the_owner_of_the_root_may_raise_the_floor_once_a_minute()
     {

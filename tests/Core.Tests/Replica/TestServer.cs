@@ -310,7 +310,7 @@ internal sealed class TestServer : ReplicaHarness
             case ReplicaEffect.TreesListed listed:
                 Trees = listed.Trees;
                 break;
-            case ReplicaEffect.TreeOvertook:
+            case ReplicaEffect.TreeOvertook or ReplicaEffect.CopyJudged:
             case ReplicaEffect.AskRemote or ReplicaEffect.AnswerRemote or ReplicaEffect.KeepLog or ReplicaEffect.AwaitTransactions or ReplicaEffect.SaveAlone or ReplicaEffect.StandbyChanged or ReplicaEffect.StandbyCommandCompleted:
                 StandbyEffects.Add(effect);
                 break;

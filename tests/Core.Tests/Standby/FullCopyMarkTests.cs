@@ -11,7 +11,7 @@ public class FullCopyMarkTests
     public void Mark_lasts_until_all_trees_have_reached_the_copy_or_the_restart(bool isRestarted)
     {
         var mark = new FullCopyMark(isRestarted, startedAt: isRestarted ? 100 : 0);
-        mark.OnStateReceived(isRestarted ? null : Tree(50), 100);
+        mark.OnStateReceived("shop", isRestarted ? null : Tree(50), 100);
 
         foreach (var other in new[] { null, Tree(null), Tree(99) })
         {
@@ -28,7 +28,7 @@ public class FullCopyMarkTests
     {
         var mark = new FullCopyMark(wasSet: false, 0);
 
-        mark.OnStateReceived(Tree(null) with { IsUnchecked = false }, 100);
+        mark.OnStateReceived("shop", Tree(null) with { IsUnchecked = false }, 100);
         mark.Update([Tree(150) with { CopiedAt = 10 }, Tree(null), null], serves: false, 200);
 
         Assert.False(mark.IsSet);
@@ -58,6 +58,21 @@ public class FullCopyMarkTests
         Assert.False(mark.IsSet);
         mark.OnOvertaken(121);
         Assert.True(mark.IsSet);
+    }
+
+    [Theory]
+    [InlineData("shop", false, false)]
+    [InlineData("shop", true, true)]
+    [InlineData("root", false, true)]
+    public void Unmarked_leader_removes_only_the_mark_for_its_own_state(string led, bool hasOvertaken, bool stays)
+    {
+        var mark = new FullCopyMark(wasSet: false, 0);
+        mark.OnStateReceived("shop", Tree(50), 100);
+        mark.OnOvertaken(hasOvertaken ? 60 : long.MinValue);
+
+        mark.OnJudged(led, mayBeNewer: false, 200);
+
+        Assert.Equal(stays, mark.IsSet);
     }
 
     private static StandbyStatus Tree(long? completeAt) => new(StandbyRecordTests.Record, StandbyMode.Following, false)

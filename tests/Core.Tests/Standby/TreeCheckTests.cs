@@ -144,6 +144,20 @@ public class TreeCheckTests
         Assert.NotEmpty(learner.StandbyEffects.OfType<ReplicaEffect.TreeOvertook>());
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Only_a_leader_without_a_mark_releases_a_learner_that_has_copied_it(bool isMarked)
+    {
+        var tree = new TestEnsemble(3, new ReplicaOptions { Tree = "shop" });
+        var (leader, learner) = (tree.Leader, tree.Follower);
+        learner.Step(new ReplicaInput.RootStandbyChanged(_standby.State with { HasCopyMark = true }));
+
+        leader.Run(new ReplicaInput.RootStandbyChanged(_standby.State with { IsMarked = isMarked }));
+
+        Assert.Equal(!isMarked, learner.StandbyEffects.Contains(new ReplicaEffect.CopyJudged(MayBeNewer: false)));
+    }
+
     private static void Receive(TestServer tree, byte[] payload)
     {
         var last = tree.Peer.LastLogged;

@@ -253,8 +253,8 @@ public sealed class PairServer : SimServer
     public PairServer? KnownLeader => Status?.Leader is { } leader ? _ensemble.Servers[leader.Value - 1] : null;
 
     /// <summary>What the server knows about the pair and the lineage of its ensemble.</summary>
-    public RootStandbyState RootState => Process is { CopyMark.IsSet: true, OtherTree: not null }
-        ? Process._rootState with { HasCopyMark = true }
+    public RootStandbyState RootState => Process is { CopyMark.IsSet: true }
+        ? Process._rootState with { IsMarked = true, HasCopyMark = Process.OtherTree is not null }
         : Process._rootState;
 
     /// <summary>For the root tree: a copy of all the server's data. Set it only while the server is down.</summary>
@@ -692,7 +692,7 @@ public sealed class PairServer : SimServer
 
         if (effect is ZabEffect.BeginSnapshotInstall)
         {
-            Process.ChangeMark(mark => mark.OnStateReceived(Status?.Standby, Clock.Now.Monotonic));
+            Process.ChangeMark(mark => mark.OnStateReceived(Status!.Tree, Status.Standby, Clock.Now.Monotonic));
         }
 
         if (effect is ZabEffect.RoleChanged changed)
@@ -734,6 +734,9 @@ public sealed class PairServer : SimServer
                 break;
             case ReplicaEffect.ReconfigurationRefused refused:
                 _world.Trace.Write(Name, $"keeps the server list: {refused.Reason}");
+                break;
+            case ReplicaEffect.CopyJudged(var mayBeNewer):
+                Process.ChangeMark(mark => mark.OnJudged(Status!.Tree, mayBeNewer, Clock.Now.Monotonic));
                 break;
             case ReplicaEffect.TreeOvertook overtook:
                 Process.ChangeMark(mark => mark.OnOvertaken(overtook.At));
@@ -791,9 +794,9 @@ public sealed class PairServer : SimServer
 
     private void ChangeMark(Action<FullCopyMark> change)
     {
-        var before = RootState.HasCopyMark;
+        var before = RootState.IsMarked;
         change(CopyMark);
-        foreach (var replica in before == RootState.HasCopyMark ? [] : Replicas)
+        foreach (var replica in before == RootState.IsMarked ? [] : Replicas)
         {
             _world.Loop.After(0, () => replica.Post(new ReplicaInput.RootStandbyChanged(RootState)));
         }

@@ -28,6 +28,9 @@ internal sealed class CopyAges
     /// <summary>Whether the other ensemble last answered that it has left the pair. It obeys no lease then.</summary>
     public bool IsAbandoned { get; private set; }
 
+    /// <summary>Whether the leader last stated that it has no <see cref="FullCopyMark"/>. Since 0.7.0.</summary>
+    public bool IsLeaderUnmarked { get; private set; }
+
     /// <summary>Converts a time to this server's wall clock, in ms; 0 for null.</summary>
     public static long WallOf(long? monotonic, Now now) => monotonic is { } at ? now.Wall - (now.Monotonic - at) : 0;
 
@@ -59,7 +62,7 @@ internal sealed class CopyAges
     }
 
     /// <summary>Writes the message to the learners.</summary>
-    public void Write(CompactWriter writer, Now now)
+    public void Write(CompactWriter writer, Now now, bool isMarked)
     {
         writer.Fixed64(WallOf(CompleteAt, now));
         foreach (var at in new[] { CompleteAt, ContactAt, CopiedAt, PassedAt })
@@ -68,6 +71,7 @@ internal sealed class CopyAges
         }
 
         writer.Byte(IsAbandoned ? (byte)1 : (byte)0);
+        writer.Byte(isMarked ? (byte)1 : (byte)0);
     }
 
     /// <summary>Reads the leader's message. The message may be delayed and the servers' clocks may differ, so <see cref="CompleteAt"/> uses the greater of the reported age and the age by the wall clock.</summary>
@@ -90,6 +94,7 @@ internal sealed class CopyAges
 
         // Version 0.3.0 does not send the flag.
         IsAbandoned = reader.Remaining > 0 ? reader.Byte("flag") != 0 : IsAbandoned;
+        IsLeaderUnmarked = reader.Remaining > 0 && reader.Byte("mark") == 0;
     }
 
     private static bool IsNews(long? known, long age) => age >= 0 && (known is null || age < MaxAge);

@@ -9,10 +9,11 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// <param name="startedAt">Monotonic ms of the server's start.</param>
 internal sealed class FullCopyMark(bool wasSet, long startedAt)
 {
+    private readonly Dictionary<string, long> _received = new(StringComparer.Ordinal);
     private long? _since = wasSet ? startedAt : null;
     private long _completeAt = long.MinValue;
 
-    public bool IsSet => _since is not null;
+    public bool IsSet => _since is not null || _received.Count > 0;
 
     /// <summary>Whether the leaders' reports show a newer tree. An abandoned wait causes that without a copy.</summary>
     public static bool ShowsNewerTree(IReadOnlyList<StandbyStatus?> trees) =>
@@ -20,8 +21,23 @@ internal sealed class FullCopyMark(bool wasSet, long startedAt)
             < trees.Max(t => t?.InconsistentUntil);
 
     /// <summary>Call it, and store the mark, before a replica writes a received state.</summary>
-    public void OnStateReceived(StandbyStatus? tree, long now) =>
-        _since = tree is { IsUnchecked: true } ? now : _since;
+    public void OnStateReceived(string name, StandbyStatus? tree, long now)
+    {
+        if (tree is { IsUnchecked: true })
+        {
+            _received[name] = now;
+        }
+    }
+
+    /// <summary>Call it, and store the mark, for <see cref="ReplicaEffect.CopyJudged"/>.</summary>
+    public void OnJudged(string name, bool mayBeNewer, long now)
+    {
+        _received.Remove(name);
+        if (mayBeNewer)
+        {
+            _received[name] = now;
+        }
+    }
 
     /// <summary>Call it, and store the mark, for <see cref="ReplicaEffect.TreeOvertook"/>.</summary>
     public void OnOvertaken(long at) => _since = at > (_since ?? _completeAt) ? at : _since;
@@ -32,13 +48,15 @@ internal sealed class FullCopyMark(bool wasSet, long startedAt)
     /// <param name="askedAt">Monotonic ms before these values were read.</param>
     public void Update(IReadOnlyList<StandbyStatus?> trees, bool serves, long askedAt)
     {
+        var since = _received.Values.Select(at => (long?)at).Append(_since).Max();
         if (!serves && ShowsNewerTree(trees))
         {
-            _since ??= askedAt;
+            _since = since ?? askedAt;
         }
-        else if (serves ? askedAt > _since : trees.All(t => t?.CompleteAt >= _since))
+        else if (serves ? askedAt > since : trees.All(t => t?.CompleteAt >= since))
         {
             (_since, _completeAt) = (null, trees.Min(t => t?.CompleteAt) ?? _completeAt);
+            _received.Clear();
         }
     }
 }

@@ -239,7 +239,7 @@ internal sealed class PairLeadership(
                 ages.AssumeOvertaking(_pair.Now.Monotonic);
             }
 
-            ages.Write(writer, _pair.Now);
+            ages.Write(writer, _pair.Now, _pair.Root.IsMarked);
         }
 
         foreach (var learner in _peer.Learners)

@@ -119,8 +119,11 @@ public sealed record RootStandbyState(StandbyRecord? Record, int Generation, lon
     /// <summary>Whether this server has a <see cref="FullCopyMark"/>, and several trees. The host sets it.</summary>
     internal bool HasCopyMark { get; init; }
 
+    /// <summary>Whether the server has that mark, even if it does not know yet that it has several trees.</summary>
+    internal bool IsMarked { get => field || HasCopyMark; init; }
+
     /// <summary>Whether a new core must receive this state before its first step.</summary>
-    internal bool IsNeededAfterLoad(bool isRoot) => isRoot ? HasCopyMark : ConcernsTrees;
+    internal bool IsNeededAfterLoad(bool isRoot) => isRoot ? IsMarked : ConcernsTrees;
 }
 
 /// <summary>The mode in which a replica operates in a pair of ensembles.</summary>

@@ -175,6 +175,11 @@ internal sealed class StandbyCoordinator
             case ForwardingMessageKind.Copied:
                 Member?.Ages.Read(new CompactReader(message.Span[1..]), _pair.Now);
                 Member?.Ages.ReportOvertaking(_pair.Effects);
+                if (_pair.Root.IsMarked && Member is { Ages.IsLeaderUnmarked: true })
+                {
+                    _pair.Effects.Add(new ReplicaEffect.CopyJudged(MayBeNewer: false));
+                }
+
                 return true;
             default:
                 return false;
@@ -220,7 +225,10 @@ internal sealed class StandbyCoordinator
                 Leadership?.Copier?.OnAloneSaved(saved.Ticket, saved.Problem);
                 break;
             case ReplicaInput.RootStandbyChanged own when _pair.IsRoot:
-                _inputs = _inputs with { Root = _inputs.Root with { HasCopyMark = own.State.HasCopyMark } };
+                _inputs = _inputs with
+                {
+                    Root = _inputs.Root with { HasCopyMark = own.State.HasCopyMark, IsMarked = own.State.IsMarked },
+                };
                 break;
             case ReplicaInput.RootStandbyChanged changed:
                 OnRootChanged(changed.State);
@@ -272,7 +280,7 @@ internal sealed class StandbyCoordinator
         var state = new RootStandbyState(_pair.Record, _pair.Generation, until)
         {
             Lineage = _lineage.Lineage,
-            Floor = Epoch.Max(_lineage.Floor, DeletedTrees.Value),
+            Floor = Epoch.Max(_lineage.SharedFloor, DeletedTrees.Value),
             IsRestoring = _lineage.IsRestoring,
             Epoch = _pair.IsPaired ? _state.LastApplied.Epoch : default,
             MayBeUncommitted = _pair.MayBeUncommitted,
@@ -302,7 +310,7 @@ internal sealed class StandbyCoordinator
             if (_pair.IsRoot && before is null && record is { IsActive: false } && _restoresSeen != _state.Restores)
             {
                 // An empty server learns only from the received state that it may be a standby's full copy.
-                _pair.Effects.Add(new ReplicaEffect.TreeOvertook(_pair.Now.Monotonic));
+                _pair.Effects.Add(new ReplicaEffect.CopyJudged(MayBeNewer: true));
             }
 
             _restoresSeen = _state.Restores;

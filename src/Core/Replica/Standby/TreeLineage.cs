@@ -46,8 +46,11 @@ internal sealed class TreeLineage(
     /// <summary>The <see cref="EpochFloor"/>. A learner reads it once in each epoch.</summary>
     public Epoch Floor => _floor;
 
+    /// <summary>In the root tree: the floor, if other trees follow it.</summary>
+    public Epoch SharedFloor { get; private set; }
+
     /// <inheritdoc cref="ReplicaStatus.CommonEpoch"/>
-    public Epoch CommonEpoch => Epoch.Max(Lineage.CompleteFrom, isRoot ? _floor : default);
+    public Epoch CommonEpoch => Epoch.Max(Lineage.CompleteFrom, SharedFloor);
 
     /// <summary>The summary of ZAB, with what a recovery must know of the state.</summary>
     public ReplicaSummary Summary => peer.Summary with
@@ -110,7 +113,7 @@ internal sealed class TreeLineage(
     public Epoch Choose(Epoch next)
     {
         var pair = readPair();
-        _floor = EpochFloor.Read(state.Tree);
+        _floor = ReadFloor();
         next = Epoch.Max(next, FindLowest(pair).Lowest);
         if (pair.Record is not { } record)
         {
@@ -207,7 +210,7 @@ internal sealed class TreeLineage(
     /// <summary>Handles an applied transaction.</summary>
     public void OnApplied()
     {
-        _floor = peer.Role == ReplicaRole.Leading ? EpochFloor.Read(state.Tree) : _floor;
+        _floor = peer.Role == ReplicaRole.Leading ? ReadFloor() : _floor;
         if (state.LastApplied.Counter == 1 || (_isRestoring && LineageNode.HasJustChanged(state.Tree)))
         {
             // Outside a pair, the lineage changes only with the first transaction of an epoch.
@@ -251,7 +254,7 @@ internal sealed class TreeLineage(
     public void Refresh()
     {
         _stored = LineageNode.Read(state.Tree);
-        (_gaps, _floor) = (LineageNode.ReadGaps(state.Tree), EpochFloor.Read(state.Tree));
+        (_gaps, _floor) = (LineageNode.ReadGaps(state.Tree), ReadFloor());
         (SessionsFrom, _isRestoring) = (LineageNode.ReadSessionsFrom(state.Tree), LineageNode.IsRestoring(state.Tree));
         Lineage = isRoot ? _stored.With(state.Standby) : _root.Lineage.WithLossBefore(_stored.CompleteFrom);
     }
@@ -312,6 +315,13 @@ internal sealed class TreeLineage(
     }
 
     private bool HasGapBefore(Epoch epoch) => _gaps.Any(gap => gap.Next == epoch);
+
+    private Epoch ReadFloor()
+    {
+        var floor = EpochFloor.Read(state.Tree);
+        SharedFloor = isRoot && floor != default && !EpochFloor.IsLocal(state.Tree) ? floor : default;
+        return floor;
+    }
 
     /// <summary>In a pair, <see cref="PairFloor"/> decides when the floor applies.</summary>
     private EpochDemand FindLowest(PairEpochs pair) =>
