@@ -20,6 +20,7 @@
   items:
   - { name: Election, href: election.md }
   - { name: Broadcast, href: broadcast.md }
+  - { name: Recovery, href: recovery.md }
   - { name: Standby, href: standby.md }
   - { name: Migration, href: migration.md }
 - name: Clients
