@@ -58,6 +58,7 @@ jobs:
             moves) packages+=(patroni) ;;
             platforms) packages+=(wine wine64 musl-tools mmdebstrap) ;;
             browser) packages+=(chromium nginx) ;;
+            services) packages+=(prometheus) ;;
             clickhouse) packages+=(npm clickhouse-server clickhouse-client) ;;
             packages) packages+=(mmdebstrap) ;;
             kubernetes) packages+=(prometheus nftables socat) ;;
