@@ -54,11 +54,12 @@ internal sealed class OutstandingQuotaUsage(Func<DataTree> tree, ulong seed)
             _ofMulti?.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(top, out earlier);
             var grows = (limits.CountHard > -1 && earlier.Count + count > 0)
                 || (limits.BytesHard > -1 && earlier.Bytes + bytes > 0);
-            if (reserve == ReserveUse.Always || (reserve == ReserveUse.WithoutGrowth && !grows))
+            if (reserve is ReserveUse.Always or ReserveUse.Half || (reserve == ReserveUse.WithoutGrowth && !grows))
             {
+                var divisor = reserve == ReserveUse.Half && grows ? 2 : 1;
                 ahead = ahead.Plus(
-                    -Math.Max(limits.CountHard / 10, MinReserveOfNodes),
-                    -Math.Max(limits.BytesHard / 10, MinReserveOfBytes));
+                    -Math.Max(limits.CountHard / 10, MinReserveOfNodes) / divisor,
+                    -Math.Max(limits.BytesHard / 10, MinReserveOfBytes) / divisor);
             }
 
             if ((count is not null && limits.CountHard > -1 && usage.Count + ahead.Count + count > limits.CountHard)
@@ -162,6 +163,9 @@ internal enum ReserveUse
 
     /// <summary>If its request does not make the subtree grow. Locks in the reserve must not prevent that.</summary>
     WithoutGrowth,
+
+    /// <summary>It may also grow into half of the reserve. The other half remains for locks.</summary>
+    Half,
 
     /// <summary>In any case.</summary>
     Always,

@@ -95,11 +95,18 @@ internal sealed partial class RequestPreparer
             Placeholder.Mode or Placeholder.AncestorMode => true,
             CreateMode.EphemeralSequential => name.StartsWith("_c_"u8),
 
+            // The owner of a transaction's record.
+            CreateMode.Ephemeral when path.IndexOf("/grainkeeper/transactions/"u8) >= 0 => true,
+
             // An instance in the default directory of services. It must be able to replace another one.
             CreateMode.Ephemeral => path[..Math.Max(path[..slash].LastIndexOf((byte)'/'), 0)].EndsWith("/services"u8),
 
             // Clients before 0.7.0 create containers instead of placeholders.
             CreateMode.Container => IsListOfConsumers(path),
+
+            // A silo must be able to join, and to declare a failed one dead.
+            CreateMode.Persistent when path.IndexOf("/orleans/clusters/"u8) >= 0
+                && (path[..slash].EndsWith("/silos"u8) || path[..slash].EndsWith("/alive"u8)) => true,
 
             // The barriers and records of transactions, and an item that a cancelled consumer puts back.
             CreateMode.Persistent => NodeStore.IsBarrierName(name) || path.EndsWith("/grainkeeper"u8)
@@ -114,7 +121,16 @@ internal sealed partial class RequestPreparer
     private bool ExceedsQuota(in WriteRequest request, ReadOnlySpan<byte> path, CreateMode mode, int count, int bytes)
         => ExceedsQuota(path, count, bytes, request.Who) && ExceedsQuota(
             path, count, bytes, request.Who, Coordinates(request, path, mode) ? ReserveUse.Always
-                : request.CachesReply ? ReserveUse.WithoutGrowth : ReserveUse.Never);
+                : !request.CachesReply ? ReserveUse.Never
+                : IsOfGrains(path) ? ReserveUse.Half : ReserveUse.WithoutGrowth);
+
+    /// <summary>
+    /// Whether a node is below the default root of the Orleans providers. A consumer that calls grains can remove its
+    /// item only after they are registered, and have stored their states.
+    /// </summary>
+    private static bool IsOfGrains(ReadOnlySpan<byte> path) =>
+        path.IndexOf("/orleans/clusters/"u8) >= 0 || path.IndexOf("/orleans/services/"u8) >= 0
+        || path.EndsWith("/orleans/services"u8);
 
     private static bool IsListOfConsumers(ReadOnlySpan<byte> path) =>
         path.EndsWith("/takers"u8) || path.EndsWith("/claims"u8);
