@@ -3,6 +3,7 @@ using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Orleans.Enlistment;
 using Microsoft.Extensions.DependencyInjection;
+using Orleans.Serialization.Serializers;
 
 namespace GrainKeeper.Orleans;
 
@@ -59,6 +60,7 @@ public static class GrainTransactionHosting
 
         services.AddSingleton(provider => new GrainTransactions(provider));
         services.AddSingleton<IOutgoingGrainCallFilter, EnlistmentFilter>();
+        services.AddSingleton<IGeneralizedCodec, ClientExceptionCodec>();
 
         // Grains always detect a rollback. The databases of the same transaction must not abort while they wait.
         services.PostConfigure<GrainKeeperClientSettings>(settings => settings.DetectRollbacks = true);

@@ -117,7 +117,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     private static void MarkIfTransient(Exception e)
     {
         if (e is OrleansTransactionTransientFailureException or OrleansStartTransactionFailedException
-            or OrleansMessageRejectionException or TimeoutException)
+            or OrleansMessageRejectionException or TimeoutException or OrleansException { IsTransient: true })
         {
             e.Data[ExceptionOutcomes.Transient] = e.Data[ExceptionOutcomes.NotApplied] = true;
         }
