@@ -139,7 +139,7 @@ public sealed class LockNodeTests
     }
 
     [Fact]
-    public async Task Leader_without_placeholders_gets_a_container_below_marked_ancestors()
+    public async Task Only_a_leader_without_placeholders_gets_a_container_below_marked_ancestors()
     {
         await using var w = await ContractWorld.StartAsync();
         w.Replica.OnFrames = batch =>
@@ -155,10 +155,13 @@ public sealed class LockNodeTests
         var releases = await Task.WhenAll(w.HoldAsync("/a/b/c"), w.HoldAsync("/wanted/c"));
         Assert.Equal(NodeKind.Container, (await w.Other.GetNodeAsync("/a/b/c")).Kind);
         await w.Other.CreateIfMissingAsync("/wanted");
+        w.Replica.OnFrames = _ => true;
+        releases = [.. releases, await w.HoldAsync("/upgraded")];
+        await w.Client.SetDataAsync("/upgraded", "value");
         await Task.WhenAll(releases.Select(release => release()));
         await w.CollectAsync();
 
-        Assert.Equal(["/wanted"], (await w.NodesAsync()).Keys);
+        Assert.Equal(["/upgraded", "/wanted"], (await w.NodesAsync()).Keys);
     }
 
     [Theory]

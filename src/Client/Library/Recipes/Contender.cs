@@ -139,20 +139,15 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
         var isNewParent = recipes.IsNewParent(parent, call.Session.Time);
         var limit = GivesUp && !_distrustsRefusal ? Permits : int.MaxValue;
         var isConditional = (GivesUp || _refusals > 0) && !recipes.HasEarlierServers;
-        PendingRequest<CreatedNode?>? node = null;
         if (isNewParent)
         {
-            node = call.Create(parent, recipes.LacksPlaceholders ? CreateMode.Container : Placeholder.Mode);
-            _ = call.SendAsync(node = isConditional ? node.Unless(int.MaxValue, string.Empty) : node);
+            var node = call.Create(parent, Placeholder.Mode);
+            _ = call.SendAsync(isConditional ? node.Unless(int.MaxValue, string.Empty) : node);
         }
 
         var creating = entry.CreateAsync(call, Data, isConditional ? (limit, Rivals) : null);
         var listing = QueueListing.ReadAsync(call, parent);
         var code = await creating;
-
-        // Any leader may give this answer for a system node.
-        recipes.LacksPlaceholders |= node?.Code == ErrorCode.BadArguments && parent.Length > 1
-            && !parent.Contains("/zookeeper", StringComparison.Ordinal);
         switch (code)
         {
             case ErrorCode.Unimplemented:

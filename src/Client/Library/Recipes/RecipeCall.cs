@@ -307,9 +307,6 @@ internal sealed class RecipeState
     /// <summary>Whether a server has recently ignored a conditional create.</summary>
     internal bool HasEarlierServers { get; set; }
 
-    /// <summary>Whether the leader has recently refused a placeholder, as those before 0.7.0 do.</summary>
-    internal bool LacksPlaceholders { get; set; }
-
     /// <summary>When a call last logged that it waits for space.</summary>
     internal long? FullAt { get; set; }
 
@@ -320,7 +317,7 @@ internal sealed class RecipeState
         {
             _parentsSince = time.GetTimestamp();
             _parents.Clear();
-            HasEarlierServers = LacksPlaceholders = false;
+            HasEarlierServers = false;
         }
 
         return _parents.Add(path);
