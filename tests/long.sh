@@ -87,9 +87,18 @@ long_samples() {
   step tests/ClusterBank/try
 }
 
-# Three instances of a service behind YARP, for ten minutes.
+# A shop in the events of a year, for 20 minutes. GRAINKEEPER_SEED selects their order.
 long_services() {
-  dotnet test tests/Client.Tests -c Release --filter Part=services --logger 'console;verbosity=detailed'
+  needs prometheus
+  earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
+  git archive bc5ffb78 | tar -x -C "$earlier" || refuse "bc5ffb78 is missing: run git fetch --unshallow"
+  CI=true built "$earlier/src/Silo"
+  for project in src/Silo src/Console tests/Shop; do
+    built $project
+  done
+  build tests/Shop -p:Edition=2 --no-dependencies || return
+  tests/Shop/try --seed "${GRAINKEEPER_SEED:-$RANDOM}" \
+    --earlier "$earlier/src/Silo/bin/Release/net10.0/GrainKeeper.Silo"
 }
 
 # Programs that guard databases with locks, in 70 faults. GRAINKEEPER_MYSQLD selects MySQL.
