@@ -16,8 +16,9 @@ internal sealed class GrainCallConnections(
 {
     private static readonly object Target = new();
 
-    // Mutual TLS already authenticates both sides.
-    private bool RequiresProof => configuration.RequiresSecret && configuration.PeerTls is null;
+    // With TLS, silos that are not servers can share an external table without siloPort.requireSecret=false.
+    private bool RequiresProof => configuration.RequiresSecret
+        && (configuration.PeerTls is null || configuration.Clustering.Kind == ClusteringKind.Static);
 
     private IEnumerable<ClusterMember> ListedSilos =>
         membership.CurrentSnapshot.Members.Values.Where(m => m.Status != SiloStatus.Dead);
@@ -42,9 +43,7 @@ internal sealed class GrainCallConnections(
     public async Task OutboundAsync(ConnectionContext context, ConnectionDelegate next)
     {
         var silo = context.Items.TryGetValue(Target, out var target) ? (EndPoint)target! : context.RemoteEndPoint!;
-        if (configuration.PeerTls is null
-            && !PeerDialer.IsHello(context)
-            && (peers.FindRoute(silo)?.ProvesSecret ?? RequiresProof))
+        if (!PeerDialer.IsHello(context) && (peers.FindRoute(silo)?.ProvesSecret ?? RequiresProof))
         {
             using var limit = new CancellationTokenSource(HelloProtocol.HandshakeTimeout);
             await HelloHandshake.DialGrainCallsAsync(new HelloPipe(context.Transport), role.Value, silo, limit.Token);
@@ -69,7 +68,7 @@ internal sealed class GrainCallConnections(
     /// <exception cref="HelloException">All known silos prove the secret.</exception>
     public async Task AcceptWithoutProofAsync(ConnectionContext context, ConnectionDelegate next)
     {
-        if (configuration.PeerTls is not null || configuration.RequireSecret == false)
+        if (configuration.RequireSecret == false)
         {
             await next(context);
             return;
@@ -110,8 +109,9 @@ internal sealed class GrainCallConnections(
 
     // In an external table, a silo without a hello connection is not a server, or a server that is joining or down.
     // A server that dials from another address gives a proof after its hello.
-    private bool ExpectsNoProof(ConnectionContext context) => peers.HasPeerWithoutProof || (!RequiresProof
-        && ListedSilos.Any(silo => !silo.SiloAddress.Equals(self.SiloAddress)
+    private bool ExpectsNoProof(ConnectionContext context) => peers.HasPeerWithoutProof
+        || (PeerTlsMiddleware.GetPeerFingerprint(context) is { } shown && peers.MayOmitProofOverTls(shown))
+        || (!RequiresProof && ListedSilos.Any(silo => !silo.SiloAddress.Equals(self.SiloAddress)
             && !silo.SiloAddress.Equals(peers.FindRoute(silo.SiloAddress.Endpoint)?.Silo)
             && (!SiloNames.TryParse(silo.Name, out _) || ComesFrom(context, silo))));
 

@@ -26,7 +26,7 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
     /// </summary>
     public static void SetExpectedHost(ConnectionContext context, string host) => context.Items[Expected] = host;
 
-    /// <summary>Returns the fingerprint of the client certificate of an incoming connection; null without TLS.</summary>
+    /// <summary>Returns the fingerprint of the other side's certificate; null without TLS.</summary>
     public static string? GetPeerFingerprint(ConnectionContext context) => context.Items.TryGetValue(Shown, out var fingerprint) ? (string?)fingerprint : null;
 
     public async Task InboundAsync(ConnectionContext context, ConnectionDelegate next)
@@ -57,6 +57,7 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
             return (problem = ProblemOf(certificates, certificate, chain, checksName ? hosts : null)) is null;
         };
         await AuthenticateAsync(context, tls, (s, token) => s.AuthenticateAsClientAsync(options, token), () => problem);
+        context.Items[Shown] = Fingerprint(tls.RemoteCertificate!);
         await next(context);
     }
 
@@ -89,8 +90,8 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
     }
 
     /// <summary>
-    /// Refuses a client's certificate, because clients and servers often share an authority, and Orleans' connections
-    /// prove no secret over TLS. An ensemble whose servers have such certificates themselves continues to work.
+    /// Refuses a client's certificate, because clients and servers often share an authority, and older servers
+    /// prove no secret for grain calls. An ensemble whose servers have such certificates themselves continues to work.
     /// </summary>
     private static string? FindWrongPurpose(X509Certificate2 own, X509Certificate2 shown)
     {

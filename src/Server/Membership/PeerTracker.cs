@@ -94,6 +94,19 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
         }
     }
 
+    /// <summary>
+    /// Whether a certificate may belong to a server before 0.7.0, whose Orleans connections prove no secret over TLS.
+    /// Such a server can renew its certificate after its hello. The version of a starting peer is still unknown.
+    /// </summary>
+    public bool MayOmitProofOverTls(string certificate)
+    {
+        lock (_lock)
+        {
+            return _peers.Values.Any(p => p.Connections.Exists(
+                c => c.Active ? p.Announced?.HasFlag(PeerFeature.Branches) != true : c.Certificate == certificate));
+        }
+    }
+
     /// <inheritdoc/>
     public bool IsUp(ServerId peer)
     {
@@ -626,7 +639,7 @@ internal sealed class HelloConnection(ServerId peer, SiloAddress silo, bool dial
     /// <summary>The time at which it was opened, in monotonic ms.</summary>
     public long Since { get; } = Environment.TickCount64;
 
-    /// <summary>The fingerprint of the peer's certificate, if the peer dialed the connection; null without TLS.</summary>
+    /// <summary>The fingerprint of the peer's certificate; null without TLS.</summary>
     public string? Certificate => certificate;
 
     /// <summary>The address at which this server has reached the peer; null if the peer has dialed.</summary>

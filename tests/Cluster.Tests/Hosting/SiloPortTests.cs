@@ -1,6 +1,9 @@
 using System.Net;
+using System.Net.Security;
 using System.Net.Sockets;
+using System.Security.Cryptography;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Membership;
@@ -34,6 +37,51 @@ public sealed class SiloPortTests
 
         peers.RemoveConnection(hello, "it was upgraded");
         await Eventually.Is(async () => !await ReceivesAsync(admitted), "the connection is closed");
+    }
+
+    [Fact]
+    public async Task Certificate_replaces_the_proof_only_for_a_starting_peer_or_beside_an_older_one()
+    {
+        using var authority = new TestCertificateAuthority();
+        await using var cluster = new MiniCluster(2, c => c with { PeerTls = authority.For(c.Self.Value) });
+        await cluster.StartAsync(1);
+        var (peer, client) = (PeerCertificates.Load(authority.For(2)), PeerCertificates.Load(authority.For(9)));
+        var peers = cluster[1].Services.GetRequiredService<PeerTracker>();
+        var silo = SiloAddress.New(IPAddress.Loopback, cluster.ConfigurationOf(2).SelfEntry.SiloPort, 1);
+        var identity = new HelloAuthenticator(cluster.ConfigurationOf(2), peers.Ensemble, silo).IdentityFor(new(1));
+        Assert.False(await IsAdmittedAsync(cluster[1], client));
+
+        var fingerprint = peer.Own.Certificate.GetCertHashString(HashAlgorithmName.SHA256);
+        var hello = peers.AddConnection(identity, dialled: false, () => { }, fingerprint);
+        await Eventually.Is(() => IsAdmittedAsync(cluster[1], peer), "the starting peer is admitted");
+        Assert.False(await IsAdmittedAsync(cluster[1], client));
+
+        peers.SetPeerActive(hello, PeerFeature.All & ~(PeerFeature.LockOrder | PeerFeature.Branches));
+        await Eventually.Is(() => IsAdmittedAsync(cluster[1], client), "a renewed certificate is admitted");
+
+        peers.SetPeerActive(hello, PeerFeature.All);
+        Assert.False(await IsAdmittedAsync(cluster[1], client) || await IsAdmittedAsync(cluster[1], peer));
+        peers.RemoveConnection(hello, "the test has ended");
+    }
+
+    [Fact]
+    public async Task Certificate_replaces_the_proof_while_an_external_table_lists_a_plain_silo()
+    {
+        using var authority = new TestCertificateAuthority();
+        using var redis = await ExternalStoreProcess.StartRedisAsync();
+        await using var cluster = await MiniCluster.StartAsync(2, c => c with
+        {
+            Clustering = new(ClusteringKind.Redis, $"127.0.0.1:{redis.Port}"),
+            PeerTls = authority.For(c.Self.Value),
+            RequireSecret = true,
+        });
+        await cluster.WaitForFullMeshAsync();
+        var other = PeerCertificates.Load(authority.For(9));
+        await Eventually.Is(async () => !await IsAdmittedAsync(cluster[1], other), "the port requires the proof");
+
+        await ListAsync(cluster[1], "plain");
+
+        await Eventually.Is(() => IsAdmittedAsync(cluster[1], other), "the plain silo is admitted");
     }
 
     [Fact]
@@ -73,21 +121,7 @@ public sealed class SiloPortTests
         using var redis = await ExternalStoreProcess.StartRedisAsync();
         await using var cluster = await MiniCluster.StartAsync(
             1, c => c with { Clustering = new(ClusteringKind.Redis, $"127.0.0.1:{redis.Port}") });
-        var table = cluster[1].Services.GetRequiredService<IMembershipTable>();
-        var down = new MembershipEntry
-        {
-            SiloAddress = SiloAddress.New(IPAddress.Parse("127.0.0.2"), LoopbackPorts.Take(), 1),
-            SiloName = SiloNames.Of(new(2)),
-            HostName = "down",
-            Status = SiloStatus.Joining,
-            StartTime = DateTime.UtcNow,
-            IAmAliveTime = DateTime.UtcNow,
-        };
-        await Eventually.Is(
-            async () => await table.InsertRowAsync(down, (await table.ReadAllAsync(default)).Version.Next(), default),
-            "the row is written");
-        await cluster[1].Services.GetRequiredService<IClusterMembershipService>().Refresh();
-        await Eventually.Is(() => cluster[1].Members.Members.ContainsKey(down.SiloAddress), "the row is read");
+        await ListAsync(cluster[1], SiloNames.Of(new(2)));
 
         using var stranger = await BeginOrleansAsync(cluster[1]);
 
@@ -164,6 +198,43 @@ public sealed class SiloPortTests
         cluster.FatalErrors.Clear();
         await cluster.StartAsync(3);
         await cluster.WaitForFullMeshAsync();
+    }
+
+    private static async Task ListAsync(MiniServer server, string name)
+    {
+        var table = server.Services.GetRequiredService<IMembershipTable>();
+        var down = new MembershipEntry
+        {
+            SiloAddress = SiloAddress.New(IPAddress.Parse("127.0.0.2"), LoopbackPorts.Take(), 1),
+            SiloName = name,
+            HostName = "down",
+            Status = SiloStatus.Joining,
+            StartTime = DateTime.UtcNow,
+            IAmAliveTime = DateTime.UtcNow,
+        };
+        await Eventually.Is(
+            async () => await table.InsertRowAsync(down, (await table.ReadAllAsync(default)).Version.Next(), default),
+            "the row is written");
+        await server.Services.GetRequiredService<IClusterMembershipService>().Refresh();
+        await Eventually.Is(() => server.Members.Members.ContainsKey(down.SiloAddress), "the row is read");
+    }
+
+    private static async Task<bool> IsAdmittedAsync(MiniServer server, PeerCertificates own)
+    {
+        await using var tls = new SslStream(
+            new NetworkStream(await ConnectAsync(server), ownsSocket: true),
+            leaveInnerStreamOpen: false,
+            (_, shown, chain, _) => PeerTlsMiddleware.ProblemOf(own, shown, chain, hosts: null) is null);
+        try
+        {
+            await tls.AuthenticateAsClientAsync(own.HandshakeWith("127.0.0.1"));
+            await tls.WriteAsync(new byte[] { 100, 0, 0, 0 });
+            return await tls.ReadAsync(new byte[1024]).AsTask().WaitAsync(TimeSpan.FromMinutes(1)) > 0;
+        }
+        catch (IOException)
+        {
+            return false;
+        }
     }
 
     private static async Task<Socket> ConnectAsync(MiniServer server)
