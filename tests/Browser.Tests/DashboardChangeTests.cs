@@ -8,6 +8,22 @@ namespace GrainKeeper.Browser.Tests;
 public sealed class DashboardChangeTests(BrowserEnsemble ensemble)
 {
     [Fact]
+    public async Task History_shows_a_change_in_the_middle_of_a_long_value()
+    {
+        await using var client = await ensemble.ConnectAsync();
+        var text = string.Concat(Enumerable.Repeat("größe € ", 10_000));
+        await client.CreateAsync("/long", System.Text.Encoding.UTF8.GetBytes($"{text}ärmer {text}"));
+        await client.SetDataAsync("/long", System.Text.Encoding.UTF8.GetBytes($"{text}öfter {text}"));
+
+        var page = await ensemble.OpenAsync(1, "nodes?path=/long&past");
+
+        await Expect(page.Locator(".history del")).ToHaveTextAsync("ärmer");
+        await Expect(page.Locator(".history ins")).ToHaveTextAsync("öfter");
+        await page.CloseAsync();
+        await client.DeleteAsync("/long");
+    }
+
+    [Fact]
     public async Task Nodes_can_be_created_edited_and_deleted_by_keyboard_with_history()
     {
         var page = await ensemble.OpenAsync(2, "nodes");

@@ -204,6 +204,35 @@ public sealed class DashboardTests
         Assert.Equal(200, (await port.GetAsync("api/ensemble")).Status);
     }
 
+    [Theory]
+    [InlineData("", "This server has no admin.tokenFile. Give a password with its user, such as super:PASSWORD.")]
+    [InlineData("token", "The token differs from the one in admin.tokenFile. Give a password with its user")]
+    public async Task Password_without_its_user_is_answered_with_the_right_form(string token, string answer)
+    {
+        await using var port = await AdminServerHarness.OpenAsync(
+            AdminServerHarness.Configuration with { Admin = new() { Token = Encoding.UTF8.GetBytes(token) } });
+        port.Client.DefaultRequestHeaders.Add("Authorization", "Bearer password");
+
+        var (status, text) = await port.GetAsync("api/node?path=/a");
+
+        Assert.Equal(401, status);
+        Assert.StartsWith(answer, text, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("", 2_000)]
+    [InlineData("&whole=1", 5_000)]
+    public async Task History_API_sends_whole_values_only_on_request(string query, int length)
+    {
+        await using var port = await AdminServerHarness.OpenAsync();
+        port.Viewer.FirstData = new byte[5_000];
+
+        using var page = JsonDocument.Parse((await port.GetAsync("api/node/history?path=/a" + query)).Text);
+
+        var data = page.RootElement.GetProperty("changes")[0].GetProperty("data");
+        Assert.Equal(length, data.GetBytesFromBase64().Length);
+    }
+
     [Fact]
     public async Task History_API_lists_node_changes_with_author_and_requires_read_permission()
     {

@@ -17,6 +17,8 @@ internal sealed class FakeTreeViewer : ITreeViewer
     /// <summary>The zxid up to which a search of the history has read. The log begins after 4 and ends with 8.</summary>
     public Zxid HistoryPosition { get; set; } = new(6);
 
+    public byte[] FirstData { get; set; } = "<b>"u8.ToArray();
+
     public Task<NodeReport?> QueryNodeAsync(string tree, NodeQuery question, CancellationToken cancellationToken)
     {
         Asked = question;
@@ -33,7 +35,8 @@ internal sealed class FakeTreeViewer : ITreeViewer
         var isAllowed = caller.IsSuper || !query.Path.Span.SequenceEqual("/secret"u8);
         LoggedChange[] changes =
         [
-            new(new WatchEventPosition(new Zxid(5), 0), 1_000, 7, OpCode.Create, "/a"u8.ToArray(), "<b>"u8.ToArray(), 0, AclList.Open, NodeKind.Persistent, 0),
+            new(new WatchEventPosition(new Zxid(5), 0), 1_000, 7, OpCode.Create, "/a"u8.ToArray(), FirstData, 0,
+                AclList.Open, NodeKind.Persistent, 0),
             new(new WatchEventPosition(new Zxid(6), 0), 2_000, 0, OpCode.SetAcl, "/a"u8.ToArray(), default, 1, AclList.ReadOnly, NodeKind.Persistent, 0),
         ];
         return Task.FromResult<HistoryReport?>(new HistoryReport(isAllowed, new Zxid(4), HistoryPosition, new Zxid(8), isAllowed ? [.. changes.Where(c => c.Zxid > query.After)] : []));

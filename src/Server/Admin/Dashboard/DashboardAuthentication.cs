@@ -53,7 +53,11 @@ internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerCon
             : given.StartsWith(Digest, StringComparison.OrdinalIgnoreCase)
             ? gate.AuthenticateDigest(connection, given)
             : IsAuthorizedByHost(context) && !isSignIn ? connection : null;
-        return caller is null ? AdminResponse.TextAsync(context, StatusCodes.Status401Unauthorized, "The token differs from the one in admin.tokenFile.") : handler(context, caller);
+        return caller is not null ? handler(context, caller) : AdminResponse.TextAsync(
+            context,
+            StatusCodes.Status401Unauthorized,
+            (configuration.Admin.Token.IsEmpty ? "This server has no" : "The token differs from the one in")
+            + " admin.tokenFile. Give a password with its user, such as super:PASSWORD.");
     };
 
     /// <summary>Wraps a handler that shows nodes, sessions or transactions. The caller must be admitted.</summary>

@@ -62,8 +62,9 @@ internal sealed class HistoryRoutes(
             Sessions = [.. named.Select(c => c.SessionId)], Zxids = [.. named.Select(c => c.Zxid.Value)],
         });
         var clients = named.Select(c => c.Zxid).Zip(authors?.Authors ?? []).ToDictionary();
+        var isWhole = NodeTarget.Query(context, "whole").Length > 0;
         var changes = report.Changes.Select(c =>
-            ChangeView.Of(c, addresses.GetValueOrDefault(c.SessionId))
+            ChangeView.Of(c, addresses.GetValueOrDefault(c.SessionId), isWhole)
                 with { Client = clients.GetValueOrDefault(c.Zxid) });
         var share = ShareOf(report.Since, report.Position, report.Last);
         await DashboardJson.SendAsync(
@@ -90,17 +91,17 @@ internal sealed class HistoryRoutes(
 /// <param name="Session">The session that made the change; null for the servers themselves.</param>
 /// <param name="Address">The address of that session's client, if it is still connected.</param>
 /// <param name="Length">The length of the new data in bytes; null for a change without data.</param>
-/// <param name="Data">The first bytes of the new data.</param>
+/// <param name="Data">The new data, or its first bytes.</param>
 /// <param name="Acl">The new ACL.</param>
 internal sealed record ChangeView(string Zxid, long At, string What, string Path, string? Session, string? Address, int? Length, byte[]? Data, IReadOnlyList<AclView>? Acl)
 {
-    /// <summary>The maximum number of data bytes to send, which is enough to recognize the data.</summary>
+    /// <summary>The maximum number of data bytes to send, unless the request asks for whole values.</summary>
     private const int MaxBytes = 2_000;
 
     /// <summary>The client that made the change, if it is known.</summary>
     public SessionClient? Client { get; init; }
 
-    public static ChangeView Of(LoggedChange change, string? address)
+    public static ChangeView Of(LoggedChange change, string? address, bool isWhole)
     {
         var hasData = change.Type is OpCode.Create or OpCode.SetData;
         return new ChangeView(
@@ -111,7 +112,7 @@ internal sealed record ChangeView(string Zxid, long At, string What, string Path
             change.SessionId == 0 ? null : SessionView.Name(change.SessionId),
             address,
             hasData ? change.Data.Length : null,
-            hasData ? change.Data[..Math.Min(change.Data.Length, MaxBytes)].ToArray() : null,
+            hasData ? change.Data[..Math.Min(change.Data.Length, isWhole ? int.MaxValue : MaxBytes)].ToArray() : null,
             change.Type == OpCode.SetAcl ? AclView.Of(change.Acl!) : null);
     }
 }

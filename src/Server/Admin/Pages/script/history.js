@@ -10,19 +10,27 @@ import { difference } from "./difference.js";
 const most = 300;
 // The maximum number of nodes for which the last value is kept, for comparison with the next change.
 const mostValues = 10_000;
+const mostBytes = 64 << 20;
+
+// The bytes that a change keeps of a long value, and the common ones among them on each side of the difference.
+const excerpt = 2_000;
+const margin = 600;
 const longest = 600;
+let valueBytes = 0;
 const state = { changes: [], since: "", position: "0x0", share: 0, leftOut: 0, problem: null, values: new Map() };
 
 /** Loads the history and then follows new changes. Returns a function that stops this. */
 export function follow(tree, path, below, draw) {
   let ended = false;
   Object.assign(state, { changes: [], since: "", position: "0x0", share: 0, leftOut: 0, problem: null, values: new Map() });
+  valueBytes = 0;
   const stop = every(2000, async () => {
     try {
       let before;
       do {
         before = state.position;
-        const page = await ask(`/api/node/history?${new URLSearchParams({ tree, path, after: before, ...(below && { below: 1 }) })}`, { timeLimit: 15_000 });
+        const query = new URLSearchParams({ tree, path, after: before, whole: 1, ...(below && { below: 1 }) });
+        const page = await ask(`/api/node/history?${query}`, { timeLimit: 15_000 });
         if (ended) {
           return;
         }
@@ -41,25 +49,62 @@ export function follow(tree, path, below, draw) {
 }
 
 function take({ since, position, share, changes }) {
-  for (const change of changes) {
-    const before = state.values.get(change.path);
-    const after = change.data === undefined ? null : { length: change.length, bytes: bytesOf(change.data) };
-    state.changes.push({ ...change, before, after });
+  for (const { data, ...change } of changes) {
+    const after = data === undefined ? null : bytesOf(data);
+    state.changes.push({ ...change, ...excerpts(state.values.get(change.path), after) });
     if (after || change.what === "deleted") {
-      state.values.delete(change.path);
+      forget(change.path);
     }
+
     if (after) {
       state.values.set(change.path, after);
+      valueBytes += after.length;
     }
-    if (state.values.size > mostValues) {
-      state.values.delete(state.values.keys().next().value);
+
+    while (state.values.size > mostValues || valueBytes > mostBytes) {
+      forget(state.values.keys().next().value);
     }
   }
+
   if (state.changes.length > most) {
     state.leftOut += state.changes.length - most;
     state.changes = state.changes.slice(-most);
   }
   Object.assign(state, { since: state.since && state.since !== "0x0" ? state.since : since, position, share, problem: null });
+}
+
+function forget(path) {
+  valueBytes -= state.values.get(path)?.length ?? 0;
+  state.values.delete(path);
+}
+
+// Compares two whole values, and keeps only the place where long ones begin to differ.
+function excerpts(before, after) {
+  const isLong = before && after && Math.max(before.length, after.length) > excerpt;
+  const shorter = isLong ? Math.min(before.length, after.length) : 0;
+  let [head, tail] = [0, 0];
+  while (head < shorter && before[head] === after[head]) {
+    head++;
+  }
+
+  while (head + tail < shorter && before.at(-1 - tail) === after.at(-1 - tail)) {
+    tail++;
+  }
+
+  // Text must not begin within a character.
+  let start = Math.max(0, head - margin);
+  while (start > 0 && start < head && after[start] >> 6 === 2) {
+    start++;
+  }
+
+  const of = value => value && {
+    length: value.length,
+    bytes: value.slice(start, Math.min(start + excerpt, value.length - tail + margin)),
+    head,
+    start,
+    hasMore: value.length - tail > start + excerpt,
+  };
+  return { before: of(before), after: of(after) };
 }
 
 /** Renders the changes that have been loaded, the newest first. */
@@ -96,13 +141,16 @@ function compare(before, after) {
   if (!known.every(v => looksLikeText(v.bytes))) {
     return [before && ["-", `${brief(before)}\n`], after && ["+", brief(after)]].filter(Boolean);
   }
-  const [old, now] = [before, after].map(v => v ? saidInLines(new TextDecoder().decode(v.bytes)) : "");
+  const textOf = ({ bytes }) => saidInLines(new TextDecoder().decode(bytes, { stream: true }));
+  const [old, now] = [before, after].map(v => v ? textOf(v) : "");
   const parts = !before ? [[" ", cut(now)]] : !after ? [["-", cut(old)]] : difference(old, now).map(([kind, text]) => [kind, cut(text)]);
   const isCut = known.some(v => v.length > v.bytes.length);
   const sizes = known.map(v => `${count(v.length)} bytes`).join(" → ");
-  return isCut ? [...parts, [" ", `\n(${sizes}; only the first ones are compared: gk history compares all)`]] : parts;
+  const more = before && after && known.some(v => v.hasMore) ? "; gk history shows further differences" : "";
+  return isCut ? [...parts, [" ", `\n(${sizes}${more})`]] : parts;
 }
 
 const cut = text => text.length > longest ? `${text.slice(0, longest)}…` : text;
 
-const brief = ({ length, bytes }) => `${hexOf(bytes.subarray(0, 48))}${length > 48 ? `\n… ${count(length)} bytes` : ""}`;
+const brief = ({ length, bytes, head, start }) => (head > 0 ? `after ${count(head)} equal bytes:\n` : "")
+  + `${hexOf(bytes.subarray(head - start).subarray(0, 48))}${length > 48 ? `\n… ${count(length)} bytes` : ""}`;
