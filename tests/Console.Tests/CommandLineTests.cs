@@ -42,6 +42,16 @@ public sealed class CommandLineTests(SharedSilo silo) : IClassFixture<SharedSilo
     public async Task Invalid_option_is_named_with_its_range_and_form(string line, string message) =>
         Assert.Equal((2, string.Empty, $"gk: {message}\ngk: 'gk --help' lists commands and options\n"), await GkAsync(line.Split(' ')));
 
+    [Theory]
+    [InlineData("stauts -a", "unknown command 'stauts': did you mean 'gk status'?")]
+    [InlineData("trees lsit", "unknown command 'lsit': did you mean 'gk trees list'?")]
+    [InlineData("frobnicate", "unknown command 'frobnicate'")]
+    [InlineData("lab", "'gk lab' needs one of these commands: list, show, run")]
+    public async Task Wrong_or_missing_command_is_answered_with_the_possible_ones(string line, string message) =>
+        Assert.Equal(
+            (2, string.Empty, $"gk: {message}\ngk: 'gk --help' lists commands and options\n"),
+            await GkAsync(line.Split(' ')));
+
     [Fact]
     public async Task Invalid_tree_name_gives_an_error_without_a_parameter_name()
     {

@@ -16,6 +16,7 @@ using GrainKeeper.Console.Recovery;
 using GrainKeeper.Console.Shell;
 using GrainKeeper.Console.Standby;
 using GrainKeeper.Console.Transfer;
+using GrainKeeper.Contracts;
 
 namespace GrainKeeper.Console.Commands;
 
@@ -98,6 +99,7 @@ internal static class GkConsole
             // System.CommandLine treats an unknown option as an argument, and would report one argument too many.
             IEnumerable<string> messages = parsed.UnmatchedTokens.Count > 0 && parsed.Tokens.FirstOrDefault(t => t is { Type: TokenType.Argument, Value: ['-', '-', _, ..] }) is { } unknown
                 ? [$"unknown option {unknown.Value}: 'gk {parsed.CommandResult.Command.Name} --help' lists the options"]
+                : DescribeWrongCommand(parsed) is { } wrong ? [wrong]
                 : parsed.Errors.Select(e => e.Message);
             foreach (var message in messages)
             {
@@ -109,6 +111,25 @@ internal static class GkConsole
         }
 
         return await InvokeAsync(parsed, terminal, token);
+    }
+
+    /// <summary>Returns null unless a command is unknown or missing.</summary>
+    private static string? DescribeWrongCommand(ParseResult parsed)
+    {
+        var command = parsed.CommandResult.Command;
+        var names = command.Subcommands.Where(c => !c.Hidden).Select(c => c.Name).ToList();
+        var start = "gk" + string.Concat(parsed.Tokens.Where(t => t.Type == TokenType.Command).Select(t => $" {t}"));
+        return parsed.UnmatchedTokens switch
+        {
+            _ when names.Count == 0 => null,
+            [[not '-', ..] word, ..] =>
+                Spelling.FindSimilar(word, names.OrderBy(n => Math.Abs(n.Length - word.Length)), n => n) is { } near
+                    ? $"unknown command '{word}': did you mean '{start} {near}'?"
+                    : $"unknown command '{word}'",
+            [] when command is { Action: null } and not RootCommand =>
+                $"'{start}' needs one of these commands: {string.Join(", ", names)}",
+            _ => null,
+        };
     }
 
     // Protocol of dotnet-suggest, which the completion scripts use: the cursor's position, then the line without the program's name.

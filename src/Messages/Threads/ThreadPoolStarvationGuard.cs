@@ -63,7 +63,8 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
         : "something blocks the threads of this process (its own code, a slow disk, or too little processor time), "
             + $"and the thread pool {Describe()}";
 
-    internal static string Remedy => "Code should wait for tasks with await, not with Wait or Result";
+    internal static string Remedy => "Give it more processor time, and check its disk. If it runs your own code, wait "
+        + "for tasks with await, not with Wait or Result";
 
     /// <summary>Checks the pool once.</summary>
     /// <param name="now">The monotonic time in ms.</param>

@@ -1,3 +1,5 @@
+using GrainKeeper.Contracts;
+
 namespace GrainKeeper.Silo.Configuration;
 
 /// <summary>Creates warnings for keys without effect: ZooKeeper keys that do not apply, and unknown keys, for which it suggests the most similar one.</summary>
@@ -38,8 +40,9 @@ internal static class UnknownKeys
                 "remove the line after you have checked that you do not need this protection or provider");
         }
 
-        var near = Names.MinBy(known => Distance(Setting.Normalize(known), key))!;
-        var guess = Distance(Setting.Normalize(near), key) <= Math.Max(2, near.Length / 4) ? $"did you mean {near}?" : "see docs/use/configuration.md for the known keys";
+        var guess = Spelling.FindSimilar(key, Names, Setting.Normalize) is { } near
+            ? $"did you mean {near}?"
+            : "see docs/use/configuration.md for the known keys";
         return Warning(setting, Unknown, guess);
     }
 
@@ -53,28 +56,4 @@ internal static class UnknownKeys
 
     private static ConfigurationProblem Warning(Setting setting, string what, string remedy) =>
         new(false, setting.Key, setting.Where, null, what, remedy);
-
-    // Levenshtein distance.
-    private static int Distance(string a, string b)
-    {
-        if (Math.Abs(a.Length - b.Length) > 20)
-        {
-            return int.MaxValue;
-        }
-
-        var row = Enumerable.Range(0, b.Length + 1).ToArray();
-        for (var i = 1; i <= a.Length; i++)
-        {
-            var diagonal = row[0];
-            row[0] = i;
-            for (var j = 1; j <= b.Length; j++)
-            {
-                var above = row[j];
-                row[j] = Math.Min(Math.Min(row[j] + 1, row[j - 1] + 1), diagonal + (a[i - 1] == b[j - 1] ? 0 : 1));
-                diagonal = above;
-            }
-        }
-
-        return row[b.Length];
-    }
 }

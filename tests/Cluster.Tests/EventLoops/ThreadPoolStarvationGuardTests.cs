@@ -67,6 +67,7 @@ public sealed class ThreadPoolStarvationGuardTests : IDisposable
         Assert.Equal([20, 60, 180], _minimums);
         _watch.Check();
         Assert.Contains("was given 180.", $"{_watch.Problem}", StringComparison.Ordinal);
+        Assert.Contains("Give it more processor time", $"{_watch.Problem}", StringComparison.Ordinal);
         Assert.Equal(250, CheckAfter(100, waiting: 0, done: 1_300));
         CheckAfter(59_000, waiting: 0, done: 1_300);
         Assert.Equal([20, 60, 180], _minimums);

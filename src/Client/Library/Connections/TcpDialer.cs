@@ -166,7 +166,9 @@ internal sealed class TcpDialer(GrainKeeperClientOptions options) : IServerDiale
         return frame.WrittenMemory;
     }
 
-    private static ServerConnectionException CreateUnknownServerError() => new("the peer closed the connection at once: it is an older server, or not a GrainKeeper server");
+    internal static ServerConnectionException CreateUnknownServerError(string? remedy = null) => new(
+        "the peer closed the connection at once: check that this is the gateway port and not the silo port, and that "
+        + $"a proxy has a running server behind it{remedy}");
 
     private static HandshakeResponse Read(ReadOnlyMemory<byte> frame)
     {
@@ -204,7 +206,8 @@ internal sealed class ServerDialer(GrainKeeperClientOptions options, Func<GrainK
         await TcpRpcClient.TryOpenAsync(_sockets, endpoint, cancellationToken).ConfigureAwait(false) ?? await Gateways().OpenRpcClientAsync(endpoint, cancellationToken).ConfigureAwait(false);
 
     private IServerDialer Gateways() => _gateways ??= orleans?.Invoke(options)
-        ?? throw new ServerConnectionException("the peer closed the connection at once: it is not a GrainKeeper server, or it runs version 0.1.0. To connect to that version, add the package GrainKeeper.Client.Orleans to the program, or run gk on .NET");
+        ?? throw TcpDialer.CreateUnknownServerError(
+            ". Only a server of version 0.1.0 needs the package GrainKeeper.Client.Orleans, or gk on .NET");
 
     /// <summary>Detects at run time whether the program references the package <c>GrainKeeper.Client.Orleans</c>.</summary>
     private static class OrleansPackage
