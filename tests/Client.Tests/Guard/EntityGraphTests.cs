@@ -76,6 +76,36 @@ public sealed class EntityGraphTests : RecipeTest
         static Task<Post> ReadAsync(Blog blog) => blog.Set<Post>().Include(p => p.Tags).SingleAsync(p => p.Id == 1);
     }
 
+    [Fact]
+    public async Task New_entity_can_refer_to_a_detached_one_with_further_relations_unless_they_have_changed()
+    {
+        using var directory = new TemporaryDirectory();
+        var client = await ConnectAsync();
+        var options = new DbContextOptionsBuilder().UseSqlite($"Data Source={directory.Below("db")}").UseLockGuard();
+        await using var setup = new Blog(options.Options);
+        await setup.Database.EnsureCreatedAsync();
+        await setup.CreateLockTableAsync();
+        setup.Add(new Comment { Post = new() { Tags = { new(), new() } }, Drafts = { new() }, Replies = { new() } });
+        await setup.SaveChangesAsync();
+
+        await RefusedAsync("read it again", () => ReplyAsync(old => old.Post!.Note.Text = "changed"));
+        await RefusedAsync("read it again", () => ReplyAsync(old => old.Post!.Tags.Clear()));
+        await RefusedAsync("read it again", () => ReplyAsync(old => old.Replies[0].Post = old.Post));
+        Assert.Equal(1, await ReplyAsync(_ => { }));
+        Assert.Equal(2, await setup.Set<Comment>().CountAsync(c => c.Parent!.Post!.Tags.Count == 2));
+
+        async Task<int> ReplyAsync(Action<Comment> change)
+        {
+            await using var db = new Blog(options.Options);
+            var old = await db.Set<Comment>().Include(c => c.Post!.Tags).Include(c => c.Replies)
+                .SingleAsync(c => c.Parent == null);
+            await client.RunAsync(["/l"], db, _ => Task.CompletedTask);
+            change(old);
+            db.Add(new Comment { Parent = old });
+            return await db.SaveChangesAsync() + await db.SaveChangesAsync();
+        }
+    }
+
     private sealed class Blog(DbContextOptions options) : DbContext(options)
     {
         protected override void OnModelCreating(ModelBuilder modelBuilder)
@@ -86,6 +116,7 @@ public sealed class EntityGraphTests : RecipeTest
             post.OwnsOne(p => p.Note);
             post.ComplexProperty(p => p.Size);
             post.ComplexCollection(p => p.Parts, parts => parts.ToJson());
+            modelBuilder.Entity<Comment>().OwnsMany(c => c.Drafts, drafts => drafts.HasKey("Id"));
         }
     }
 
@@ -104,6 +135,19 @@ public sealed class EntityGraphTests : RecipeTest
         public Size? Size { get; set; }
 
         public List<Size> Parts { get; set; } = [];
+    }
+
+    private sealed class Comment
+    {
+        public int Id { get; set; }
+
+        public Post? Post { get; set; }
+
+        public Comment? Parent { get; set; }
+
+        public List<Comment> Replies { get; } = [];
+
+        public List<Note> Drafts { get; } = [];
     }
 
     private sealed class Tag

@@ -37,14 +37,18 @@ internal sealed class DetachedEntities
         var entries = context.ChangeTracker.Entries().ToList();
         var referenced = entries.Where(e => !Contains(e.Entity))
             .SelectMany(e => Snapshot.Related(e.Metadata, e.Entity, onlyPrincipals: true))
-            .ToHashSet(ReferenceEqualityComparer.Instance);
-        foreach (var entry in entries.Where(e => e.State == EntityState.Added && referenced.Contains(e.Entity)))
+            .ToHashSet<object>(ReferenceEqualityComparer.Instance);
+        var added = entries.Where(e => e.State == EntityState.Added).ToList();
+        var stored = FindStored(added, referenced);
+        foreach (var entry in stored.Concat(FindStoredLinks(added, stored)))
         {
-            if (_entities.TryGetValue(entry.Entity, out var old))
+            // The shadow key of an owned item is lost with its entry.
+            foreach (var key in entry.Properties.Where(p => p.IsTemporary && entry.Metadata.IsOwned()))
             {
-                Refuse(old.HasValuesOf(entry.Entity) ? null : old.Type);
-                entry.State = EntityState.Unchanged;
+                key.IsTemporary = false;
             }
+
+            entry.State = EntityState.Unchanged;
         }
 
         Refuse(FindChange(context));
@@ -57,6 +61,53 @@ internal sealed class DetachedEntities
             throw new InvalidOperationException($"a changed entity of type {type.DisplayName()} is older than the lock "
                 + "of RunAsync, so nothing was written: read it again before you change it, in a new context");
         }
+    }
+
+    private static IEnumerable<object?> ValuesOf(EntityEntry entry, IEnumerable<IProperty> properties) =>
+        properties.Select(property => entry.Property(property).CurrentValue);
+
+    /// <summary>Returns the referenced detached entities, and all that were loaded with them.</summary>
+    private List<EntityEntry> FindStored(List<EntityEntry> added, HashSet<object> referenced)
+    {
+        // An entity that a new one has adopted needs a write.
+        var adopted = added.Where(e => !Contains(e.Entity)).SelectMany(e => Snapshot.Related(e.Metadata, e.Entity))
+            .Where(entity => !referenced.Contains(entity)).ToHashSet(ReferenceEqualityComparer.Instance);
+        var left = added.Where(e => !adopted.Contains(e.Entity))
+            .ToLookup(e => e.Entity, ReferenceEqualityComparer.Instance);
+        var seen = new HashSet<object>(ReferenceEqualityComparer.Instance);
+        var stored = new List<EntityEntry>();
+        for (var next = new Stack<object>(referenced); next.TryPop(out var entity);)
+        {
+            if (left.Contains(entity) && seen.Add(entity) && _entities.TryGetValue(entity, out var old))
+            {
+                var isSame = old.HasValuesOf(entity) && old.HasRelationsOf(entity, referenced.Contains(entity));
+                Refuse(isSame ? null : old.Type);
+                stored.AddRange(left[entity]);
+                Array.ForEach(old.Loaded, next.Push);
+            }
+        }
+
+        return stored;
+    }
+
+    /// <summary>Returns the join entities that EF Core has created again for many-to-many relations.</summary>
+    private List<EntityEntry> FindStoredLinks(List<EntityEntry> added, List<EntityEntry> stored)
+    {
+        var entries = stored.ToLookup(e => e.Entity, ReferenceEqualityComparer.Instance);
+        var same = StructuralComparisons.StructuralEqualityComparer;
+        var links = (
+            from owner in stored
+            from link in _entities.TryGetValue(owner.Entity, out var old) ? old.Links : []
+            from target in entries[link.Target]
+            select (object?[])[
+                link.Navigation,
+                .. ValuesOf(owner, link.Navigation.ForeignKey.PrincipalKey.Properties),
+                .. ValuesOf(target, link.Navigation.Inverse.ForeignKey.PrincipalKey.Properties)])
+            .ToHashSet(EqualityComparer<object?[]>.Create(same.Equals, same.GetHashCode));
+        return links.Count == 0 ? [] : added.FindAll(join => join.Metadata.GetForeignKeys()
+            .SelectMany(key => key.GetReferencingSkipNavigations())
+            .Any(n => links.Contains(
+                [n, .. ValuesOf(join, n.ForeignKey.Properties.Concat(n.Inverse.ForeignKey.Properties))])));
     }
 
     // The program may have attached an entity again.
@@ -80,12 +131,21 @@ internal sealed class DetachedEntities
         private readonly (IProperty Property, object? Value)[] _values =
             [.. Values(type, entity).Select(v => (v.Property, v.Property.GetValueComparer().Snapshot(v.Value)))];
 
-        private readonly object[] _related = [.. Related(type, entity)];
+        public object[] Loaded { get; } = [.. Related(type, entity)];
+
+        public (ISkipNavigation Navigation, object Target)[] Links { get; } =
+            [.. type.GetSkipNavigations().SelectMany(n => Items(n, entity), (n, target) => (n, target))];
 
         public IEntityType Type => type;
 
         public bool Matches(object current) =>
-            HasValuesOf(current) && Related(type, current).SequenceEqual(_related, ReferenceEqualityComparer.Instance);
+            HasValuesOf(current) && Related(type, current).SequenceEqual(Loaded, ReferenceEqualityComparer.Instance);
+
+        /// <summary>Allows new dependents, which EF Core adds when it tracks them.</summary>
+        public bool HasRelationsOf(object current, bool allowsNewPrincipals) =>
+            !Loaded.Except(Related(type, current), ReferenceEqualityComparer.Instance).Any()
+            && (allowsNewPrincipals || !type.GetNavigations().Where(n => n.IsOnDependent)
+                .SelectMany(n => Items(n, current)).Except(Loaded, ReferenceEqualityComparer.Instance).Any());
 
         public bool HasValuesOf(object current) =>
             Values(type, current).ToList() is var values && values.Count == _values.Length
