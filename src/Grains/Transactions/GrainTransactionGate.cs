@@ -20,9 +20,27 @@ internal sealed class GrainTransactionGate(TransactionHosts hosts)
     public Task PassAsync(TransactionDescriptor transaction) =>
         _open.IsCompleted || HasGrains(transaction) ? _open : Task.CompletedTask;
 
+    /// <summary>Returns a commit that a grain with this log tree fails to apply, or null. It prevents a cut.</summary>
+    public async Task<string?> FindFailingAsync(string tree) => hosts.HostOf(tree) is { FailingParticipants: > 0 } host
+        ? await host.InvokeAsync(() => host.Incarnation?.Roles.FirstOrDefault(
+            r => r is { IsFailing: true, Key.Role.Participant.IsGrain: true, Machine.Decision: Decision.Commit })
+            ?.Key.Id.ToString())
+        : null;
+
     /// <summary>Closes the gate, and waits a limited time for the transactions that a tree coordinates.</summary>
     public async Task DrainAsync(string tree, long pause)
     {
+        var until = Environment.TickCount64 + DrainTimeout;
+        while (await FindFailingAsync(tree) is not null)
+        {
+            if (Environment.TickCount64 >= until)
+            {
+                return;
+            }
+
+            await Task.Delay(PollInterval);
+        }
+
         lock (_gate)
         {
             if (_open.IsCompleted)
@@ -32,7 +50,6 @@ internal sealed class GrainTransactionGate(TransactionHosts hosts)
             }
         }
 
-        var until = Environment.TickCount64 + DrainTimeout;
         while (hosts.HostOf(tree) is { } host && Environment.TickCount64 < until
             && await host.InvokeAsync(() => host.Incarnation?.Roles.Any(
                 r => r.Key.Role == TransactionRole.Coordinator && !r.Finished && HasGrains(r.Descriptor)) == true))

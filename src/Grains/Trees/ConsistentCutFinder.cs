@@ -151,6 +151,11 @@ internal sealed class WritePauser(LocalServer local, TreeHosts trees, GrainTrans
 
         if (request.StartsPause)
         {
+            if (await grains.FindFailingAsync(name) is { } id)
+            {
+                return NotPaused($"a grain cannot finish transaction {id}: 'gk tx show' states the cause");
+            }
+
             replica.PauseWrites(request.PauseId);
         }
 
