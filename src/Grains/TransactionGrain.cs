@@ -2,6 +2,7 @@ using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Placement;
@@ -24,6 +25,8 @@ namespace GrainKeeper.Grains;
 internal sealed class TransactionGrain(
     LocalServer local,
     TransactionHosts servers,
+    TreeHosts trees,
+    GrainKeeperServerOptions options,
     CallerAuthenticator callers,
     SubmissionValidator reader,
     TransactionAudit audit,
@@ -115,6 +118,12 @@ internal sealed class TransactionGrain(
             answer = answer with { Unfinished = unfinished, IsFinished = unfinished is [] };
         }
 
+        if (answer is { Status: TransactionStatus.Aborted, Votes: [] }
+            && await FindRecordLimitAsync(id, request.Descriptor) is { } limit)
+        {
+            answer = answer with { Reason = $"{limit} ({answer.Reason})" };
+        }
+
         // The answer during a transfer of the leadership has the same status, but names no transaction.
         if (answer is { Status: TransactionStatus.Overloaded, Transaction: not null })
         {
@@ -191,6 +200,23 @@ internal sealed class TransactionGrain(
     private static TransactionAnswer Away() => TransactionAnswer.Of(TransactionStatus.NotLeader, reason: "the tree does not run on this server (yet)");
 
     private static TransactionAnswer Refused(string reason) => TransactionAnswer.Of(TransactionStatus.Refused, reason: reason);
+
+    /// <summary>Describes a full log among those of a transaction, by this server's replicas; or null.</summary>
+    private async Task<string?> FindRecordLimitAsync(TransactionId id, TransactionDescriptor descriptor)
+    {
+        var logs = descriptor.Participants.Select(servers.ParticipantRegistry.LogTreeOf).OfType<string>();
+        var limits = Task.WhenAll(logs.Prepend(id.Home).Distinct().Select(DescribeAsync));
+
+        // A replica that is being loaded must not delay the outcome.
+        await Task.WhenAny(limits, Task.Delay(servers.CallTimeout / 10));
+        return limits.IsCompletedSuccessfully ? Array.Find(await limits, limit => limit is not null) : null;
+
+        async Task<string?> DescribeAsync(string tree) => trees.Find(tree)?.Replica is { } replica
+            && await replica.InspectAsync(core => replica.TransactionLogClient.RecentLimit
+                ?? RecordLimits.FindReached(core.TransactionRecordSize, options.Replica)) is { } key
+                ? $"tree {tree} is at the limit {key}: wait until older transactions are forgotten, or raise it"
+                : null;
+    }
 
     private TransactionAnswer Named(TransactionAnswer answer) =>
         answer.Status == TransactionStatus.NotLeader && servers.LeaderOf(_key.Tree) is { Value: var leader } ? answer with { Leader = leader, IsLeaderZero = leader == 0 } : answer;

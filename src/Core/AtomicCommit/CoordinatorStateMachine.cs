@@ -17,6 +17,7 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
     private string _reason = string.Empty;
     private int _repetitions;
     private long _sentAt;
+    private long _turnSince;
     private bool _hasRemovedParticipants;
 
     private protected CoordinatorStateMachine(TransactionId id, TransactionRole self, CommitOptions options, bool mayBegin)
@@ -164,6 +165,7 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
         else if (timer == TransactionTimer.Vote && State == CoordinatorState.Preparing)
         {
             var missing = Descriptor!.Participants.Where((_, i) => _votes[i] == 0 && _order!.TurnOf(i) is not null);
+            ReportShortenedWait();
             OnVoteTimeout($"no vote within {VoteTimeout} ms from {string.Join(", ", missing.Take(8))}");
         }
         else if (timer == TransactionTimer.Inquiry && Decision is null)
@@ -325,6 +327,19 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
     // collecting votes after the configured time.
     private int VoteTimeout => _request is { VoteTimeout: > 0 and var wanted } ? Math.Min(wanted, Options.VoteTimeout) : Options.VoteTimeout;
 
+    /// <summary>Reports a conflict for a participant whose own wait for locks would end after the timeout.</summary>
+    private void ReportShortenedWait()
+    {
+        var wait = LockWait > 0 ? Math.Min(LockWait, Options.LockWait) : Options.LockWait;
+        if (_order!.Delayed is { } index && Now.Monotonic - _turnSince < wait)
+        {
+            AddAbortVote(
+                TransactionRole.Of(Descriptor!.Participants[index]),
+                $"the waits for its locks and those of earlier participants have taken {VoteTimeout} ms: try again",
+                NoCause.Conflict);
+        }
+    }
+
     private void RequestVotes()
     {
         for (var i = 0; i < _votes.Length; i++)
@@ -384,6 +399,7 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
     {
         if (_order!.OnLocked(index, isFinal) is { } next)
         {
+            _turnSince = Now.Monotonic;
             RequestVote(next);
             RestartResendTimer();
         }

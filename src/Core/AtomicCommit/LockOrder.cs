@@ -24,6 +24,9 @@ internal sealed class LockOrder(TransactionDescriptor descriptor, LockPlan plan)
     private ulong _final;
     private bool _hasWithdrawn;
 
+    /// <summary>The participant that is asked after it has waited for earlier ones, or null.</summary>
+    public int? Delayed => _current > 0 && _current <= _last ? _current : null;
+
     /// <summary>Whether a record is an abort with the reason <see cref="Deferred"/>, and not its completion.</summary>
     public static bool IsDeferral(TransactionRecord record) =>
         record is TransactionRecord.Decided { Reason: Deferred, Descriptor: not null };

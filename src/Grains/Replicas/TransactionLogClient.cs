@@ -22,6 +22,7 @@ namespace GrainKeeper.Grains.Replicas;
 internal sealed class TransactionLogClient(string tree, Func<TransactionLogRequest, bool> post, Func<ILeadershipListener, bool> add, ILogger logger) : ITransactionRecordLog, IParticipantResource
 {
     private const int MaxInFlight = 16_384;
+    private const int LimitInterval = 15_000;
 
     /// <summary>
     /// Limits the concurrent requests to finish a transaction. A new leader may have to finish many transactions,
@@ -34,6 +35,11 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
     private Epoch? _leading;
     private long _ticket;
     private int _inFlight;
+    private (string? Key, long Until) _limit;
+    private long _nextWarning;
+
+    /// <summary>The key of a limit that has recently refused a record, or null. On the tree's scheduler.</summary>
+    public string? RecentLimit => Environment.TickCount64 < _limit.Until ? _limit.Key : null;
 
     /// <summary>Adds a host. It is notified of the current leadership, if there is one, and of all later ones. From any thread.</summary>
     /// <returns>False when the tree no longer runs here.</returns>
@@ -93,6 +99,7 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
         switch (transactionLogEvent)
         {
             case TransactionLogEvent.RequestCompleted requestCompleted:
+                NoteLimit(requestCompleted.Reason);
                 Answer(requestCompleted.Ticket, new TransactionLogResponse(requestCompleted.Result, requestCompleted.Reason));
                 break;
             case TransactionLogEvent.RecordsRead read:
@@ -115,6 +122,18 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
                 break;
             case TransactionLogEvent.CoordinatorAwaited awaited:
                 _hosts.ForEach(host => host.OnCoordinatorAwaited(awaited.Key));
+                if (awaited.OverdueLock is { } path)
+                {
+                    logger.LogWarning(
+                        "The lock {Lock} in tree {Tree} waits for transaction {Id} of its last holder: check its "
+                            + "participants with 'gk tx list'. If tree {Home} was deleted, resolve them, and then "
+                            + "delete the lock's child _tx_...",
+                        path,
+                        tree,
+                        awaited.Key.Id,
+                        awaited.Key.Id.Home);
+                }
+
                 break;
             case TransactionLogEvent.WorkerAwaited awaited:
                 logger.LogWarning(
@@ -177,6 +196,21 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
         if (result.Answer != TransactionLogResult.Done)
         {
             throw new InvalidOperationException($"tree {tree}: {result.Reason}");
+        }
+    }
+
+    private void NoteLimit(string reason)
+    {
+        if (RecordLimits.FindNamed(reason) is not { } key)
+        {
+            return;
+        }
+
+        _limit = (key, Environment.TickCount64 + LimitInterval);
+        if (Environment.TickCount64 >= _nextWarning)
+        {
+            _nextWarning = _limit.Until;
+            logger.LogWarning("Tree {Tree} refuses records of transactions: {Reason}", tree, reason);
         }
     }
 

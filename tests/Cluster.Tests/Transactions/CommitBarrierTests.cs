@@ -62,6 +62,11 @@ public sealed class CommitBarrierTests
         Assert.True(held.Lost.IsCancellationRequested);
         await program.DisposeAsync();
         await bank.MoveLeadershipAsync("root");
+        await Eventually.Is(
+            () => bank.Cluster.Running.Any(
+                s => s.Log.Contains($"The lock /lock in tree root waits for transaction {transaction.Id}")),
+            () => bank.Cluster.Tails,
+            Ensemble.TimeoutMilliseconds);
         Assert.Equal(1, await CountAsync());
 
         await ResumeRightAsync(bank);

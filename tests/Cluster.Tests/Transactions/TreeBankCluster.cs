@@ -39,13 +39,14 @@ internal sealed class TreeBankCluster : IAsyncDisposable
     private static readonly string[] Trees = [TreeName.Root, Left, Right];
     private int _opened;
 
-    private TreeBankCluster(CommitOptions waits, PostgresOptions[] databases) => Cluster = new MiniCluster(3, c => WithWaits(c, waits), withGrains: true, configureSilo: silo =>
-    {
-        foreach (var database in databases)
+    private TreeBankCluster(Func<ServerConfiguration, ServerConfiguration> change, PostgresOptions[] databases) =>
+        Cluster = new MiniCluster(3, change, withGrains: true, configureSilo: silo =>
         {
-            silo.AddPostgresParticipant(database);
-        }
-    });
+            foreach (var database in databases)
+            {
+                silo.AddPostgresParticipant(database);
+            }
+        });
 
     public MiniCluster Cluster { get; }
 
@@ -55,9 +56,14 @@ internal sealed class TreeBankCluster : IAsyncDisposable
     public static Task<TreeBankCluster> OpenWithLongTimeoutsAsync(params PostgresOptions[] databases) =>
         OpenAsync(ShortWaits with { VoteTimeout = 30_000, LockWait = 10_000, ResourcePatience = 10_000, AcceptorPatience = 30_000 }, databases);
 
-    public static async Task<TreeBankCluster> OpenAsync(CommitOptions waits, params PostgresOptions[] databases)
+    public static Task<TreeBankCluster> OpenAsync(CommitOptions waits, params PostgresOptions[] databases) =>
+        StartAsync(new(c => WithWaits(c, waits), databases));
+
+    public static Task<TreeBankCluster> OpenAsync(int maxRecords) => StartAsync(
+        new(c => WithWaits(c with { Replica = c.Replica with { MaxCommits = maxRecords } }, ShortWaits), []));
+
+    private static async Task<TreeBankCluster> StartAsync(TreeBankCluster bank)
     {
-        var bank = new TreeBankCluster(waits, databases);
         try
         {
             await bank.Cluster.StartAsync([.. bank.Cluster.Ids]);

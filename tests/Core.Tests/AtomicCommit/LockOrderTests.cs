@@ -104,6 +104,31 @@ public sealed class LockOrderTests
         Assert.Equal([$"coordinator ← Vote No ({LockOrder.Deferred})"], Ask(b, LockTurn.InOrder));
     }
 
+    [Theory]
+    [InlineData(4_000, true)]
+    [InlineData(1_000, false)]
+    public void Vote_timeout_is_a_conflict_if_earlier_turns_have_left_less_than_a_lock_wait(int wait, bool isConflict)
+    {
+        var machine = TransactionStateMachineFactory.Create(
+            new(new("root", 1, 1), TransactionRole.Coordinator), TwoPhase, new(), [], mayBegin: true, () => 1);
+        var coordinator = new TransactionStateMachineProbe(machine) { Plan = LockPlan.Optimistic };
+        coordinator.Submit(TwoPhase);
+        coordinator.Receive("a", Busy);
+        coordinator.Wait(wait);
+        coordinator.Receive("a", Final);
+        coordinator.Wait(wait);
+        coordinator.Receive("b", Final);
+        List<Effect> effects = [];
+
+        // The clock of the probe begins at 10 s.
+        machine.Step(new TransactionInput.Tick(), new Core.Now(20_000, 20_000), effects);
+
+        var outcome = Assert.Single(effects.OfType<TransactionEffect.Completed>()).Outcome;
+        Assert.Equal(
+            isConflict ? ["c Conflict"] : [],
+            Assert.IsType<SubmissionOutcome.Aborted>(outcome).Votes.Select(v => $"{v.Participant} {v.Cause}"));
+    }
+
     [Fact]
     public void Participant_aborts_if_its_turn_never_comes()
     {

@@ -30,7 +30,7 @@ internal sealed class BarrierCollector(
     private const int StepPause = 5;
     private const int MaxPerStep = 64;
 
-    /// <summary>Milliseconds after which a wait for a program's databases is reported.</summary>
+    /// <summary>Milliseconds after which a wait is reported.</summary>
     private const int ReportDelay = 5_000;
 
     /// <summary>
@@ -136,7 +136,12 @@ internal sealed class BarrierCollector(
         }
 
         (barrier.Transaction, _asked[id]) = (id, false);
-        Report(new TransactionLogEvent.CoordinatorAwaited(new TransactionRoleKey(id, self)));
+        var isOverdue = waited >= ReportDelay && !barrier.IsReported;
+        barrier.IsReported |= isOverdue;
+        Report(new TransactionLogEvent.CoordinatorAwaited(new TransactionRoleKey(id, self))
+        {
+            OverdueLock = isOverdue ? Encoding.UTF8.GetString(node.Parent.Path) : null,
+        });
         return false;
     }
 

@@ -129,7 +129,11 @@ public abstract record TransactionLogEvent
 
     /// <summary>A commit barrier waits for a transaction. Repeated until its coordinator reports the end.</summary>
     /// <param name="Key">The tree's role in that transaction.</param>
-    public sealed record CoordinatorAwaited(TransactionRoleKey Key) : TransactionLogEvent;
+    public sealed record CoordinatorAwaited(TransactionRoleKey Key) : TransactionLogEvent
+    {
+        /// <summary>The lock's node in one event of a long wait; null in all others.</summary>
+        internal string? OverdueLock { get; init; }
+    }
 
     /// <summary>A commit barrier has waited for a program's databases for longer than a worker needs.</summary>
     /// <param name="Lock">The lock's node.</param>

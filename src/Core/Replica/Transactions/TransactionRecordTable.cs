@@ -36,7 +36,8 @@ public sealed class TransactionRecordTable
     public long MemoryBytes => _unsettledBytes + ((long)_unsettled.Count * BytesOfUnsettledRole) + _settled.Bytes;
 
     /// <summary>The size of the table on this server.</summary>
-    public RecordTableSize Size => new(RoleCount, MemoryBytes, _unsettledBytes + _settledSnapshotBytes);
+    public RecordTableSize Size =>
+        new(RoleCount, MemoryBytes, _unsettledBytes + _settledSnapshotBytes) { Bytes = Bytes };
 
     /// <summary>The roles that are not settled, in no particular order. They include all unfinished ones.</summary>
     public IReadOnlyCollection<TransactionRecordSet> Unsettled => _unsettled.Values;
@@ -180,7 +181,11 @@ public sealed class TransactionRecordTable
 /// <param name="Roles">The number of roles.</param>
 /// <param name="MemoryBytes">Their memory.</param>
 /// <param name="SnapshotBytes">Their approximate size in a snapshot, where they are not packed.</param>
-public readonly record struct RecordTableSize(int Roles, long MemoryBytes, long SnapshotBytes);
+public readonly record struct RecordTableSize(int Roles, long MemoryBytes, long SnapshotBytes)
+{
+    /// <inheritdoc cref="TransactionRecordTable.Bytes"/>
+    internal long Bytes { get; init; }
+}
 
 /// <summary>A role's records of a transaction, as a tree keeps them. Immutable.</summary>
 public sealed class TransactionRecordSet

@@ -1,0 +1,26 @@
+namespace GrainKeeper.Core.Replica.Transactions;
+
+/// <summary>
+/// Names the limit that explains an abort without votes. A role whose record is refused cannot report that itself,
+/// because a No vote needs a record too.
+/// </summary>
+internal static class RecordLimits
+{
+    private const string Roles = "transactions.maxRecords";
+    private const string Bytes = "transactions.maxRecordBytes";
+
+    /// <summary>The leader also counts its uncommitted records, and records expire all the time.</summary>
+    private const double NearlyFull = 0.9;
+
+    /// <summary>Returns the key of a limit that a replica's records have reached, or null.</summary>
+    public static string? FindReached(RecordTableSize table, ReplicaOptions options) =>
+        table.Roles >= options.MaxCommits * NearlyFull ? Roles
+        : table.Bytes >= options.MaxCommitBytes * NearlyFull ? Bytes
+        : null;
+
+    /// <summary>Returns the key that a refusal of <see cref="TransactionLogWriter"/> names, or null.</summary>
+    public static string? FindNamed(string reason) =>
+        reason.Contains(Roles, StringComparison.Ordinal) ? Roles
+        : reason.Contains(Bytes, StringComparison.Ordinal) ? Bytes
+        : null;
+}
