@@ -15,6 +15,9 @@ public static class TreeName
     /// <summary>The maximum length of a name, in characters.</summary>
     public const int MaxLength = 63;
 
+    /// <summary>Precedes the name of a tree's directory if the system would take it for a device.</summary>
+    internal const char DeviceEscape = '_';
+
     /// <summary>Whether the text is a valid name.</summary>
     public static bool IsValid(string? name)
     {
@@ -33,6 +36,9 @@ public static class TreeName
 
         return true;
     }
+
+    /// <summary>Returns the tree that a directory belongs to, from a name such as <c>_aux.jobs@1f</c>.</summary>
+    internal static string OfDirectory(string name) => name.Split('@')[0].TrimStart(DeviceEscape);
 
     /// <summary>Throws unless the text is a valid name.</summary>
     /// <exception cref="ArgumentException">The name is invalid; the message lists the allowed characters.</exception>

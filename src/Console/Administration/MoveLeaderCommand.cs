@@ -15,6 +15,7 @@ namespace GrainKeeper.Console.Administration;
 /// <summary>The command that transfers leadership to another server.</summary>
 internal static class MoveLeaderCommand
 {
+    private const int MaxTransfers = 5;
     private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(20);
 
     internal static Command Make(CommandContext context)
@@ -69,13 +70,25 @@ internal static class MoveLeaderCommand
     {
         var begun = Stopwatch.GetTimestamp();
         await client.Administration.HandOverAsync(tree, to, token);
-        while (true)
+        for (var (last, transfers) = (leader, 1); ;)
         {
             // The previous leader may still report that it leads until it learns of its successor.
             var report = await EnsembleStatusReader.ReadAsync(context.ClientOptions(parsed) with { Tree = tree }, cancellationToken: token);
-            if (LeaderOf(report, tree) is { } next && next != leader)
+            if (LeaderOf(report, tree) is { } next && next != last)
             {
-                return new CompletedTransfer(tree, leader, next, (long)Stopwatch.GetElapsedTime(begun).TotalMilliseconds);
+                var named = report.Servers.FirstOrDefault(s => s.Server.Id == to);
+                if (named is null || next == to || transfers == MaxTransfers
+                    || Stopwatch.GetElapsedTime(begun) > context.TimeoutOf(parsed) / 2)
+                {
+                    return new(tree, leader, next, (long)Stopwatch.GetElapsedTime(begun).TotalMilliseconds);
+                }
+
+                // The followers elect another server if the previous leader's vote arrives late.
+                if (named.Status is { Phase: ServerPhase.Broadcast } status && status.Leader == next)
+                {
+                    (last, transfers) = (next, transfers + 1);
+                    await client.Administration.HandOverAsync(tree, to, token);
+                }
             }
 
             await Task.Delay(_pause, token);

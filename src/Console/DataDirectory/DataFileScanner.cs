@@ -104,7 +104,7 @@ internal static class ReplicaDirectory
         var names = Directory.EnumerateDirectories(trees).Select(d => Path.GetFileName(d)).Where(n => n[0] != '.').Order(StringComparer.Ordinal).ToList();
 
         // A tree that was deleted and created again has one directory per creation; the one with the highest suffix is current.
-        return names.LastOrDefault(n => n == tree || n.StartsWith(tree + "@", StringComparison.Ordinal)) is { } found
+        return names.LastOrDefault(n => TreeName.OfDirectory(n) == tree) is { } found
             ? Path.Combine(trees, found)
             : throw new UsageException(names.Count == 0
                 ? $"{directory} contains no log: give a server's dataDir, or a tree's directory in it, for example dataDir/trees/root"

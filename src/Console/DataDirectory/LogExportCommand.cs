@@ -1,6 +1,7 @@
 using System.CommandLine;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Transfer;
+using GrainKeeper.Contracts;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
 using Microsoft.Extensions.Logging.Abstractions;
@@ -66,7 +67,7 @@ internal static class LogExportCommand
     /// <summary>Prefers a lost tree of that name, until its alarm has ended.</summary>
     private static string FindReplica(string directory, string tree) =>
         new[] { Path.Combine(directory, "trees"), directory }.SelectMany(SetAsideRecords.FindLostTrees)
-            .FirstOrDefault(lost => Path.GetFileName(lost).StartsWith(tree + "@", StringComparison.Ordinal))
+            .FirstOrDefault(lost => TreeName.OfDirectory(Path.GetFileName(lost)) == tree)
         ?? ReplicaDirectory.Find(directory, tree);
 
     private static string NewFile(ParseResult parsed, Argument<string> file) =>

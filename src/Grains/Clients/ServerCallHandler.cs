@@ -56,7 +56,7 @@ public sealed class ServerCallHandler(IGrainFactory grains)
                 answer.Record(await grains.GetGrain<IServerInfoGrain>(0).GetInfo(), ServerCallCodec.Write);
                 break;
             case OpCode.GetServerStatus:
-                answer.Record(await Tree(body).GetStatus(), ServerCallCodec.Write);
+                answer.Record(await GetStatusAsync(Tree(body)), ServerCallCodec.Write);
                 break;
             case OpCode.AllotTransaction or OpCode.SubmitTransaction or OpCode.AskTransaction or OpCode.ResolveTransaction:
                 answer.Record(await CallTransactionEndpointAsync(type, body, client), TransactionCallCodec.Write);
@@ -96,6 +96,20 @@ public sealed class ServerCallHandler(IGrainFactory grains)
         }
 
         return answer;
+    }
+
+    private static async Task<ServerStatus> GetStatusAsync(IZNodeTreeGrain replica)
+    {
+        try
+        {
+            return await replica.GetStatus();
+        }
+        catch (Exception e) when (
+            e is OrleansException or TimeoutException or OperationCanceledException or ObjectDisposedException)
+        {
+            // Orleans' own text names silos, activations and messages.
+            throw new ServerUnavailableException("it is down, starting or unreachable: check its /readyz and its log");
+        }
     }
 
     private static bool DependsOnCaller(OpCode type) =>

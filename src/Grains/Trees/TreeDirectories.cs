@@ -57,11 +57,25 @@ internal static class TreeDirectories
         return target;
     }
 
-    private static string OfCreated(string dataDirectory, string tree, Zxid created) =>
-        Path.Combine(dataDirectory, string.Create(CultureInfo.InvariantCulture, $"{tree}@{created.Value:x}"));
+    /// <summary>Keeps an existing escape, because the directory may have been copied from another system.</summary>
+    internal static string OfCreated(string dataDirectory, string tree, Zxid created, bool reservesDevices)
+    {
+        var name = string.Create(CultureInfo.InvariantCulture, $"{tree}@{created.Value:x}");
+        var escaped = Path.Combine(dataDirectory, TreeName.DeviceEscape + name);
+        var isDevice = name.Split('.')[0] is "con" or "prn" or "aux" or "nul"
+            or ['c', 'o', 'm', >= '1' and <= '9'] or ['l', 'p', 't', >= '1' and <= '9'];
+        return isDevice && (reservesDevices || Directory.Exists(escaped)) ? escaped : Path.Combine(dataDirectory, name);
+    }
 
-    private static ListedTree? Parse(string directory) => directory.Split('@') is [var name, var digits]
-        && TreeName.IsValid(name) && name != TreeName.Root
+    // Before Windows 11, the name of a device is reserved with every extension.
+    private static string OfCreated(string dataDirectory, string tree, Zxid created) => OfCreated(
+        dataDirectory,
+        tree,
+        created,
+        OperatingSystem.IsWindows() && !OperatingSystem.IsWindowsVersionAtLeast(10, 0, 22_000));
+
+    private static ListedTree? Parse(string directory) => directory.Split('@') is [_, var digits]
+        && TreeName.OfDirectory(directory) is var name && TreeName.IsValid(name) && name != TreeName.Root
         && long.TryParse(digits, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var created)
             ? new ListedTree(name, new Zxid(created))
             : null;

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Net;
+using GrainKeeper.Contracts;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
@@ -77,7 +78,8 @@ internal sealed class TreeHosts(GrainKeeperServerOptions options) : IReplicaConn
     /// <summary>Names the trees in which acknowledged writes may be set aside; null if there are none.</summary>
     public string? SetAsideWarning =>
         _names.Where(name => Find(name)?.Replica?.Storage?.Engine.Alarms > 0)
-            .Union(Unlisted?.Lost.Select(d => Path.GetFileName(d).Split('@')[0]) ?? []).ToArray() is [_, ..] names
+            .Union(Unlisted?.Lost.Select(d => TreeName.OfDirectory(Path.GetFileName(d))) ?? [])
+            .ToArray() is [_, ..] names
             ? $"writes that may have been acknowledged are set aside in tree {string.Join(", ", names)}: "
                 + "save them with 'gk log export' on that server"
             : null;

@@ -9,6 +9,15 @@ namespace GrainKeeper.Cluster.Tests.Ensembles;
 /// <summary>Tests the files of trees that the root tree no longer lists.</summary>
 public sealed class UnlistedTreesTests
 {
+    [Theory]
+    [InlineData("con.x", true, "_con.x@1")]
+    [InlineData("lpt1.a.b", true, "_lpt1.a.b@1")]
+    [InlineData("con", true, "con@1")]
+    [InlineData("config.x", true, "config.x@1")]
+    [InlineData("con.x", false, "con.x@1")]
+    public void Directory_is_escaped_only_if_it_would_be_a_device(string tree, bool reservesDevices, string name) =>
+        Assert.Equal(name, TreeDirectories.OfCreated(string.Empty, tree, new(1), reservesDevices));
+
     [Fact]
     public void Only_deleted_trees_expire_and_the_space_of_kept_ones_is_reported()
     {
