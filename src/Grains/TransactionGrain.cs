@@ -213,7 +213,7 @@ internal sealed class TransactionGrain(
 
         async Task<string?> DescribeAsync(string tree) => trees.Find(tree)?.Replica is { } replica
             && await replica.InspectAsync(core => replica.TransactionLogClient.RecentLimit
-                ?? RecordLimits.FindReached(core.TransactionRecordSize, options.Replica)) is { } key
+                ?? TransactionLogLimits.FindReached(core.TransactionRecordSize, options.Replica)) is { } key
                 ? $"tree {tree} is at the limit {key}: wait until older transactions are forgotten, or raise it"
                 : null;
     }

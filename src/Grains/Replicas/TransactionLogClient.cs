@@ -201,7 +201,7 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
 
     private void NoteLimit(string reason)
     {
-        if (RecordLimits.FindNamed(reason) is not { } key)
+        if (TransactionLogLimits.FindNamed(reason) is not { } key)
         {
             return;
         }

@@ -118,7 +118,8 @@ internal static class TreePath
         var named = new DirectoryInfo(Path.TrimEndingDirectorySeparator(path));
         var readable = new EnumerationOptions { IgnoreInaccessible = true };
         return TreeName.IsValid(named.Name) && named.Parent is { Exists: true } trees
-            && trees.GetDirectories(named.Name + "@*", readable) is [var only]
+            && Array.FindAll(trees.GetDirectories("*@*", readable), d => TreeName.OfDirectory(d.Name) == named.Name)
+                is [var only]
             ? only.FullName
             : path;
     }

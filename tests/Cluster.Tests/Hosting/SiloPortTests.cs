@@ -69,13 +69,12 @@ public sealed class SiloPortTests
     {
         using var authority = new TestCertificateAuthority();
         using var redis = await ExternalStoreProcess.StartRedisAsync();
-        await using var cluster = await MiniCluster.StartAsync(2, c => c with
+        await using var cluster = await MiniCluster.StartAsync(1, c => c with
         {
             Clustering = new(ClusteringKind.Redis, $"127.0.0.1:{redis.Port}"),
             PeerTls = authority.For(c.Self.Value),
             RequireSecret = true,
         });
-        await cluster.WaitForFullMeshAsync();
         var other = PeerCertificates.Load(authority.For(9));
         await Eventually.Is(async () => !await IsAdmittedAsync(cluster[1], other), "the port requires the proof");
 

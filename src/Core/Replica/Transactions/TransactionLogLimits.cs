@@ -4,7 +4,7 @@ namespace GrainKeeper.Core.Replica.Transactions;
 /// Names the limit that explains an abort without votes. A role whose record is refused cannot report that itself,
 /// because a No vote needs a record too.
 /// </summary>
-internal static class RecordLimits
+internal static class TransactionLogLimits
 {
     private const string Roles = "transactions.maxRecords";
     private const string Bytes = "transactions.maxRecordBytes";
