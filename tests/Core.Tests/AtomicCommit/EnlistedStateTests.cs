@@ -80,4 +80,25 @@ public sealed class EnlistedStateTests
         Assert.Null(_state.Prepare(Own.Id, "record", Own.Time, 0));
         Assert.Equal((null, GrainBranchStage.Prepared), (branch.Follow(RecordedOutcome.InDoubt), branch.Stage));
     }
+
+    [Fact]
+    public void Cancelled_version_does_not_refuse_a_write_that_prepares_nothing()
+    {
+        _state.Loaded([Own], 0);
+        _state.Release(Own.Id);
+
+        Assert.False(_state.KeepsCancelledVersion([], null, null));
+    }
+
+    [Fact]
+    public void Cancelled_version_refuses_no_write_after_another_has_taken_its_number()
+    {
+        var plain = new PendingVersion(Own.Sequence, DateTime.MaxValue, Guid.Empty, null);
+        _state.Loaded([Own], 0);
+        _state.Release(Own.Id);
+
+        _state.Stored([plain], null, null, 0);
+
+        Assert.False(_state.KeepsCancelledVersion([plain with { Sequence = Own.Sequence + 1 }], null, null));
+    }
 }

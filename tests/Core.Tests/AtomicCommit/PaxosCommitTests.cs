@@ -319,6 +319,16 @@ public sealed class PaxosCommitTests
         Assert.Contains("doubt", report, StringComparison.OrdinalIgnoreCase);
     }
 
+    [Fact]
+    public void Leader_ignores_an_accepted_vote_of_an_unknown_participant()
+    {
+        var l = Leader();
+        l.Submit(CommitProtocol.PaxosCommit);
+
+        Assert.Empty(l.Receive("acceptor1", CreatePhase2B(Ballot.Zero, true, true, false, true)));
+        Assert.Empty(l.Receive("acceptor2", CreatePhase2B(Ballot.Zero, true, true, false, true)));
+    }
+
     private static CommitOptions WithNewLog => FailureFreeTransaction.Options with { MayHaveLostVotes = _ => true };
 
     private static TransactionStateMachineProbe Participant(params TransactionRecord[] records) => new(new PaxosParticipant(FailureFreeTransaction.Id, B, FailureFreeTransaction.Options, records));

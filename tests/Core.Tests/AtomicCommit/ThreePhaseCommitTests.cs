@@ -316,6 +316,31 @@ public sealed class ThreePhaseCommitTests
         Assert.Equal(["coordinator ← Vote Yes"], p.CompleteForcedWrite());
     }
 
+    [Fact]
+    public void Late_states_decide_nothing_after_the_substitute_has_found_the_coordinator_alive()
+    {
+        var p = Substitute(preCommitted: false);
+        p.Receive("coordinator", new TransactionMessage.Undecided());
+
+        Assert.Empty(p.Receive("a", Prepared));
+        Assert.Empty(p.Receive("c", Prepared));
+        Assert.Empty(p.Receive("coordinator", PreparedAfterRestart));
+    }
+
+    [Fact]
+    public void Participant_in_doubt_ignores_an_acknowledgement() =>
+        Assert.Empty(Voted().Receive("a", new TransactionMessage.Ack()));
+
+    [Fact]
+    public void Participant_reports_that_it_has_pre_committed()
+    {
+        var p = Voted();
+        p.Receive("coordinator", PreCommit);
+        p.CompleteForcedWrite();
+
+        Assert.Equal(["a ← StateReport (pre-committed)"], p.Receive("a", new TransactionMessage.StateRequest()));
+    }
+
     private static TransactionStateMachineProbe Coordinator() => new(new ThreePhaseCoordinator(FailureFreeTransaction.Id, FailureFreeTransaction.Options, [], mayBegin: true));
 
     /// <summary>A coordinator without records that has received the transaction again.</summary>

@@ -95,6 +95,17 @@ public sealed class TransactionIdTests
         Assert.Throws<ArgumentOutOfRangeException>(() => new CommitOptions { RoundTrip = 0 }.Validate());
     }
 
+    [Theory]
+    [InlineData("B", -1)]
+    [InlineData("a", 0)]
+    [InlineData("b", 1)]
+    public void Participants_are_ordered_by_the_code_points_of_their_names(string name, int order)
+    {
+        var (one, a) = (new ParticipantId(name), new ParticipantId("a"));
+
+        Assert.Equal((order < 0, order <= 0, order >= 0, order > 0), (one < a, one <= a, one >= a, one > a));
+    }
+
     private static Dictionary<ParticipantId, ReadOnlyMemory<byte>> Many(int count) =>
         Enumerable.Range(0, count).ToDictionary(i => new ParticipantId($"p{i}"), _ => ReadOnlyMemory<byte>.Empty);
 }

@@ -228,6 +228,34 @@ public sealed class TwoPhaseCoordinatorTests
         Assert.Empty(c.Submit(CommitProtocol.ThreePhase, A, B));
     }
 
+    [Fact]
+    public void Acknowledgement_before_the_decision_does_not_count()
+    {
+        var c = Make();
+        c.Submit(CommitProtocol.TwoPhase, A, B);
+
+        Assert.Empty(c.Receive("a", Ack));
+        c.Receive("a", Yes);
+        c.Receive("b", Yes);
+
+        Assert.Equal(["decided Commit", "reply committed", "a ← Commit", "b ← Commit"], c.CompleteForcedWrite());
+    }
+
+    [Fact]
+    public void At_most_256_messages_wait_for_a_forced_write_but_a_caller_always_does()
+    {
+        var c = Make();
+        c.Submit(CommitProtocol.TwoPhase, A);
+        c.Receive("a", Yes);
+
+        Assert.All(Enumerable.Range(0, 300), _ => Assert.Empty(c.Receive("a", Inquiry)));
+        c.Submit(CommitProtocol.TwoPhase, A);
+
+        string[] expected =
+            ["decided Commit", "reply committed", .. Enumerable.Repeat("a ← Commit", 1 + 256), "reply committed"];
+        Assert.Equal(expected, c.CompleteForcedWrite());
+    }
+
     private static TransactionStateMachineProbe Make() => new(new TwoPhaseCoordinator(FailureFreeTransaction.Id, FailureFreeTransaction.Options, [], mayBegin: true));
 
     private static TransactionStateMachineProbe Restarted(params TransactionRecord[] records) => new(new TwoPhaseCoordinator(FailureFreeTransaction.Id, FailureFreeTransaction.Options, records, mayBegin: false));

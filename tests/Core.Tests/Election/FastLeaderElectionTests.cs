@@ -512,6 +512,18 @@ public sealed class FastLeaderElectionTests
         Assert.Equal(1, answers);
     }
 
+    [Theory]
+    [InlineData(2, 1)]
+    [InlineData(4, 0)]
+    public void Only_a_server_without_a_vote_may_report_that_it_observes(int sender, long malformed)
+    {
+        var server = new ElectionProbe(1, ElectionNetwork.Ensemble(3, observers: 1)).StartLooking();
+
+        server.Receive(sender, ElectionProbe.VoteFor(3), round: 1, ReplicaRole.Observing);
+
+        Assert.Equal(malformed, server.Election.Counters.Malformed);
+    }
+
     private static ElectionProbe Following()
     {
         var probe = new ElectionProbe(1, Three).StartLooking();

@@ -136,6 +136,17 @@ public sealed class DeferredReplicationTests
         Assert.Equal(["2: PROPOSAL 1.1..1.5"], leader.Wait(8).TakeSent());
     }
 
+    [Fact]
+    public void Leader_does_not_repeat_its_ACK_to_a_learner_whose_next_proposal_is_deferred()
+    {
+        var leader = Leading(1);
+        leader.Propose("a").Wait(8).TakeSent();
+        Assert.Equal(["1: ACK 1.1", "2: ACK 1.1"], leader.FlushAll().TakeSent());
+        leader.Wait(50).TakeSent();
+
+        Assert.Equal(["1: PROPOSAL 1.2", "1: ACK 1.2"], leader.Propose("b").FlushAll().TakeSent());
+    }
+
     /// <summary>Writes one transaction that the leader and server 1 commit.</summary>
     private static void Write(ZabProbe leader, uint counter)
     {

@@ -30,6 +30,10 @@ internal sealed class FakeApplication : IZabApplication
     /// <summary>The servers with clients; null for all.</summary>
     public IReadOnlyList<int>? ClientsAt { get; set; }
 
+    public Epoch? RecordedLoss { get; set; }
+
+    public Epoch? ReservedEpoch { get; set; }
+
     public void Load(FakeDisk disk)
     {
         Applied = [.. disk.Snapshot];
@@ -68,6 +72,10 @@ internal sealed class FakeApplication : IZabApplication
     public void LearnerLost(ServerId learner, Now now, List<Effect> effects) => Events.Add($"lost {learner}");
 
     public bool HasClientsAt(ServerId learner) => ClientsAt?.Contains(learner.Value) != false;
+
+    public bool HasRecordedLoss(Epoch epoch) => epoch == RecordedLoss;
+
+    public bool MayPromise(Epoch epoch) => epoch != ReservedEpoch;
 
     public IStateReader OpenState() => new Reader(this);
 

@@ -79,4 +79,75 @@ public sealed class JoiningServerTests
             .Step(new ZabInput.EstablishedLeaderFound(new ServerId(2), new Epoch(found)))
             .Receive(2, new ZabMessage.LeaderInfo(new Epoch(present))).FlushAll();
     }
+
+    [Theory]
+    [InlineData(1, "Looking/Election")]
+    [InlineData(2, "Following/Synchronization")]
+    public void Server_joins_a_reserved_epoch_only_if_it_has_promised_it_before(int promised, string state)
+    {
+        var follower = new ZabProbe(1, 3).Seed(promised, T(1, 1)).Start();
+        follower.Application.ReservedEpoch = new Epoch(2);
+
+        follower.Elect(3).Receive(3, new ZabMessage.LeaderInfo(new Epoch(2))).FlushAll();
+
+        Assert.Equal((state, new Epoch(promised)), (follower.State, follower.Peer.AcceptedEpoch));
+    }
+
+    [Fact]
+    public void Join_ends_the_time_in_which_a_learner_is_cut_off_but_never_extends_it()
+    {
+        var leader = new ZabProbe(3, 3).Lead(1, 2);
+        Assert.Null(ServesUntil());
+
+        var back = leader.Disconnect(2).Wait(10).Join(2, accepted: 0).Time;
+        Assert.Equal(back, ServesUntil());
+
+        leader.Wait(10).Join(2, accepted: 0);
+        Assert.Equal(back, ServesUntil());
+
+        long? ServesUntil() => leader.Peer.CutOffServesUntil(new ServerId(2), minSilence: 1_000, leader.Time);
+    }
+
+    [Fact]
+    public void First_epoch_begins_when_a_follower_returns_with_the_identity_that_it_has_not_acknowledged()
+    {
+        var leader = new ZabProbe(3, 3);
+        leader.Disk.Image.HistoryId = HistoryId.None;
+        leader.Start().Elect(3);
+        Synchronize(Epoch.None, HistoryId.None);
+        Assert.Equal(("Leading/Synchronization", true), (leader.State, leader.Peer.HistoryId.IsOriginal));
+
+        Synchronize(new Epoch(1), leader.Peer.HistoryId);
+
+        Assert.Equal("Leading/Broadcast", leader.State);
+
+        void Synchronize(Epoch epoch, HistoryId id) => leader
+            .Join(1, epoch.Value, origin: new(id, HasTransactions: false, EmptyReason.NothingToRecover)).FlushAll()
+            .Receive(1, new ZabMessage.AckEpoch(epoch, Zxid.Zero, Zxid.Zero, epoch == Epoch.None)).FlushAll()
+            .Receive(1, new ZabMessage.AckNewLeader(Zxid.Zero)).FlushAll();
+    }
+
+    [Fact]
+    public void Learner_waits_for_a_looking_server_without_the_deadline_of_one_that_has_left()
+    {
+        var (server, timeout) = (new ZabProbe(3, 3).Start(), TestOptions.Shipped.JoinTimeout);
+        server.Join(1, accepted: 0).Wait(timeout / 2).Disconnect(1).Join(2, accepted: 0);
+
+        Assert.Empty(server.Wait(timeout - 1).TakeSent());
+        Assert.Equal(["2: LEAVING"], server.Wait(1).TakeSent());
+    }
+
+    [Fact]
+    public void Progress_of_an_observer_does_not_keep_a_leader_without_a_quorum()
+    {
+        var members = ZabNetwork.Majority(3).Members.Append(new Member(new ServerId(4), MemberRole.Observer));
+        var leader = new ZabProbe(3, new QuorumConfiguration(Zxid.Zero, members)).Start().Elect(3);
+        var promise = new ZabMessage.AckEpoch(Epoch.None, Zxid.Zero, Zxid.Zero, true);
+        leader.Join(1, accepted: 0).Join(4, accepted: 0, observer: true).FlushAll().Receive(1, promise).FlushAll();
+
+        leader.Wait(TestOptions.Shipped.InitTimeout).Receive(4, promise);
+
+        Assert.Equal("Leading/Synchronization", leader.State);
+        Assert.Equal("Looking/Election", leader.Wait(TestOptions.Shipped.HeartbeatInterval).State);
+    }
 }

@@ -120,6 +120,37 @@ public sealed class RecoveryPlanTests
         Assert.Equal(Enum.GetValues<TreeSituation>(), seen.Order());
     }
 
+    [Fact]
+    public void Without_identities_only_a_stopped_copy_counts_as_another_history()
+    {
+        var plan = RecoveryPlan.For([.. Plan("X5 S5 S5", 0).Replicas.Select(r => r with { History = default })])!;
+
+        Assert.Equal([true, false, false], plan.Replicas.Select(plan.IsOfOtherHistory));
+    }
+
+    [Theory]
+    [InlineData(2u, false)]
+    [InlineData(3u, true)]
+    public void Server_list_of_another_branch_is_an_obstacle_only_if_it_is_newer(uint version, bool isBlocked)
+    {
+        var replicas = Plan("S5 S5 T1", 0).Replicas.Select(r => r with
+        {
+            Configuration = new(TxnText.Z(1, r.Serves ? 2 : version), r.Configuration!.Members),
+        });
+
+        var plan = RecoveryPlan.For([.. replicas])!;
+
+        Assert.Equal((3, isBlocked), (Assert.Single(plan.SetAside).Server.Value, plan.Obstacle is not null));
+    }
+
+    [Fact]
+    public void Stopped_copy_that_is_not_loaded_completes_no_quorum()
+    {
+        var replicas = Plan("C5 X5 -", 0).Replicas.Select(r => r with { IsLoaded = r.Server.Value == 1 });
+
+        Assert.True(RecoveryPlan.For([.. replicas])!.NeedsConsent);
+    }
+
     private static string? FindBrokenRule(RecoveryPlan plan, bool isNamed)
     {
         var (source, list) = (plan.Source, plan.Source.Configuration!);

@@ -152,6 +152,39 @@ public sealed class RecoveryProcedureTests
         Assert.Contains("gk standby promote", refusal.Reason, StringComparison.Ordinal);
     }
 
+    [Theory]
+    [InlineData(false, typeof(RecoveryAction.Wait))]
+    [InlineData(true, typeof(RecoveryAction.Done))]
+    public void Recovery_waits_until_the_loss_is_logged_except_in_a_standby(bool isStandby, Type action)
+    {
+        var procedure = new RecoveryProcedure(new());
+        procedure.Confirm(Assert.IsType<RecoveryAction.Ask>(procedure.Recover([Lost("root", 4)], 0)));
+        var loss = new LossRecord(new(5), new(9), LossStage.Declared);
+
+        var root = Healthy("root", 4, r => r with { CurrentEpoch = loss.Epoch, Loss = loss, IsStandby = isStandby });
+
+        Assert.IsType(action, procedure.Recover([root], 0));
+    }
+
+    [Theory]
+    [InlineData(false, typeof(RecoveryAction.Wait))]
+    [InlineData(true, typeof(RecoveryAction.Done))]
+    public void Recovery_waits_until_healthy_trees_reach_its_epoch_except_in_a_pair(bool isPaired, Type action)
+    {
+        var (procedure, other) = (new RecoveryProcedure(new()), Healthy("a", 4, r => r with { IsPaired = isPaired }));
+        procedure.Confirm(Assert.IsType<RecoveryAction.Ask>(procedure.Recover([Lost("root", 4), other], 0)));
+
+        var root = Healthy("root", 9, r => Recovered(r.Server.Value, 9) with { Serves = true, IsPaired = isPaired });
+
+        Assert.IsType(action, procedure.Recover([root, other], 0));
+    }
+
+    [Theory]
+    [InlineData(false, typeof(RecoveryAction.Wait))]
+    [InlineData(true, typeof(RecoveryAction.Done))]
+    public void Clients_count_as_admitted_only_when_a_server_serves(bool serves, Type action) =>
+        Assert.IsType(action, new RecoveryProcedure(new()).Admit(Healthy("root", 4, r => r with { Serves = serves })));
+
     private static (string Tree, int Epoch) Ordered(RecoveryProcedure procedure, params TreeReports[] trees) =>
         Assert.IsType<RecoveryAction.Wait>(procedure.Recover(trees, 0)).Orders
             .Select(o => (o.Tree, o.Details.Lost.Value + 1)).Distinct().Single();

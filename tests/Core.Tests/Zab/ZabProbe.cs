@@ -241,6 +241,8 @@ internal sealed class ZabProbe : ReplicaHarness
         ZabMessage.ConfirmLeadership m => $"CONFIRM {m.Round}",
         ZabMessage.LeadershipConfirmed m => $"CONFIRMED {m.Round}",
         ZabMessage.Application m => $"APPLICATION {Encoding.UTF8.GetString(m.Payload.Span)}",
+        ZabMessage.HistoryInfo => "IDENTITY",
+        ZabMessage.LossInfo m => $"LOSS {m.Loss.Epoch}",
         ZabMessage.Leaving => "LEAVING",
         _ => throw new InvalidOperationException($"{message}"),
     };
@@ -293,6 +295,7 @@ internal sealed class ZabProbe : ReplicaHarness
         ZabEffect.WriteAcceptedEpoch e => $"accept {e.Epoch}",
         ZabEffect.WriteCurrentEpoch e => $"enter {e.Epoch}",
         ZabEffect.WriteHistoryId e => $"identity {e.Id}",
+        ZabEffect.WriteLoss e => $"loss {e.Loss.Epoch} {e.Loss.Stage}",
         ZabEffect.BeginSnapshotInstall e => $"begin state at {Name(e.Zxid)}",
         ZabEffect.SnapshotInstallChunk => "part of state",
         ZabEffect.CommitSnapshotInstall e => $"install state at {Name(e.Zxid)}",

@@ -161,6 +161,47 @@ public sealed class ParticipantActivationTests
         Assert.IsType<ActivationEffect.SendClaim>(Assert.Single(_grain.Step(commit)));
     }
 
+    [Theory]
+    [InlineData(VoteKind.No)]
+    [InlineData(VoteKind.ReadOnly)]
+    public void Only_a_Yes_locks_the_grain(VoteKind kind)
+    {
+        _grain.Vote = kind == VoteKind.No ? TransactionVote.No("no money") : TransactionVote.ReadOnly;
+        _grain.Prepare(First);
+        _grain.Grant();
+
+        var vote = VoteIn(_grain.Step(new ActivationInput.StorageAnswered(null)));
+
+        Assert.Equal((kind, null), (vote.Kind, _grain.Core.Holder));
+    }
+
+    [Fact]
+    public void Grain_refuses_a_vote_to_another_leader_than_that_of_its_claim()
+    {
+        _grain.Prepare(First, epoch: 1);
+        _grain.Grant(epoch: 2);
+
+        var vote = VoteIn(_grain.Step(new ActivationInput.StorageAnswered(null)));
+
+        Assert.Equal((VoteKind.No, null), (vote.Kind, _grain.Core.Holder));
+        Assert.Contains("the leader of epoch 1, but knows that of epoch 2", vote.Reason, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Deactivating_grain_without_a_lock_still_answers_a_read_that_waits_for_a_leader()
+    {
+        LockByFirst();
+        _grain.Step(new ActivationInput.Finish(this, First, 1, Decision.Abort, default));
+        var read = new ActivationInput.Read(this);
+        _grain.Step(read);
+        _grain.Step(new ActivationInput.Deactivating());
+
+        Assert.Empty(_grain.Step(new ActivationInput.ClaimAnswered(new(ClaimStatus.Unavailable))));
+
+        Assert.IsType<ActivationEffect.SendClaim>(Assert.Single(_grain.Wait(100)));
+        Assert.Equal([new ActivationEffect.Answer(read)], _grain.Grant());
+    }
+
     private static TransactionVote VoteIn(List<ActivationEffect> effects) =>
         Assert.IsType<ActivationEffect.Answer>(Assert.Single(effects)).Vote!.Vote;
 
@@ -188,10 +229,12 @@ public sealed class ParticipantActivationTests
 
         public bool OrdersVotes { get; set; }
 
+        public TransactionVote Vote { get; set; } = TransactionVote.Yes;
+
         public Guid CreateClaim() => _claim = Guid.NewGuid();
 
         public TransactionInput.ResourcePrepared Validate(string id, ReadOnlyMemory<byte> operations) =>
-            new(TransactionVote.Yes, operations, IsTyped ? StateChange.Encode([], [1]) : null);
+            new(Vote, operations, IsTyped ? StateChange.Encode([], [1]) : null);
 
         public List<ActivationEffect> Commit(string id) =>
             Step(new ActivationInput.Finish(this, id, 1, Decision.Commit, default) { Claim = _claim });
