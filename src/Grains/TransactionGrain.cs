@@ -121,7 +121,7 @@ internal sealed class TransactionGrain(
         if (answer is { Status: TransactionStatus.Aborted, Votes: [] }
             && await FindRecordLimitAsync(id, request.Descriptor) is { } limit)
         {
-            answer = answer with { Reason = $"{limit} ({answer.Reason})" };
+            answer = answer with { Reason = $"{answer.Reason}; {limit}" };
         }
 
         // The answer during a transfer of the leadership has the same status, but names no transaction.
@@ -214,7 +214,7 @@ internal sealed class TransactionGrain(
         async Task<string?> DescribeAsync(string tree) => trees.Find(tree)?.Replica is { } replica
             && await replica.InspectAsync(core => replica.TransactionLogClient.RecentLimit
                 ?? TransactionLogLimits.FindReached(core.TransactionRecordSize, options.Replica)) is { } key
-                ? $"tree {tree} is at the limit {key}: wait until older transactions are forgotten, or raise it"
+                ? $"tree {tree} is at or near the limit {key}: raise it, or wait until older records expire"
                 : null;
     }
 

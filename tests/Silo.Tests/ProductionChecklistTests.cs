@@ -48,6 +48,7 @@ public sealed class ProductionChecklistTests : IDisposable
     [InlineData("secret=", "secret")]
     [InlineData("sslQuorum=false", "server-tls")]
     [InlineData("sslQuorum=false siloPort.requireSecret=false", "server-tls secret-check")]
+    [InlineData("siloPort.requireSecret=false", "secret-check")]
     [InlineData("clientPort=2181", "client-tls admitted-clients")]
     [InlineData("server.1=a:11:12;2181", "client-tls admitted-clients")]
     [InlineData("clientPort=2181 clientPortAddress=127.0.0.1", "")]

@@ -86,8 +86,15 @@ internal static class MoveLeaderCommand
                 // The followers elect another server if the previous leader's vote arrives late.
                 if (named.Status is { Phase: ServerPhase.Broadcast } status && status.Leader == next)
                 {
-                    (last, transfers) = (next, transfers + 1);
-                    await client.Administration.HandOverAsync(tree, to, token);
+                    try
+                    {
+                        await client.Administration.HandOverAsync(tree, to, token);
+                        (last, transfers) = (next, transfers + 1);
+                    }
+                    catch (GrainKeeperException)
+                    {
+                        // The next report shows whether to try again.
+                    }
                 }
             }
 

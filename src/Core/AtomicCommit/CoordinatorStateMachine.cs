@@ -331,7 +331,10 @@ public abstract class CoordinatorStateMachine : TransactionStateMachine
     private void ReportShortenedWait()
     {
         var wait = LockWait > 0 ? Math.Min(LockWait, Options.LockWait) : Options.LockWait;
-        if (_order!.Delayed is { } index && Now.Monotonic - _turnSince < wait)
+
+        // If the earlier turns took almost no time, nothing shows that this participant is waiting and not down.
+        if (_order!.Delayed is { } index && _votes[index] == 0
+            && Now.Monotonic - _turnSince < Math.Min(wait, VoteTimeout - (VoteTimeout / 10)))
         {
             AddAbortVote(
                 TransactionRole.Of(Descriptor!.Participants[index]),

@@ -123,7 +123,7 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             "secret-check",
             "the silo port accepts Orleans' internal messages from strangers",
             "Set `siloPort.requireSecret=true`",
-            f => f.Server is { RequiresSecret: false, PeerTls: null }),
+            f => f.Server is { RequireSecret: false } or { RequiresSecret: false, PeerTls: null }),
         new(
             "host-check",
             "a server connects to any owner of a certificate from its authority",

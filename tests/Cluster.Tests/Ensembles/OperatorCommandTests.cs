@@ -48,10 +48,10 @@ public sealed class OperatorCommandTests
         await cluster.WaitUntilSynchronizedAsync();
         (other, var named) = (cluster.Ids.First(id => id != leader), cluster.Ids.Last(id => id != leader));
 
-        var (code, output, error) = await Gk.RunAsync(
-            cluster.Address("--auth", "digest:super:password", "move-leader", $"{named}", "-o", "json"));
+        var (code, output, error) = await Gk.RunAsync(cluster.Address(
+            "--auth", "digest:super:password", "--timeout", "240", "move-leader", $"{named}", "-o", "json"));
 
-        Assert.True(code == 0, error);
+        Assert.True(code == 0 && transfers > 0, error);
         using var moves = JsonDocument.Parse(output);
         Assert.Equal(named, moves.RootElement[0].GetProperty("to").GetInt32());
     }

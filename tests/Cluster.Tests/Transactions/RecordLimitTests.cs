@@ -24,9 +24,9 @@ public sealed class RecordLimitTests
                 {
                     var transaction = await client.Transactions.BeginAsync(new() { Home = home });
                     var outcome = await transaction.Tree(Full, new TreeOperation.Create("/a", default)).CommitAsync();
-                    reason = Assert.IsType<TransactionOutcome.Aborted>(outcome).Reason;
-                    return reason.StartsWith(
-                        $"tree {Full} is at the limit transactions.maxRecords:", StringComparison.Ordinal);
+                    reason = (outcome as TransactionOutcome.Aborted)?.Reason ?? outcome.GetType().Name;
+                    return reason.Contains(
+                        $"tree {Full} is at or near the limit transactions.maxRecords:", StringComparison.Ordinal);
                 },
                 () => reason);
         }

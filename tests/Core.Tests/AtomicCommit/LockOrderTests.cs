@@ -107,10 +107,13 @@ public sealed class LockOrderTests
     [Theory]
     [InlineData(4_000, true)]
     [InlineData(1_000, false)]
-    public void Vote_timeout_is_a_conflict_if_earlier_turns_have_left_less_than_a_lock_wait(int wait, bool isConflict)
+    [InlineData(10, false, 10_000)]
+    public void Vote_timeout_is_a_conflict_if_earlier_turns_have_left_less_than_a_lock_wait(
+        int wait, bool isConflict, int lockWait = 5_000)
     {
+        var options = new CommitOptions { LockWait = lockWait };
         var machine = TransactionStateMachineFactory.Create(
-            new(new("root", 1, 1), TransactionRole.Coordinator), TwoPhase, new(), [], mayBegin: true, () => 1);
+            new(new("root", 1, 1), TransactionRole.Coordinator), TwoPhase, options, [], mayBegin: true, () => 1);
         var coordinator = new TransactionStateMachineProbe(machine) { Plan = LockPlan.Optimistic };
         coordinator.Submit(TwoPhase);
         coordinator.Receive("a", Busy);
