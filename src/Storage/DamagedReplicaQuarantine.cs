@@ -13,7 +13,7 @@ namespace GrainKeeper.Storage;
 /// history of that epoch is on disk. Recovery never treats a directory without a valid <c>currentEpoch</c> as complete. So a crash at any point
 /// leaves the directory damaged, marked as lost, or complete.
 /// </summary>
-internal static class DamagedReplicaQuarantine
+public static class DamagedReplicaQuarantine
 {
     /// <summary>The maximum number of sets. A further one replaces the last, unless that has an alarm.</summary>
     public const int MostSets = 3;
@@ -24,7 +24,10 @@ internal static class DamagedReplicaQuarantine
 
     /// <summary>Returns the last epoch that a damaged replica has promised (its acceptedEpoch), if the files in its directory prove it.</summary>
     /// <returns>Null if the epoch file is missing or damaged, or if other files show that it cannot be trusted.</returns>
-    public static Epoch? FindPromisedEpoch(IFileSystem files, StorageOptions options)
+    public static Epoch? FindPromisedEpoch(StorageOptions options) =>
+        FindPromisedEpoch(DiskFileSystem.Instance, options);
+
+    internal static Epoch? FindPromisedEpoch(IFileSystem files, StorageOptions options)
     {
         var directory = options.Directory;
         if (!ServerIdentity.IsSound(files, options) || IsEmptied(files, directory))
@@ -41,13 +44,19 @@ internal static class DamagedReplicaQuarantine
     }
 
     /// <summary>Moves the damaged files aside and marks the history as lost.</summary>
-    /// <param name="files">The disk.</param>
-    /// <param name="options">The replica. The caller holds the lock of its directory.</param>
+    /// <param name="options">The replica, which must not be open.</param>
     /// <param name="promised">An upper bound of the promised epochs, used if the directory does not contain the exact one.</param>
     /// <param name="logger">Receives messages for the operator.</param>
-    /// <param name="isOrdered">Whether the operator orders it. The files may then be the last copy.</param>
-    /// <exception cref="StorageException">It has another owner or too many sets, or the disk fails.</exception>
-    public static void SetAside(
+    /// <exception cref="StorageException">It is in use, of another owner or full; or the disk fails.</exception>
+    public static void SetAside(StorageOptions options, Epoch promised, ILogger logger)
+    {
+        options.Validate();
+        using var held = DiskFileSystem.Instance.Lock(options.Directory);
+        SetAside(DiskFileSystem.Instance, options, promised, logger);
+    }
+
+    /// <summary>The same, under the caller's lock. If the operator orders it, the files may be the last copy.</summary>
+    internal static void SetAside(
         IFileSystem files, StorageOptions options, Epoch promised, ILogger logger, bool isOrdered = false)
     {
         var directory = options.Directory;
@@ -80,12 +89,14 @@ internal static class DamagedReplicaQuarantine
     /// <summary>
     /// Moves the files aside and restarts the replica as a new one, which votes immediately. Writes that only this replica and permanently removed servers have acknowledged are lost.
     /// </summary>
-    /// <param name="files">The disk.</param>
     /// <param name="directory">The replica's directory, which must not be open.</param>
     /// <param name="state">An empty state. The replica is loaded into it to check whether it is damaged at all.</param>
     /// <param name="logger">Receives messages for the operator.</param>
     /// <exception cref="StorageException">The replica is not damaged; or the directory is in use, or holds too many quarantined sets; or the disk fails.</exception>
-    public static void AcceptLoss(IFileSystem files, string directory, IRecoveryTarget state, ILogger logger)
+    public static void AcceptLoss(string directory, IRecoveryTarget state, ILogger logger) =>
+        AcceptLoss(DiskFileSystem.Instance, directory, state, logger);
+
+    internal static void AcceptLoss(IFileSystem files, string directory, IRecoveryTarget state, ILogger logger)
     {
         using var held = files.Lock(directory);
         var options = ServerIdentity.Read(files, directory)
@@ -112,7 +123,9 @@ internal static class DamagedReplicaQuarantine
     /// otherwise answer clients, or become the leader and send its state to other servers.
     /// </summary>
     /// <exception cref="StorageException">The disk fails.</exception>
-    public static void MarkDiverged(IFileSystem files, string directory) =>
+    public static void MarkDiverged(string directory) => MarkDiverged(DiskFileSystem.Instance, directory);
+
+    internal static void MarkDiverged(IFileSystem files, string directory) =>
         SmallFiles.Diverged.Write(files, directory, "\n");
 
     /// <summary>Finds the set that 0.6.0 has abandoned, until the replica has another history.</summary>

@@ -63,12 +63,12 @@ public sealed class SmallFileTableTests
     {
         var disk = new SimFileSystem();
         using var replica = StorageHarness.Open(disk);
-        SmallFiles.Site.Write(disk, Folder, "1");
-        disk.FlipBit(Path.Combine(Folder, SmallFiles.Site.Name), 0, 0);
+        SmallFiles.Foreign.Write(disk, Folder, "1");
+        disk.FlipBit(Path.Combine(Folder, SmallFiles.Foreign.Name), 0, 0);
 
         replica.Storage.RepairSmallFiles(name => Assert.Fail(name));
 
-        Assert.EndsWith("site is damaged. Check the disk", replica.Logged[^1].Message, StringComparison.Ordinal);
+        Assert.EndsWith("foreign is damaged. Check the disk", replica.Logged[^1].Message, StringComparison.Ordinal);
     }
 
     [Fact]

@@ -80,13 +80,14 @@ internal static class BackupRestore
             var isDue = !await mark.IsWrittenAsync(isClosed, token);
             if (isDue && mark.HasJustFounded && await HasClientsAsync(context, parsed, root, token))
             {
-                throw new IOException(
-                    $"nothing was changed, because clients are connected, and {RestoreMark.Repeated}, or stop them");
+                throw new IOException($"nothing was changed: clients are connected, and {RestoreMark.Repeated}");
             }
 
+            await context.Terminal.WarnAsync(
+                isDue && mark.HasJustFounded ? ["this backup was restored already; later writes are overwritten"] : []);
             await (isDue ? CheckAsync(context, parsed, backup, stream, skipped, token) : Task.CompletedTask);
             long? nodes = null;
-            if (isPart || await mark.BeginAsync(isClosed, token))
+            if (isPart || (isDue && await mark.BeginAsync(isClosed, token)))
             {
                 try
                 {

@@ -41,6 +41,8 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
 
     private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(250);
 
+    private bool _hasSeenBegun;
+
     /// <summary>Whether this run has the mark. If it has not, the restore overwrites a tree that is in use.</summary>
     internal bool IsHeld { get; private set; }
 
@@ -62,6 +64,8 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
         }
 
         var (isSame, isRecent) = (checksum == backup.Checksum, DateTimeOffset.UtcNow - changed < _retryTime);
+        _hasSeenBegun |= isSame && stage == Begun;
+        continues |= _hasSeenBegun;
         HasRaisedTokens = isSame && tokens == Raised;
         HasJustFounded = isSame && stage == Founded && isRecent && !overwrites;
         if (overwrites || (stage is Begun or Finished && await IsEmptyAsync(token)))

@@ -112,6 +112,12 @@ internal static class RecoveryText
             yield return "Lost: all writes of the history for which a server has stopped. Keep its machines OFF.";
         }
 
+        if (plan.Fork is var (before, after))
+        {
+            var (kind, right) = source.Server == after ? ("only a trial", before) : ("real", after);
+            yield return $"If the recovery or restore was {kind}, do NOT continue: use --from {right}.";
+        }
+
         if (plan.IsServed && plan.SetAside.FirstOrDefault(r => r.Loss.Epoch > source.AcceptedEpoch) is { } later)
         {
             yield return $"Fencing tokens rise above those of server {later.Server}, perhaps above 2^53. If its disk "

@@ -84,6 +84,9 @@ public sealed class RecoveryPlan
     /// <summary>Whether no running server has a trace of data.</summary>
     public bool IsFounding => !Replicas.Any(r => r.ProvesHistory(_list));
 
+    /// <summary>Whether copies of several histories exist. Only the operator knows the right one.</summary>
+    public bool HasSeveralHistories => Situation == TreeSituation.TwoHistories;
+
     /// <summary>Whether a promotion of the standby may keep writes that this plan would lose.</summary>
     public bool StandbyMayHaveMore => MayLoseWrites && Replicas.Any(r => r.HasStandby);
 

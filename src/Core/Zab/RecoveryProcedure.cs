@@ -179,7 +179,7 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
         tree.Plan.IsNeeded && !(_confirmed.TryGetValue(tree.Tree, out var earlier) && tree.Plan.IsCoveredBy(earlier));
 
     /// <summary>Whether this command has begun a branch that a running server has missed.</summary>
-    private bool IsOwnSplit(TreePlan tree) => tree.Plan.Situation == TreeSituation.TwoHistories
+    private bool IsOwnSplit(TreePlan tree) => tree.Plan.HasSeveralHistories
         && _ordered.Contains(tree.Tree) && _next != Epoch.None && tree.Plan.Replicas.Any(r => r.Loss.Epoch >= _next);
 
     private RecoveryAction Ask(List<TreePlan> trees, string root)

@@ -112,11 +112,10 @@ public abstract record ZabInput
         public bool AreEmptyVotersNew { get; init; }
     }
 
-    /// <summary>The server at a listed address has served there after a loss. It may have refused this one.</summary>
+    /// <summary>The process at a listed address has served after a loss. It may have refused this one.</summary>
     /// <param name="Peer">The server.</param>
     /// <param name="Loss">Its record.</param>
-    /// <param name="IsProven">Whether its process has. A disk can be from a trial with the same addresses.</param>
-    internal sealed record LossReported(ServerId Peer, LossRecord Loss, bool IsProven = true) : ZabInput;
+    internal sealed record LossReported(ServerId Peer, LossRecord Loss) : ZabInput;
 
     /// <summary><see cref="ZabPeer.NextDeadline"/> has passed.</summary>
     public sealed record Tick : ZabInput;

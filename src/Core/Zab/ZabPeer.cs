@@ -614,10 +614,8 @@ public sealed class ZabPeer
                 Survey.Note(surveyed.Peer, surveyed.Summary, surveyed.IsElsewhere);
                 Reconsider(now, effects);
                 break;
-            case ZabInput.LossReported(var server, var loss, var isProven):
-                // A disk alone stops no server that has served since its start.
-                if (loss.History == HistoryId && Losses.IsOfOtherBranch(loss, effects)
-                    && (isProven || LastCommitted == Zxid.Zero))
+            case ZabInput.LossReported(var server, var loss):
+                if (loss.History == HistoryId && Losses.IsOfOtherBranch(loss, effects))
                 {
                     Survey.NoteSuccessor(server, loss.Epoch);
                     CompareHistories();

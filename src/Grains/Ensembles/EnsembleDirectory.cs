@@ -27,7 +27,6 @@ public sealed class EnsembleDirectory
     /// <exception cref="IOException">The file cannot be read.</exception>
     public EnsembleDirectory(IReadOnlyList<ServerEntry> servers, QuorumConfiguration quorum, string? directory)
     {
-        Loss = new RootLoss(this);
         _file = directory is null ? null : new ServerListFile(directory, servers);
         _view = new View(new MembershipList(Zxid.Zero, servers), quorum, default);
         if (_file?.Read() is { } stored)
@@ -56,7 +55,7 @@ public sealed class EnsembleDirectory
     internal Func<HistoryId> ReadOrigin { get; set; } = static () => HistoryId.None;
 
     /// <summary>The root tree's last loss.</summary>
-    internal RootLoss Loss { get; }
+    internal RootLoss Loss { get; } = new();
 
     /// <summary>Completes with the next change.</summary>
     public Task NextChange
@@ -94,7 +93,6 @@ public sealed class EnsembleDirectory
 
         changed.SetResult();
         Changed?.Invoke();
-        Loss.StoreSite(serves: false);
     }
 
     /// <summary>Applies a peer's list, unless it belongs to another history than this server's data.</summary>

@@ -1,7 +1,5 @@
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
-using GrainKeeper.Storage;
-using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Grains.Ensembles;
 
@@ -9,15 +7,14 @@ namespace GrainKeeper.Grains.Ensembles;
 /// Passes the root tree's <see cref="LossRecord"/> between its replica and the hello connections, which begin before
 /// the replica is loaded. Thread-safe.
 /// </summary>
-internal sealed class RootLoss(EnsembleDirectory ensemble)
+internal sealed class RootLoss
 {
-    private readonly Lock _gate = new();
     private readonly TaskCompletionSource _attached = new();
-    private Epoch _served;
+    private volatile int _served;
     private Action<ZabInput>? _post;
 
-    /// <summary>Returns the directory of the root tree.</summary>
-    public Func<string> Directory { get; set; } = static () => string.Empty;
+    /// <summary>Reads the record from the disk. Without a loss, it has only the identity of the history.</summary>
+    public Func<LossRecord> Read { get; set; } = static () => default;
 
     /// <inheritdoc cref="ZabInput.PeerSurveyed.IsElsewhere"/>
     public Func<ServerId, bool> IsElsewhere { get; set; } = static _ => false;
@@ -28,29 +25,12 @@ internal sealed class RootLoss(EnsembleDirectory ensemble)
     /// <summary>Called before the root tree is set aside for another history.</summary>
     public Action? Discarding { get; set; }
 
-    /// <summary>Reads the record from the disk. Without a loss, it has only the identity of the history.</summary>
-    public LossRecord Read() => OriginFiles.FindLoss(DiskFileSystem.Instance, Directory())
-        is { Epoch.Value: > 0 } loss ? loss : new(ensemble.ReadOrigin(), default, default);
+    /// <summary>Returns the record for a peer. A final one stops it, so this process must have served it.</summary>
+    public LossRecord Announce() => Read() is var loss && loss.IsFinal && loss.Epoch.Value != _served
+        ? loss with { Stage = LossStage.Declared } : loss;
 
-    /// <summary>Returns a peer's <see cref="ZabInput.LossReported"/>. The loss of a trial is not final here.</summary>
-    public (LossRecord Loss, bool IsProven) Announce()
-    {
-        var loss = Read();
-        var isOwn = HasServed(loss) || SmallFiles.Site.Read(DiskFileSystem.Instance, Directory()) == SiteOf(loss);
-        return (loss.IsFinal && !isOwn ? loss with { Stage = LossStage.Declared } : loss, HasServed(loss));
-    }
-
-    /// <summary>Stores at which addresses the replica has served after its loss. Call it if either changes.</summary>
-    public void StoreSite(bool serves)
-    {
-        using var held = _gate.EnterScope();
-        var loss = Read();
-        _served = serves ? loss.Epoch : _served;
-        if (HasServed(loss) && !SmallFiles.Site.Holds(DiskFileSystem.Instance, Directory(), SiteOf(loss)))
-        {
-            SmallFiles.Site.Write(DiskFileSystem.Instance, Directory(), SiteOf(loss));
-        }
-    }
+    /// <summary>Notes that the loss is real. No file can show that, because a trial writes the same ones.</summary>
+    public void OnServing() => _served = Read().Epoch.Value;
 
     /// <summary>Connects the replica, and passes it the reports that have arrived earlier.</summary>
     public void Attach(Action<ZabInput> post)
@@ -62,9 +42,4 @@ internal sealed class RootLoss(EnsembleDirectory ensemble)
     /// <summary>Passes a peer's later loss to the replica.</summary>
     public void Report(ZabInput.LossReported report) => _attached.Task.ContinueWith(
         _ => _post!(report), default, TaskContinuationOptions.ExecuteSynchronously, TaskScheduler.Default);
-
-    private bool HasServed(LossRecord loss) => loss.Epoch == _served && _served != Epoch.None;
-
-    private string SiteOf(LossRecord loss) =>
-        string.Join(' ', [$"{loss.Epoch}", .. ensemble.List.Servers.Select(s => $"{s.Host}:{s.SiloPort}")]);
 }

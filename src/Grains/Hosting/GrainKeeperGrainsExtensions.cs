@@ -13,6 +13,7 @@ using GrainKeeper.Grains.Transactions.Participants;
 using GrainKeeper.Grains.Transactions.Postgres;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Storage;
+using GrainKeeper.Storage.Files;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
 using Microsoft.Extensions.Logging;
@@ -41,8 +42,11 @@ public static class GrainKeeperGrainsExtensions
         services.AddSingleton(ensemble);
         var migration = new MigrationStore(options.DataDirectory);
         services.AddSingleton(migration);
-        ensemble.Loss.Directory = () => TreeDirectories.Of(options.DataDirectory, TreeName.Root, migration.Root);
-        ensemble.ReadOrigin = () => OriginFiles.FindId(ensemble.Loss.Directory());
+        ensemble.ReadOrigin = () => OriginFiles.FindId(
+            TreeDirectories.Of(options.DataDirectory, TreeName.Root, migration.Root));
+        ensemble.Loss.Read = () => OriginFiles.FindLoss(
+            DiskFileSystem.Instance, TreeDirectories.Of(options.DataDirectory, TreeName.Root, migration.Root))
+            is { Epoch.Value: > 0 } loss ? loss : new(ensemble.ReadOrigin(), default, default);
         var loading = new RootTreePreloader(options, ensemble, migration);
         if (options.LoadsAtOnce)
         {

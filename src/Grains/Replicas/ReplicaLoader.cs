@@ -121,7 +121,7 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         var (before, condition, reason) = (Condition, change.Condition, change.Reason);
         if (condition == ReplicaCondition.Diverged)
         {
-            DamagedReplicaQuarantine.MarkDiverged(Files, context.Directory);
+            DamagedReplicaQuarantine.MarkDiverged(context.Directory);
         }
         else if (condition == ReplicaCondition.Foreign || before == ReplicaCondition.Foreign)
         {
@@ -129,7 +129,7 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
         }
         else if (context.IsRoot && change.Phase == ZabPhase.Broadcast)
         {
-            context.Ensemble.Loss.StoreSite(serves: true);
+            context.Ensemble.Loss.OnServing();
         }
 
         var isLost = condition == ReplicaCondition.HistoryLost;
@@ -236,7 +236,7 @@ internal sealed class ReplicaLoader(TreeContext context, ReplicaLoadTask? begun,
             var askedAt = Environment.TickCount64;
             var reports = await EnsembleStatusPoll.RunAsync(context, stopping);
             var files = new DamagedFiles(
-                reports.Leader is null ? null : DamagedReplicaQuarantine.FindPromisedEpoch(Files, Options),
+                reports.Leader is null ? null : DamagedReplicaQuarantine.FindPromisedEpoch(Options),
                 _order is not null
                     || (Directory.GetLastWriteTimeUtc(directory) != found && Directory.Exists(directory)));
             var step = start.Step(files, reports, askedAt);

@@ -126,7 +126,7 @@ internal static class EnsembleDiagnostics
         }
 
         var statuses = tree.Servers.Select(s => s.Current).OfType<ServerStatus>().ToList();
-        if (RecoveryPlan.For(statuses.ConvertAll(s => s.Summary)) is { Situation: TreeSituation.TwoHistories })
+        if (RecoveryPlan.For(statuses.ConvertAll(s => s.Summary)) is { HasSeveralHistories: true })
         {
             yield return new Finding(
                 HealthLevel.Weakened, $"Tree {tree.Name} has two histories.", "Run 'gk recover'.") { IsFailure = true };

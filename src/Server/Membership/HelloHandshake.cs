@@ -160,8 +160,7 @@ internal sealed class HelloAuthenticator(ServerConfiguration configuration, Ense
     {
         var nonce = RandomNumberGenerator.GetBytes(HelloProtocol.NonceBytes);
         HelloProtocol.NonceMark.CopyTo(nonce);
-        var (loss, isProven) = ensemble.Loss.Announce();
-        HelloIdentity.WriteLoss(nonce, loss, isProven);
+        HelloIdentity.WriteLoss(nonce, ensemble.Loss.Announce());
         return new(configuration.ClusterId, configuration.Self, peer, silo, ListDigest, nonce);
     }
 

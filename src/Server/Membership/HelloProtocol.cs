@@ -146,13 +146,13 @@ internal sealed record HelloIdentity(string ClusterId, ServerId From, ServerId T
     /// <summary>Whether its server list may be that of a lost transaction, or of a trial.</summary>
     public bool HasOtherList { get; init; }
 
-    /// <summary>Whether its process has served after that loss. Since 0.7.0.</summary>
-    public bool HasServed => Nonce.Span.EndsWith("SRV"u8);
+    /// <summary>Whether its process has served after that loss. Version 0.6.0 also announces that of a trial.</summary>
+    public bool HasServed => Loss.Stage == LossStage.Recorded && Nonce.Span.EndsWith("SRV"u8);
 
     /// <summary>Writes <see cref="Loss"/> into a nonce, of which 13 bytes stay random, or 10 with that mark.</summary>
-    public static void WriteLoss(Span<byte> nonce, LossRecord loss, bool hasServed = false)
+    public static void WriteLoss(Span<byte> nonce, LossRecord loss)
     {
-        (hasServed ? "SRV"u8 : []).CopyTo(nonce[^3..]);
+        (loss.IsFinal ? "SRV"u8 : []).CopyTo(nonce[^3..]);
         Span<byte> history = stackalloc byte[sizeof(long)];
         BinaryPrimitives.WriteInt64LittleEndian(history, loss.History.Value);
         nonce[LossOffset] = (byte)loss.Stage;

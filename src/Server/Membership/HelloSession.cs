@@ -231,10 +231,10 @@ internal sealed class PeerAdmission(PeerTracker peers, AddressConflict conflict,
         var isOther = peer.Loss.History != HistoryId.None
             && (peer.Loss.History == own.History || peer.Loss.History == peers.Ensemble.ReadOrigin())
             && (peer.Loss.Epoch != own.Epoch || peer.Loss.Stage == LossStage.Abandoned);
-        var succeeds = isOther && dialled && peer.Loss.Stage == LossStage.Recorded && peer.Loss.Epoch > own.Epoch;
+        var succeeds = isOther && dialled && peer.HasServed && peer.Loss.Epoch > own.Epoch;
         if (succeeds)
         {
-            peers.Ensemble.Loss.Report(new ZabInput.LossReported(peer.From, peer.Loss, peer.HasServed));
+            peers.Ensemble.Loss.Report(new ZabInput.LossReported(peer.From, peer.Loss));
         }
 
         if (!dialled && (own.IsFinal || isOther) && peers.Ensemble.List.Find(peer.From) is not null && IsElsewhere())
@@ -250,7 +250,7 @@ internal sealed class PeerAdmission(PeerTracker peers, AddressConflict conflict,
             }
         }
 
-        return peer with { HasOtherList = isOther && !(succeeds && peer.HasServed) };
+        return peer with { HasOtherList = isOther && !succeeds };
 
         // A server of another history or of an earlier version may be a replacement, but displaces none.
         bool IsElsewhere() => peers.FindDialled(peer.From) is { } listed

@@ -129,6 +129,7 @@ public sealed class RecoverCommandTests
         await ExpectAsync(cluster, 0, "serve: root", ["recover", "--yes", .. Administrator]);
         await cluster.StartAsync(3);
         await WaitUntilStoppedAsync(cluster, 3);
+        await ExpectAsync(cluster, 1, "only a trial, do NOT continue: use --from 3", "recover", "--dry-run");
         await ExpectAsync(cluster, 1, "only a trial, add --from 3", ["recover", "-y", .. Administrator]);
         await ExpectAsync(cluster, 0, "serve: root", ["recover", "--yes", "--from", "1", .. Administrator]);
         var trees = cluster.Running.Single(s => s.Id == 3).Services.GetRequiredService<TreeHosts>();
@@ -218,10 +219,7 @@ public sealed class RecoverCommandTests
             }
         }
 
-        // This trial has had the original's addresses, so only a quorum that already serves ignores its disk.
-        await cluster.StartAsync(1, 2);
-        await (wasAbandoned ? Task.CompletedTask : cluster.WaitForLeaderAsync());
-        await cluster.StartAsync(3);
+        await cluster.StartAsync(1, 2, 3);
         await WaitUntilStoppedAsync(cluster, 3);
         string[] recover = ["recover", "--yes", .. Administrator];
         await (wasAbandoned
@@ -321,7 +319,7 @@ public sealed class RecoverCommandTests
         await using var cluster = await StartAsync(isExplicit: false, size: 1);
         await ExpectAsync(cluster, 0, "/old", "create", "/old");
         var loss = cluster[1].Services.GetRequiredService<EnsembleDirectory>().Loss;
-        Directory.CreateDirectory(Path.Combine(loss.Directory(), "foreign"));
+        Directory.CreateDirectory(Path.Combine(cluster.ConfigurationOf(1).DataDirectory, "trees", "root", "foreign"));
 
         loss.Report(new(new(2), loss.Read() with { Epoch = new(900), Stage = LossStage.Recorded }));
 

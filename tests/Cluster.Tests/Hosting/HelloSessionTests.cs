@@ -7,8 +7,6 @@ using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Silo.Membership;
 using GrainKeeper.Silo.Transport;
-using GrainKeeper.Storage;
-using GrainKeeper.Storage.Files;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging.Abstractions;
@@ -198,11 +196,9 @@ public sealed class HelloSessionTests
         await cluster.StartAsync(1);
         var (recovered, loss) = (cluster[1].Services, new LossRecord(new(5), new(900), LossStage.Recorded));
         var stored = recovered.GetRequiredService<PeerTracker>().Ensemble.Loss;
-        var directory = cluster.ConfigurationOf(1).DataDirectory;
-        OriginFiles.WriteLoss(DiskFileSystem.Instance, directory, loss);
-        stored.Directory = () => directory;
-        Assert.Equal((loss with { Stage = LossStage.Declared }, false), stored.Announce());
-        stored.StoreSite(serves: true);
+        stored.Read = () => loss;
+        Assert.False(stored.Announce().IsFinal);
+        stored.OnServing();
         var (nonce, here, there) = (new byte[HelloProtocol.NonceBytes], new Pipe(), new Pipe());
         HelloIdentity.WriteLoss(nonce, new LossRecord(loss.History, default, default));
         var context = new DefaultConnectionContext("hello") { Transport = new DuplexPipe(here.Reader, there.Writer) };
@@ -212,17 +208,8 @@ public sealed class HelloSessionTests
 
         Assert.Contains("recovered without this server 2", refusal.Message, StringComparison.Ordinal);
         var role = recovered.GetRequiredService<Lazy<HelloAuthenticator>>().Value;
-        Assert.Equal((loss, true), (role.IdentityFor(new(2)).Loss, role.IdentityFor(new(2)).HasServed));
-        Assert.Equal((loss, false), AnnounceAfterRestart(server => server));
-        Assert.False(AnnounceAfterRestart(server => server with { Host = "elsewhere" }).Loss.IsFinal);
-
-        (LossRecord Loss, bool) AnnounceAfterRestart(Func<ServerEntry, ServerEntry> move)
-        {
-            var before = recovered.GetRequiredService<PeerTracker>().Ensemble;
-            var after = new EnsembleDirectory([.. before.List.Servers.Select(move)], before.Quorum, null);
-            after.Loss.Directory = stored.Directory;
-            return after.Loss.Announce();
-        }
+        Assert.Equal(loss, role.IdentityFor(new(2)).Loss);
+        Assert.True(role.IdentityFor(new(2)).HasServed);
     }
 
     // Returns the session, the peer's end of its connection, and the pipe that the peer writes to.

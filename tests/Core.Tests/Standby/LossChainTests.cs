@@ -85,20 +85,6 @@ public sealed class LossChainTests
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public void Disk_that_was_recovered_at_these_addresses_stops_only_servers_that_have_not_served(bool hasServed)
-    {
-        var (lost, recovered) = Fork("recovered");
-        Start(recovered, lost, lost);
-        Elect(new(3), hasServed ? [2, 3] : [3]);
-
-        _ensemble[3].Run(new ReplicaInput.Zab(new ZabInput.LossReported(new(1), recovered.Loss, IsProven: false)));
-
-        Assert.Equal(hasServed ? ReplicaCondition.Complete : ReplicaCondition.Foreign, _ensemble[3].Peer.Condition);
-    }
-
-    [Theory]
-    [InlineData(false)]
-    [InlineData(true)]
     public void Trial_server_that_reports_no_branch_does_not_end_a_leadership(bool hasAnswered)
     {
         var (original, trial) = Fork("recovered");
