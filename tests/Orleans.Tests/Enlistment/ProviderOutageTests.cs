@@ -1,4 +1,7 @@
 using GrainKeeper.Client.Errors;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+using Orleans.Serialization;
 
 namespace GrainKeeper.Orleans.Tests.Enlistment;
 
@@ -17,6 +20,18 @@ public sealed class ProviderOutageTests(GrainKeeperFixture keeper)
 
         Assert.True(outage.IsTransient && outage.IsNotApplied, $"{outage}");
         Assert.False(refusal.IsTransient, $"{refusal}");
+    }
+
+    [Fact]
+    public void Program_that_lets_Orleans_send_these_exceptions_still_gets_their_types()
+    {
+        using var services = new ServiceCollection()
+            .AddOrleans(silo => silo.UseGrainKeeperTransactions())
+            .Configure<ExceptionSerializationOptions>(o => o.SupportedNamespacePrefixes.Add("GrainKeeper"))
+            .BuildServiceProvider();
+        var serializer = services.GetRequiredService<Serializer<Exception>>();
+
+        Assert.IsType<NoAuthException>(serializer.Deserialize(serializer.SerializeToArray(new NoAuthException("no"))));
     }
 
     private static async Task<Exception> FailActivationAsync(PurseCluster cluster, Exception cause)
