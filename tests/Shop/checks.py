@@ -6,7 +6,7 @@ import socket
 import struct
 import time
 
-from installation import ALARM_SPEED, ARCHIVE, ITEMS, REGULARS, SERVERS, STOCK, wait_for
+from installation import ALARM_SPEED, ARCHIVE, ITEMS, REGULARS, SERVERS, STOCK, start_thread, wait_for
 
 RESTARTS = {'leader_outage', 'total_outage', 'stop_in_outage', 'upgrade', 'disk', 'certificates'}
 CRASHES = {'kill', 'suspension', 'stop_in_outage'}
@@ -113,11 +113,13 @@ class Checks:
     def memory_has_stopped_growing(self, seconds):
         """Compares the least values of the last two thirds of a calm period, because buffers and caches vary."""
         names, samples, began = [*SERVERS, *self.shop.editions, 'proxy'], [], time.monotonic()
+        orders = len(self.customers.amounts)
         for ninth in range(4, 10):
             time.sleep(max(0, began + seconds * ninth / 9 - time.monotonic()))
             samples.append([self.heap(name) for name in names])
         heaps = {name: (min(sizes[:3]), min(sizes[3:])) for name, sizes in zip(names, zip(*samples))}
-        self.shop.log('heaps in KiB: ' + ', '.join(f'{n} {a >> 10} {b - a >> 10:+}' for n, (a, b) in heaps.items()))
+        self.shop.log(f'heaps in KiB, and their growth in {(len(self.customers.amounts) - orders) // 3} orders: '
+                      + ', '.join(f'{name} {a >> 10} {b - a >> 10:+}' for name, (a, b) in heaps.items()))
         assert all(after - before < MAX_HEAP_GROWTH for before, after in heaps.values()), heaps
 
     def work_ends(self):
@@ -212,9 +214,18 @@ class Checks:
         raise AssertionError(excess)
 
     def rows_of_locks_are_bounded(self):
-        sessions = self.numbers('select count(*) from grainkeeper_locks group by left(holder, 16)')
-        self.shop.log(f'rows of locks for each session: {sessions}')
+        """Makes the rows two hours older. A new instance then deletes those of ended sessions, if it can in 2 s."""
+        query, shop = 'select count(*) from grainkeeper_locks group by left(holder, 16)', self.shop
+        shop.log(f'rows of locks for each session: {(sessions := self.numbers(query))}')
         assert max(sessions) <= ROWS_OF_SESSION, sessions
+        for name in sorted(shop.editions):
+            shop.end(name)
+            self.sql('update grainkeeper_locks set used_at = used_at - 7200')
+            shop.start_instance(name, shop.editions[name])
+            start_thread(self.customers.order, name).join(60)
+            if len(self.numbers(query)) <= len(shop.editions):
+                return
+        raise AssertionError(f'rows of ended sessions remain: {self.numbers(query)}')
 
     def profiles_outlast_their_locks(self):
         """A repeated order may count again."""
@@ -233,11 +244,11 @@ class Checks:
         wait_for(f'the end of {alarms()}', lambda: alarms() <= MACHINE_ALARMS, 30 + 1_800 // ALARM_SPEED)
 
     def run_final(self):
+        # The check of rows restarts instances, which would release what they have left locked. So it comes late.
         for check in (self.work_ends, self.orders_are_those_acknowledged, self.failures_of_orders_were_transient,
                       self.quota_has_refused_no_payment, self.items_arrive_twice_only_after_faults,
                       self.each_order_is_charged_once, self.stock_and_spending_add_up,
                       self.receipts_and_invoices_add_up, self.each_period_is_billed_at_most_once,
-                      self.only_needed_nodes_remain, self.nothing_is_locked, self.rows_of_locks_are_bounded,
-                      self.profiles_outlast_their_locks, self.ensemble_is_ready_for_production,
-                      self.alarms_have_cleared):
+                      self.only_needed_nodes_remain, self.nothing_is_locked, self.profiles_outlast_their_locks,
+                      self.rows_of_locks_are_bounded, self.ensemble_is_ready_for_production, self.alarms_have_cleared):
             self.run(check)

@@ -211,14 +211,14 @@ class Installation:
         self.starts += 1
         wait_for(f'{name} serves', lambda: self.get(name, '/catalog'))
 
-    def end(self, name, number=signal.SIGTERM):
+    def end(self, name, number=signal.SIGTERM, seconds=60):
         process = self.processes.pop(name)
         process.send_signal(number)
         try:
-            if process.wait(60) != 0 and number == signal.SIGTERM:
+            if process.wait(seconds) != 0 and number == signal.SIGTERM:
                 self.fail(f'{name} has stopped with the exit code {process.returncode}')
         except subprocess.TimeoutExpired:
-            self.fail(f'{name} has not stopped within 60 s')
+            self.fail(f'{name} has not stopped within {seconds} s')
             process.kill()
 
     def close(self):
