@@ -1,0 +1,42 @@
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Recipes;
+
+namespace GrainKeeper.Client.Tests.Recipes;
+
+/// <summary>Tests when recipes try again and pause, with a stopped clock.</summary>
+public sealed class RecipeRetryTests : RecipeTest
+{
+    [Theory]
+    [InlineData(ErrorCode.ConnectionLoss, false, true)]
+    [InlineData(ErrorCode.NotReadOnly, false, false)]
+    [InlineData(ErrorCode.NotReadOnly, true, true)]
+    public async Task Only_a_call_that_outlasts_outages_repeats_a_refusal(ErrorCode code, bool outlasts, bool repeats)
+    {
+        var client = await ConnectAsync();
+        Replica.Clock.Stop();
+        var mayRetry = await RecipeCall.RunAsync(client, null, "/l", AskAsync, CancellationToken.None);
+        Replica.Clock.Resume();
+
+        Assert.Equal(repeats, mayRetry);
+
+        Task<bool> AskAsync(RecipeCall call)
+        {
+            call.OutlastsOutages = outlasts;
+            return Task.FromResult(call.MayRetry(new GrainKeeperException(code, "failed", "/l")));
+        }
+    }
+
+    [Fact]
+    public async Task Candidate_that_has_not_failed_leads_without_a_pause()
+    {
+        var election = new LeaderElection(await ConnectAsync(), "/e");
+        using var stop = new CancellationTokenSource();
+        Replica.Clock.Stop();
+
+        var run = election.RunAsync("a"u8.ToArray(), (_, _) => stop.CancelAsync(), stop.Token);
+
+        await Eventually.Is(() => stop.IsCancellationRequested, "the leadership");
+        Replica.Clock.Resume();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => SoonAsync(run));
+    }
+}
