@@ -1,0 +1,15 @@
+using System.Globalization;
+using GrainKeeper.Mutations;
+
+switch (args)
+{
+    case ["draw", var seed, var count]:
+        Sample.Draw(int.Parse(seed, CultureInfo.InvariantCulture), int.Parse(count, CultureInfo.InvariantCulture));
+        return 0;
+    case ["serve", var assembly]:
+        TestLoop.Serve(assembly);
+        return 0;
+    default:
+        Console.Error.WriteLine("Start this program with tests/Mutations/run.");
+        return 2;
+}
