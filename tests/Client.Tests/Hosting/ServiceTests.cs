@@ -196,6 +196,24 @@ public sealed class ServiceTests : RecipeTest
     }
 
     [Fact]
+    public async Task Interruption_and_changed_schedule_need_no_further_space()
+    {
+        var (clock, client) = (new SetClock(), await ConnectAsync());
+        using var old = await StartHourlyAsync(clock);
+        clock.Minutes = 60;
+        await ExpectAsync(hour: 1, completed: null);
+        var size = (await client.ExistsAsync("/schedules/a"))?.DataLength;
+        old.Services.GetRequiredService<IOptions<HostOptions>>().Value.ShutdownTimeout = TimeSpan.FromSeconds(0.2);
+        await old.StopAsync();
+
+        using var next = await StartAsync(
+            s => s.AddSingleton<TimeProvider>(clock).AddScheduledService<Work>("a", "0 6,12,18 * * *"));
+        await StatusAsync("6,12,18");
+
+        Assert.Equal(size, (await client.ExistsAsync("/schedules/a"))?.DataLength);
+    }
+
+    [Fact]
     public void Oversized_cron_expression_is_refused()
     {
         static string Minutes(int count) => string.Join(',', Enumerable.Repeat(1, count)) + " * * * * ";

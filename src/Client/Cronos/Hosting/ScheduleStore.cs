@@ -14,6 +14,10 @@ namespace GrainKeeper.Client.Hosting;
 /// </summary>
 internal sealed partial class ScheduleStore(IGrainKeeperClient client, string path, Holding leadership, ILogger logger)
 {
+    /// <summary>Space for an interruption, and for a change of the schedule.</summary>
+    private const int SpareBytes = 96;
+
+    private int _size;
     private bool _usesChild;
     private bool _isRefused;
 
@@ -28,7 +32,7 @@ internal sealed partial class ScheduleStore(IGrainKeeperClient client, string pa
     public async Task<ScheduleState?> ReadAsync(TimeProvider clock, CancellationToken end)
     {
         var own = await FindAsync(path, end).ConfigureAwait(false) ?? throw Changed();
-        _version = own.Stat.Version;
+        (_version, _size) = (own.Stat.Version, own.Data.Length);
         if (Parse(own) is { } state)
         {
             return state;
@@ -40,7 +44,7 @@ internal sealed partial class ScheduleStore(IGrainKeeperClient client, string pa
             return null;
         }
 
-        (_usesChild, _version) = (true, child?.Stat.Version);
+        (_usesChild, _version, _size) = (true, child?.Stat.Version, child?.Data.Length ?? 0);
         LogForeign(logger, path, Child);
 
         // Older versions use only the schedule's node, so a later write to it may have replaced a later state.
@@ -58,8 +62,9 @@ internal sealed partial class ScheduleStore(IGrainKeeperClient client, string pa
         end.ThrowIfCancellationRequested();
 
         // The start reserves the space of the result, so that a quota that fills during the run does not refuse it.
+        // The node never shrinks, because other writers could take the space that a later state needs.
         var size = state.Status == OccurrenceStatus.Started ? Format(state.AsCompleted()).Length : 0;
-        var json = Encoding.UTF8.GetBytes(Format(state).PadRight(size));
+        var json = Encoding.UTF8.GetBytes(Format(state).PadRight(size > _size ? size + SpareBytes : _size));
         TreeOperation write = _version is { } version
             ? new TreeOperation.SetData(Node, json, version)
             : new TreeOperation.Create(Node, json);
@@ -67,7 +72,7 @@ internal sealed partial class ScheduleStore(IGrainKeeperClient client, string pa
             .ConfigureAwait(false);
         if (result.Succeeded)
         {
-            (_version, _isRefused) = ((_version ?? -1) + 1, false);
+            (_version, _size, _isRefused) = ((_version ?? -1) + 1, json.Length, false);
             return true;
         }
 
