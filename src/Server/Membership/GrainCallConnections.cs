@@ -83,10 +83,7 @@ internal sealed class GrainCallConnections(
 
         if (!ExpectsNoProof(context))
         {
-            // Over TLS, a server before 0.7.0 may reconnect without a proof before its next hello.
-            var mayBeOlder = configuration.PeerTls is not null
-                && !peers.Ensemble.List.Servers.All(server => peers.IsUp(server.Id));
-            if (!mayBeOlder && !MayHaveDialledBeforeHello(context))
+            if (!MayHaveDialledBeforeHello(context))
             {
                 GrainKeeperMetrics.UnknownPeerRejected();
             }
