@@ -45,6 +45,7 @@ async Task<WebApplication> BuildInstanceAsync(int port)
 
     var app = builder.Build();
     app.MapPost("/orders", (Checkout checkout, Order order) => checkout.TakeAsync(order));
+    app.MapGet("/age", Aging.RunAsync);
     app.MapGet("/accounts/{key}", (IGrainFactory grains, string key) => grains.GetGrain<IAccount>(key).Read());
     app.MapGet("/catalog", (IConfiguration settings) => new
     {

@@ -76,8 +76,7 @@ class Checks:
     def work_continues(self):
         """Outside of outages, no order, payment or billing waits for longer than MAX_STALL."""
         waits = {}
-        while True:
-            time.sleep(5)
+        while not self.shop.is_closed:
             unpaid = set(self.customers.amounts) - self.year.charged()
             with self.year.locks['database']:
                 oldest = {'billing': self.numbers('select count(*) from invoices')[0]}
@@ -89,6 +88,7 @@ class Checks:
                 self.stalls[kind] = max(self.stalls[kind], seconds)
                 if seconds == MAX_STALL and step:
                     self.shop.fail(f'the {kind} {key} has waited for {seconds} s without an outage')
+            time.sleep(5)
 
     def heap(self, name):
         """Returns the bytes that survive a full collection. A server collects when a trace asks it to."""
@@ -112,6 +112,7 @@ class Checks:
 
     def memory_has_stopped_growing(self, seconds):
         """Compares the least values of the last two thirds of a calm period, because buffers and caches vary."""
+        assert (aging := self.shop.request(min(self.shop.editions), '/age', seconds=600))[0] == 200, aging
         names, samples, began = [*SERVERS, *self.shop.editions, 'proxy'], [], time.monotonic()
         orders = len(self.customers.amounts)
         for ninth in range(4, 10):
