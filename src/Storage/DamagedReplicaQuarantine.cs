@@ -100,7 +100,10 @@ public static class DamagedReplicaQuarantine
     {
         using var held = files.Lock(directory);
         var options = ServerIdentity.Read(files, directory)
-            ?? throw new WrongDirectoryException($"{directory} has no valid identity: restore its file '{FileNames.Identity}', or stop the server and move the directory away", isDamaged: true);
+            ?? throw new WrongDirectoryException(
+                $"{directory} has no valid identity: restore its file '{FileNames.Identity}', or stop the server and "
+                    + "move the directory away",
+                isDamaged: true);
         var intact = LoadIfIntact(files, options, state, logger);
         if (intact is null)
         {
@@ -110,7 +113,8 @@ public static class DamagedReplicaQuarantine
         else if (intact is not { EmptyReason: EmptyReason.Unknown or EmptyReason.JoinedLater, CurrentEpoch.Value: 0 })
         {
             // Otherwise the server was started with an empty directory, and no leader has synchronized it since.
-            throw new StorageException($"the replica in {directory} is not damaged: there is no loss to accept, and nothing was changed");
+            throw new StorageException(
+                $"the replica in {directory} is not damaged: there is no loss to accept, and nothing was changed");
         }
 
         OriginFiles.MarkVoter(files, directory, hasLost: true);
