@@ -36,6 +36,8 @@ public sealed class PairReconfigurer(PairSimulation world, SimRandom random) : P
     /// <inheritdoc/>
     protected override ClientRequest? Next()
     {
+        // A recovery of the root tree can lose the entry. A real server then stops the tree, but here it keeps running.
+        _isTreeListed &= World.IsPaired || ConnectedTo is not { ListedTrees: [] };
         if (World.Has(Features.Trees) && !_isTreeListed)
         {
             return new ClientRequest { Type = OpCode.Create, Path = "/zookeeper/trees/t" };
