@@ -34,7 +34,7 @@ internal sealed class PeerSurvey(ZabPeer peer)
 
     private bool Serves => peer.Phase == ZabPhase.Broadcast;
 
-    /// <summary>Whether a server has another history, or has not yet told this serving one which it has.</summary>
+    /// <summary>Whether a server has another history, or has not yet reported its history to this one.</summary>
     public bool MayBeRival(ServerId server) => Rivals.Exists(r => r.Server == server)
         || (Serves && _connected.GetValueOrDefault(server)?.Condition == ReplicaCondition.Unknown);
 
