@@ -166,12 +166,14 @@ public sealed class TreesAndDatabaseTests : IAsyncLifetime
         await AgreeAsync(account, vault, (await _bank.RunAsync(Payment(id, CommitProtocol.TwoPhase, account, 0, 1))).Status == TransactionStatus.Committed);
 
         // The list states why a database cannot be reached, and the command fails.
+        // A check that runs during the kill reports a lost connection. The next one finds the port closed.
         _database.Kill();
         await Eventually.Is(
-            async () => !(reported = await DatabaseAsync()).GetProperty("takesPart").GetBoolean(),
+            async () => !(reported = await DatabaseAsync()).GetProperty("takesPart").GetBoolean()
+                && reported.GetProperty("problem").GetString()!
+                    .Contains("the database cannot be reached", StringComparison.Ordinal),
             () => reported.ToString(),
             Ensemble.TimeoutMilliseconds);
-        Assert.Contains("the database cannot be reached", reported.GetProperty("problem").GetString(), StringComparison.Ordinal);
         await IsInTableAsync(ExitCode.Failed, "cannot be reached");
         await _database.StartAgainAsync();
         await Eventually.Is(async () => (await DatabaseAsync()).GetProperty("takesPart").GetBoolean(), () => _bank.Cluster.Describe(), Ensemble.TimeoutMilliseconds);
