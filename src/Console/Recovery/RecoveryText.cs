@@ -137,6 +137,12 @@ internal static class RecoveryText
             yield return "No acknowledged write is lost.";
         }
 
+        if (plan.LongerObserver is { } observer)
+        {
+            yield return $"Server {observer.Server} has writes up to {observer.LastZxid}, but cannot lead. To keep "
+                + "them, do NOT continue: see 'An observer has the best copy' in docs/use/recovery.md.";
+        }
+
         if (isRoot && source.LastZxid == Zxid.Zero)
         {
             yield return "ALL OTHER TREES are set aside, even intact ones, because only the root tree lists them.";

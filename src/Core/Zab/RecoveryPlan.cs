@@ -35,6 +35,8 @@ public sealed class RecoveryPlan
         {
             TreeSituation.Healthy => SetAside.Count > 0 && replicas.Any(IsStopped) ? Stopped : null,
             TreeSituation.LacksCopies when StandbyMayHaveMore => "a standby, which may have a better copy",
+            TreeSituation.LacksCopies when LongerObserver is { } observer =>
+                $"later writes on server {observer.Server}, which cannot lead",
             TreeSituation.LacksCopies when KeepsPartialWrites => "an unfinished copy",
             TreeSituation.LacksCopies =>
                 source.LastZxid == Zxid.Zero && source.Condition.NeedsCopy() ? "no copy with data" : null,
@@ -139,6 +141,11 @@ public sealed class RecoveryPlan
 
     /// <summary>The reason for <see cref="NeedsChoice"/>, or null.</summary>
     internal string? Doubt { get; }
+
+    /// <summary>The best copy that has writes which this plan may lose, and whose server does not vote.</summary>
+    internal ReplicaSummary? LongerObserver => !MayLoseWrites ? null : Replicas
+        .Where(r => !_list.CanLead(r.Server) && !_list.IsWitness(r.Server) && !IsOfOtherHistory(r))
+        .Where(r => r.LastZxid > Source.LastZxid).MaxBy(r => (r.LastZxid, r.Server));
 
     /// <summary>If a loss separates two histories: the best copy of each. The loss may have been a trial.</summary>
     internal (ServerId Before, ServerId After)? Fork => SetAside

@@ -71,6 +71,36 @@ public sealed class RecoverCommandTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Damaged_observer_that_alone_has_data_is_named_and_its_copy_continues_on_a_voter()
+    {
+        await using var cluster = await Ensemble.StartAsync(2, c => Configure(c, isExplicit: true).WithObserver(2));
+        await ExpectAsync(cluster, 0, "is founded", ["init", .. Administrator]);
+        await FillAsync(cluster, "/kept");
+        await cluster.StopAsync(2);
+        await cluster.KillAsync(1);
+        Directory.Delete(Orders(cluster, 1), recursive: true);
+        await File.WriteAllTextAsync(Path.Combine(Orders(cluster, 2), "acceptedEpoch"), "noise");
+        await cluster.StartAsync(1, 2);
+        await cluster.WaitForFullMeshAsync();
+
+        await ExpectAsync(cluster, 1, "has later writes on server 2", ["recover", "--yes", .. Administrator]);
+        await ExpectAsync(cluster, 2, "An observer has the best copy", "--tree", "orders", "recover", "--from", "1");
+
+        await cluster.StopAsync(2);
+        await cluster.StopAsync(1);
+        FilesOf(1).ForEach(File.Delete);
+        FilesOf(2).ForEach(file => File.Copy(file, Path.Combine(Orders(cluster, 1), Path.GetFileName(file))));
+        await cluster.StartAsync(1, 2);
+        await cluster.WaitForFullMeshAsync();
+        await ExpectAsync(cluster, 0, "serve: root, orders", ["recover", "--restored", "--yes", .. Administrator]);
+        Assert.Equal(["kept", "zookeeper"], await cluster.ChildrenAsync(1, "/", "orders"));
+
+        List<string> FilesOf(int server) =>
+            [.. Directory.GetFiles(Orders(cluster, server)).Where(file => Path.GetFileName(file) != "server")];
+    }
+
+    [Fact]
     public async Task Operator_chooses_the_history_of_a_minority_and_its_damaged_tree_is_salvaged()
     {
         await using var cluster = await StartAsync(isExplicit: false);
@@ -348,14 +378,17 @@ public sealed class RecoverCommandTests
         Assert.False(GrainKeeperServer.OptionsOf(open).HasPrivateSecret);
     }
 
-    private static Task<MiniCluster> StartAsync(bool isExplicit, int size = 3) => Ensemble.StartAsync(size, c => c with
+    private static Task<MiniCluster> StartAsync(bool isExplicit, int size = 3) =>
+        Ensemble.StartAsync(size, c => Configure(c, isExplicit));
+
+    private static ServerConfiguration Configure(ServerConfiguration c, bool isExplicit) => c with
     {
         Replica = c.Replica with
         {
             SuperDigest = "super:b8n9d90aGP2J8rOQe8IcvpL0hBM=",
             Zab = c.Replica.Zab with { ExplicitFounding = isExplicit },
         },
-    });
+    };
 
     private static async Task FillAsync(MiniCluster cluster, string path)
     {

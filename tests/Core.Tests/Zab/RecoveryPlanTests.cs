@@ -10,7 +10,7 @@ public sealed class RecoveryPlanTests
     /// Each word is a server. C: complete; S: serves; F: serves another history; D: damaged; V: diverged; E: empty;
     /// L: has set its files aside; U: not loaded; -: down; W: a witness; B: behind it. A digit is the last transaction.
     /// P: has parts of later transactions. O: an observer. X: has stopped for another history. After a recovery, T is
-    /// complete, and R serves.
+    /// complete, and R serves. Q: a damaged observer.
     /// </summary>
     [Theory]
     [InlineData("C5 C4 -", 0, "from 1:")]
@@ -34,6 +34,10 @@ public sealed class RecoveryPlanTests
     [InlineData("B5 - W9", 0, "from 1, loss: SetAside 3")]
     [InlineData("E - W9", 3, "from 3, loss, obstacle:")]
     [InlineData("C5 E O6", 0, "from 1: SetAside 3")]
+    [InlineData("C5 E E Q6", 0, "from 1, loss, choice: SetAside 4")]
+    [InlineData("D5 E E Q6", 0, "from 1, loss, choice: Salvage 1")]
+    [InlineData("C5 E E Q5", 0, "from 1, loss: SetAside 4")]
+    [InlineData("C5 E Q6", 0, "from 1: SetAside 3")]
     [InlineData("S5 S5 T1", 0, "from 2, choice: SetAside 3")]
     [InlineData("X5 R1 R1", 0, "from 3, choice: SetAside 1")]
     [InlineData("X5 R1 R1", 1, "from 1, loss, choice: SetAside 2, SetAside 3")]
@@ -193,7 +197,7 @@ public sealed class RecoveryPlanTests
         var list = new QuorumConfiguration(Zxid.Zero, ZabNetwork.Majority(words.Length).Members
             .Select(m => words[m.Id.Value - 1][0] switch
             {
-                'O' => new Member(m.Id, MemberRole.Observer),
+                'O' or 'Q' => new Member(m.Id, MemberRole.Observer),
                 var kind when kind == 'W' || (hasWitness && m.Id.Value == 3) => m with { Role = MemberRole.Witness },
                 _ => m,
             }));
@@ -204,7 +208,7 @@ public sealed class RecoveryPlanTests
             Loss = word[0] is 'T' or 'R' ? new(new(1), EpochOf(word), LossStage.Recorded) : default,
             Clock = 1,
             LastZxid = word.Length == 1 ? Zxid.Zero : Zxid.Of(EpochOf(word), (uint)(word[1] - '0')),
-            IsLoaded = word[0] is not ('D' or 'V' or 'U'),
+            IsLoaded = word[0] is not ('D' or 'Q' or 'V' or 'U'),
             Serves = word[0] is 'S' or 'F' or 'R',
             IsBehindWitness = word[0] == 'B',
             IsFuzzy = word[0] == 'P',
@@ -220,7 +224,7 @@ public sealed class RecoveryPlanTests
 
     private static ReplicaCondition ConditionOf(char letter) => letter switch
     {
-        'D' => ReplicaCondition.Damaged,
+        'D' or 'Q' => ReplicaCondition.Damaged,
         'V' => ReplicaCondition.Diverged,
         'E' => ReplicaCondition.Empty,
         'L' => ReplicaCondition.HistoryLost,
