@@ -1,4 +1,4 @@
-# The types for users, as docs/use/api.md describes them. The first matching rule applies.
+# The types for users, as docs/use/install.md#api-reference describes them. The first matching rule applies.
 apiRules:
 - exclude: { uidRegex: '^System\.Object', type: Member }
 - include: { uidRegex: '^(GrainKeeper\.(Client|Orleans|Testing)|Aspire\.Hosting)\b' }

@@ -9,7 +9,6 @@
   expanded: true
   items:
   - { name: Client, href: client.md }
-  - { name: Namespaces, href: api.md }
   - { name: Recipes, href: recipes.md }
   - { name: Guard a database, href: guard.md }
   - { name: .NET services, href: services.md }
@@ -33,7 +32,6 @@
   - { name: First ensemble, href: first-ensemble.md }
   - { name: Production, href: production.md }
   - { name: Kubernetes, href: kubernetes.md }
-  - { name: Start and stop, href: run.md }
   - { name: Upgrade, href: upgrade.md }
   - { name: Monitoring, href: monitoring.md }
   - { name: Operations, href: operations.md }
@@ -56,4 +54,3 @@
   - { name: Import, href: import.md }
   - { name: Keys without effect, href: zookeeper-keys.md }
   - { name: Differences for clients, href: wire-differences.md }
-  - { name: ClickHouse, href: clickhouse.md }
