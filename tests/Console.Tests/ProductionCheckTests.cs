@@ -6,6 +6,7 @@ namespace GrainKeeper.Console.Tests;
 
 /// <summary>Tests that the administrator learns of open nodes, full quotas, and the transactions of teams.</summary>
 [Trait("Tier", "Full")]
+[Collection(StandbyTests.SourceCredentials)]
 public sealed class ProductionCheckTests : IAsyncLifetime
 {
     private const string Id = "00000000-0000-0000-0000-000000000001";

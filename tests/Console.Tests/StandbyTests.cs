@@ -11,9 +11,11 @@ using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Console.Tests;
 
+[Collection(SourceCredentials)]
 public sealed class StandbyTests
 {
-    private const string SourceCredentials = "GK_SOURCE_AUTH";
+    /// <summary>A test sets this variable of the process. All tests that create a pair are in its collection.</summary>
+    internal const string SourceCredentials = "GK_SOURCE_AUTH";
 
     [Fact]
     [Trait("Tier", "Full")]
@@ -66,6 +68,12 @@ public sealed class StandbyTests
 
         Assert.Equal(1, (await RunAsync(second, "promote", "--stopped", eu)).Code);
         await Eventually.Is(async () => (await RunAsync(second, "status")).Output.Contains("behind", StringComparison.Ordinal), "the standby to follow again");
+        await using (var reader = await GrainKeeperClient.ConnectAsync(
+            second.ClientOptions with { ReadConsistency = ReadConsistency.Eventual }))
+        {
+            await Eventually.Is(async () => await reader.GetTextAsync("/data") == "4", "the copy of the last write");
+        }
+
         await first.StopAsync();
         Assert.Contains("has every write acknowledged before", await SucceedAsync(second, "promote", "--stopped", eu), StringComparison.Ordinal);
 
