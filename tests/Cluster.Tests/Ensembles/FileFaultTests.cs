@@ -107,6 +107,7 @@ public sealed class FileFaultTests : IAsyncLifetime
         await _cluster.WaitForLeaderAsync();
         await _cluster.StartAsync(1);
         await _cluster.WaitForLeaderAsync();
+        await _cluster.WaitForFullMeshAsync();
 
         var (_, _, warning) = await Gk.RunAsync(_cluster.Address("status"));
         var (code, output, _) = await Gk.RunAsync(["log", "export", DataOf(1), "-", "--remove"]);

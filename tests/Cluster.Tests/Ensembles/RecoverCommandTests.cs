@@ -41,6 +41,7 @@ public sealed class RecoverCommandTests
         const string Lacks = "this server needs the data of tree orders from server 1";
         await WaitForReadinessAsync(cluster, null, Lacks, Lacks);
         await WaitForAdviceAsync();
+        await cluster.WaitForFullMeshAsync();
         await ExpectAsync(cluster, 0, "orders (damaged on server 3; incomplete on server 2)", "status");
 
         await EmptyAsync(cluster, 2);
@@ -54,7 +55,8 @@ public sealed class RecoverCommandTests
         await ExpectAsync(cluster, 2, "Tree orders of server 1 is SET ASIDE", "recover", "--from", "2");
         await ExpectAsync(cluster, 2, "Keep the lost machines OFF", "recover");
         await ExpectAsync(cluster, 2, "needs a whole token", "recover", "--above", "1000000");
-        await ExpectAsync(cluster, 1, "server 3 does not answer", "recover", "-y", "--new-servers", "--timeout", "1");
+        await StallMeter.RepeatIfStalledAsync(() =>
+            ExpectAsync(cluster, 1, "server 3 does not answer", "recover", "-y", "--new-servers", "--timeout", "1"));
         string[] above = ["--above", $"{1_000_000L << 32}"];
         await ExpectAsync(cluster, 0, "serve: root, orders", ["recover", "--yes", .. above, .. Administrator]);
         await ExpectAsync(cluster, 1, "run 'gk raise-epoch --above", "recover", "--above", $"{1L << 60}");

@@ -16,6 +16,7 @@ public sealed class SessionPageTests
         await using var cluster = await Ensemble.StartAsync(3);
         var inspector = cluster[1].Services.GetRequiredService<IEnsembleInspector>();
         await cluster.WaitForLeaderAsync();
+        await cluster.WaitForFullMeshAsync();
         Assert.Empty((await PageAsync(long.MinValue))!.Sessions);
         await using var first = await cluster.ConnectAsync(1);
         await using var second = await cluster.ConnectAsync(2);
