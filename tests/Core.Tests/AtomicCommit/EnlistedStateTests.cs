@@ -31,10 +31,29 @@ public sealed class EnlistedStateTests
         List<PendingVersion> plain = [new(sequence, DateTime.MaxValue, Guid.Empty, null)];
         _state.Loaded([Own], 0);
         Assert.False(_state.KeepsCancelledVersion(plain, commit, abort));
+        Assert.Null(_state.FindOmittedAbort(plain, commit, abort));
 
         _state.Release(Own.Id);
 
         Assert.Equal(isRefused, _state.KeepsCancelledVersion(plain, commit, abort));
+        Assert.Equal(isRefused ? 4 : null, _state.FindOmittedAbort(plain, commit, abort));
+    }
+
+    [Theory]
+    [InlineData(4, true, null)]
+    [InlineData(6, true, 4L)]
+    [InlineData(6, false, null)]
+    [InlineData(7, false, 4L)]
+    [InlineData(8, false, 4L)]
+    public void Omitted_abort_is_written_only_if_no_other_version_can_commit(long sequence, bool isLoaded, long? last)
+    {
+        var other = new PendingVersion(sequence, Own.Time, Guid.Empty, null);
+        _state.Loaded(isLoaded ? [Own, other] : [Own], 0);
+        _state.Stored(isLoaded ? [] : [other], null, null, 0);
+
+        _state.Release(Own.Id);
+
+        Assert.Equal(last, _state.FindOmittedAbort([other with { Sequence = 7 }], null, null));
     }
 
     [Fact]

@@ -186,6 +186,40 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
     }
 
     [Fact]
+    public async Task Plain_transaction_commits_after_a_loaded_version_has_aborted()
+    {
+        await using var aborted = await _bank.AddAsync(1, [_alice]);
+        await _bank.PrepareAsync(aborted, _alice);
+        var first = await _alice.Activate();
+        await _alice.Leave();
+        await Eventually.Is(async () => await _alice.Activate() != first, "the next activation");
+
+        // During a slow write, Orleans combines the cancellation with the next preparation, and so omits it.
+        TaskCompletionSource reached = new(), resumed = new(), locked = new();
+        List<int> versions = [];
+        _bank.Storage.BeforeWrite(_alice, pending =>
+        {
+            versions.Add(pending);
+            return reached.TrySetResult() ? resumed.Task : Task.CompletedTask;
+        });
+        await using var dependent = await _bank.AddAsync(2, [_alice]);
+        var cascade = dependent.CommitAsync();
+        await reached.Task;
+        await aborted.DisposeAsync();
+        Assert.IsType<TransactionOutcome.Aborted>(await cascade);
+
+        var plain = Plain.RunTransaction(
+            TransactionOption.Create, async () => _ = (await _bob.Add(4), await _alice.Add(4), locked.TrySetResult()));
+        await Task.WhenAny(locked.Task, plain);
+        await (await _bank.AddAsync(8, [_alice])).DisposeAsync();
+        resumed.SetResult();
+
+        await plain;
+        await AssertBalancesAsync(4, 4);
+        Assert.Equal([2, 0, 1, 0], versions[..4]);
+    }
+
+    [Fact]
     public async Task Plain_transaction_commits_between_an_aborted_and_a_prepared_version()
     {
         // Alice manages the plain transaction, so its version replaces the aborted one only after Bob has voted.

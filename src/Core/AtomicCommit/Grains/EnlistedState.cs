@@ -115,9 +115,18 @@ internal sealed class EnlistedState
     /// of loaded versions. It uses any other number again, and stores that version before a later one votes.
     /// </summary>
     public bool KeepsCancelledVersion(List<PendingVersion> prepared, long? commitUpTo, long? abortAfter) =>
-        _pending.Exists(old => old is { IsLoaded: true, Record: not null } && !_branches.ContainsKey(old.Id)
-            && !(old.Sequence > abortAfter || old.Sequence <= commitUpTo)
-            && prepared.Count > 0 && prepared.TrueForAll(p => p.Sequence > old.Sequence));
+        _pending.Exists(old => StaysCancelled(old, prepared, commitUpTo, abortAfter));
+
+    /// <summary>
+    /// Returns the number above which a separate write can first abort all versions, so that this write need not fail.
+    /// Null if that is unnecessary, or if a stored version may still commit. Orleans cancels all loaded versions with
+    /// the first one, and uses a number again only after it has dropped the versions from there on.
+    /// </summary>
+    public long? FindOmittedAbort(List<PendingVersion> prepared, long? commitUpTo, long? abortAfter) =>
+        _pending.MinBy(p => p.Sequence) is { } first && StaysCancelled(first, prepared, commitUpTo, abortAfter)
+        && _pending.TrueForAll(old => old.IsLoaded || prepared.Exists(p => p.Sequence <= old.Sequence))
+            ? first.Sequence - 1
+            : null;
 
     /// <summary>Notes a successful write. The storage first aborts, then prepares, and then commits.</summary>
     public void Stored(IEnumerable<PendingVersion> prepared, long? commitUpTo, long? abortAfter, long now)
@@ -135,6 +144,11 @@ internal sealed class EnlistedState
 
         _pending.RemoveAll(p => p.Sequence <= commitUpTo);
     }
+
+    private bool StaysCancelled(PendingVersion old, List<PendingVersion> prepared, long? commitUpTo, long? abortAfter)
+        => old is { IsLoaded: true, Record: not null } && !_branches.ContainsKey(old.Id)
+            && !(old.Sequence > abortAfter || old.Sequence <= commitUpTo)
+            && prepared.Count > 0 && prepared.TrueForAll(p => p.Sequence > old.Sequence);
 
     private void Add(IEnumerable<PendingVersion> versions, long now)
     {

@@ -139,6 +139,10 @@ internal sealed class EnlistedStateDriver(
         Watch();
     }
 
+    /// <inheritdoc cref="EnlistedState.FindOmittedAbort"/>
+    public long? FindOmittedAbort(List<PendingVersion> prepared, long? commitUpTo, long? abortAfter) =>
+        _core.FindOmittedAbort(prepared, commitUpTo, abortAfter);
+
     /// <summary>Throws if a write must not run. Orleans then loads the state again.</summary>
     public void OnStoring(List<PendingVersion> prepared, long? commitUpTo, long? abortAfter)
     {

@@ -94,6 +94,13 @@ internal sealed class ObservedStorageFactory(
             long? abortAfter)
         {
             var prepared = statesToPrepare?.ConvertAll(Describe) ?? [];
+            if (driver.FindOmittedAbort(prepared, commitUpTo, abortAfter) is { } last)
+            {
+                // In a single write, a storage might also abort the new versions. Neither write commits anything.
+                expectedETag = await storage.Store(expectedETag, metadata, [], null, last);
+                driver.OnStored([], null, last);
+            }
+
             driver.OnStoring(prepared, commitUpTo, abortAfter);
             var tag = await storage.Store(expectedETag, metadata, statesToPrepare, commitUpTo, abortAfter);
             driver.OnStored(prepared, commitUpTo, abortAfter);
