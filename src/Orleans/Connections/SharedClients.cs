@@ -13,6 +13,7 @@ using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;
 using Orleans.Configuration;
 using Orleans.Messaging;
+using Orleans.Serialization.Serializers;
 
 namespace GrainKeeper.Orleans.Connections;
 
@@ -187,6 +188,7 @@ internal static class ProviderServiceCollectionExtensions
         services.AddOptions();
         services.AddSingleton(new RegisteredProvider(p => p.OptionsOf<TOptions>(name)));
         services.TryAddSingleton<SharedClients>();
+        services.TryAddEnumerable(ServiceDescriptor.Singleton<IGeneralizedCodec, ClientExceptionCodec>());
     }
 
     /// <summary>Registers the membership table, and the service that refreshes the silo's view after each change.</summary>
@@ -208,6 +210,10 @@ internal static class ProviderServiceCollectionExtensions
 
             return ActivatorUtilities.CreateInstance<MembershipRefresher>(p);
         });
+        services.AddSingleton<MembershipClock>();
+        services.AddSingleton<ILifecycleParticipant<ISiloLifecycle>>(p => p.GetRequiredService<MembershipClock>());
+        services.TryAddKeyedSingleton<TimeProvider>(
+            TimeProviderNames.Membership, (p, _) => p.GetRequiredService<MembershipClock>());
     }
 
     /// <summary>Registers the list of gateways, and a short refresh period for it.</summary>

@@ -1,6 +1,7 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Orleans.Connections;
 using GrainKeeper.Orleans.Enlistment;
 using Microsoft.Extensions.DependencyInjection;
 using Orleans.Serialization.Serializers;

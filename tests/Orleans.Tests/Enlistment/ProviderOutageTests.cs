@@ -22,11 +22,32 @@ public sealed class ProviderOutageTests(GrainKeeperFixture keeper)
         Assert.False(refusal.IsTransient, $"{refusal}");
     }
 
+    [Theory]
+    [InlineData("storage")]
+    [InlineData("directory")]
+    [InlineData("reminders")]
+    public void Each_provider_alone_sends_an_outage_that_any_caller_can_read(string provider)
+    {
+        using var silo = new ServiceCollection().AddOrleans(builder => _ = provider switch
+        {
+            "storage" => builder.AddGrainKeeperGrainStorageAsDefault(),
+            "directory" => builder.AddGrainKeeperGrainDirectory(),
+            _ => builder.UseGrainKeeperReminders(),
+        }).BuildServiceProvider();
+        using var caller = new ServiceCollection().AddSerializer().BuildServiceProvider();
+        var outage = new OrleansException("a provider has failed", new ConnectionLossException("no server"));
+
+        var sent = silo.GetRequiredService<Serializer<Exception>>().SerializeToArray(outage);
+
+        var error = caller.GetRequiredService<Serializer<Exception>>().Deserialize(sent)!;
+        Assert.Equal((true, "ConnectionLossException: no server"), (error.IsTransient, error.InnerException?.Message));
+    }
+
     [Fact]
     public void Program_that_lets_Orleans_send_these_exceptions_still_gets_their_types()
     {
         using var services = new ServiceCollection()
-            .AddOrleans(silo => silo.UseGrainKeeperTransactions())
+            .AddOrleans(silo => silo.AddGrainKeeperGrainDirectory().UseGrainKeeperTransactions())
             .Configure<ExceptionSerializationOptions>(o => o.SupportedNamespacePrefixes.Add("GrainKeeper"))
             .BuildServiceProvider();
         var serializer = services.GetRequiredService<Serializer<Exception>>();

@@ -4,7 +4,7 @@ using Orleans.Serialization.Buffers;
 using Orleans.Serialization.Serializers;
 using Orleans.Serialization.WireProtocol;
 
-namespace GrainKeeper.Orleans.Enlistment;
+namespace GrainKeeper.Orleans.Connections;
 
 /// <summary>
 /// Sends an exception of the client as an <see cref="OrleansException"/>, which every receiver can read. The storage
