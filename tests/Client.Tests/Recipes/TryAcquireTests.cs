@@ -39,6 +39,19 @@ public sealed class TryAcquireTests : RecipeTest
     }
 
     [Fact]
+    public async Task Concurrent_tries_write_each_missing_ancestor_once()
+    {
+        var client = await ConnectAsync();
+        await client.SyncAsync();
+        var (mutex, before) = (new DistributedLock(client, "/a/b/l"), client.LastZxid);
+
+        var held = await Task.WhenAll(Enumerable.Range(0, 20).Select(_ => mutex.TryAcquireAsync(TimeSpan.Zero)));
+
+        await client.SyncAsync();
+        Assert.Equal((1, before + 4), (held.Count(h => h is not null), client.LastZxid));
+    }
+
+    [Fact]
     public async Task Writes_continue_after_any_number_of_refusals()
     {
         var client = await ConnectAsync();

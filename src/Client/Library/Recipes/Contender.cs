@@ -163,6 +163,7 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
 
         if (entry.Created is not { Path: var path })
         {
+            call.EnsuresConditionally = GivesUp && isConditional;
             await (KeepsAncestors ? call.EnsureUnlessFullAsync(Chroot.Parent(parent)) : Task.CompletedTask);
             await call.EnsureAsync(parent, Placeholder.Mode);
             return null;

@@ -50,6 +50,9 @@ internal sealed class RecipeCall : IDisposable
     /// <summary>Whether it waits while a quota or the servers are full. By default, like for other outages.</summary>
     internal bool? WaitsWhileFull { get; set; }
 
+    /// <summary>Whether missing parents get a conditional create, whose failure costs no write.</summary>
+    internal bool EnsuresConditionally { get; set; }
+
     /// <summary>Called as soon as a watched node is deleted, or found to be missing.</summary>
     internal Action? Deleted { get; init; }
 

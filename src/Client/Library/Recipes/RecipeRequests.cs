@@ -60,7 +60,9 @@ internal static class RecipeRequests
         {
             try
             {
-                await call.RetryAsync(() => last = call.Create(path, sent, data));
+                await call.RetryAsync(() => last = call.EnsuresConditionally
+                    ? call.Create(path, sent, data).Unless(int.MaxValue, string.Empty)
+                    : call.Create(path, sent, data));
             }
             catch (BadArgumentsException) when (Placeholder.IsMode(sent))
             {
@@ -69,7 +71,13 @@ internal static class RecipeRequests
                 continue;
             }
 
-            if (last!.Code != ErrorCode.NoNode)
+            if (last!.Code == ErrorCode.Unimplemented)
+            {
+                call.EnsuresConditionally = false;
+                continue;
+            }
+
+            if (last.Code != ErrorCode.NoNode)
             {
                 // If the mark is refused, the node only stays.
                 if (sent == CreateMode.Persistent && sent != mode && last.Code == ErrorCode.Ok)
