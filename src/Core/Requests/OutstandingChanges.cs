@@ -37,6 +37,9 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
     private int _peakViewCount;
     private bool _inMulti;
 
+    /// <summary>The tree without the outstanding changes.</summary>
+    public DataTree AppliedTree => tree();
+
     /// <summary>The usage of subtrees with a quota, including outstanding proposals.</summary>
     public OutstandingQuotaUsage Usage { get; } = new(tree, seed);
 

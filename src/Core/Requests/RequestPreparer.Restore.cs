@@ -22,6 +22,9 @@ internal sealed partial class RequestPreparer
     /// <summary>Whether the servers have an identity that bypasses all ACLs.</summary>
     public bool HasAdministrator { get; set; } = true;
 
+    /// <summary>Returns whether the ensemble has a standby.</summary>
+    public Func<bool> IsPaired { get; set; } = () => false;
+
     /// <summary>Returns the one of <see cref="RestoreFlags"/> that a request has; otherwise 0.</summary>
     private static int RestoreFlagOf(CreateRequest record) => record.Flags switch
     {
@@ -62,8 +65,7 @@ internal sealed partial class RequestPreparer
 
     /// <summary>
     /// Whether a client may write the <see cref="EpochFloor"/> against its ACL. A client that controls the root node
-    /// may do that once a minute, if the tree is empty or the servers have no administrator. In a pair, other trees
-    /// follow the root tree in any case, so it must not take them ahead of the clock.
+    /// may do that once a minute, if the tree is empty or the servers have no administrator. It never lowers the floor.
     /// </summary>
     private bool MayWriteFloor(ReadOnlySpan<byte> path, ReadOnlySpan<byte> data, Credentials caller, long wall) =>
         path.SequenceEqual(EpochFloor.Utf8Path)
@@ -71,8 +73,18 @@ internal sealed partial class RequestPreparer
         && (!changes.TryGet(path, out var floor) || Math.Abs(wall - floor.Mtime) >= FloorInterval)
         && changes.TryGet(RootPath.Span, out var root)
         && (root.Children == 1 || !HasAdministrator)
-        && !(ListsProtectedTrees() && LossEpoch.TimeOf(EpochFloor.Decode(data)) > wall + LossEpoch.ClockTolerance)
+        && EpochFloor.Decode(data) >= EpochFloor.Read(changes.AppliedTree)
+        && !(ListsProtectedTrees() && AffectsOtherTrees(EpochFloor.Decode(data), wall))
         && Allows(root.Acl, Permissions.Admin, caller);
+
+    /// <summary>
+    /// In a pair, all trees follow the root tree, so a later pairing would also take them ahead of the clock. New trees
+    /// begin at the shared floor, which a local one would replace.
+    /// </summary>
+    private bool AffectsOtherTrees(Epoch floor, long wall) =>
+        IsPaired()
+        || LossEpoch.TimeOf(floor) > wall + LossEpoch.ClockTolerance
+        || (EpochFloor.Read(changes.AppliedTree) != Epoch.None && !EpochFloor.IsLocal(changes.AppliedTree));
 
     private bool ListsProtectedTrees() =>
         HasAdministrator && changes.TryGet(SystemPaths.Trees, out var trees) && trees.Children > 0;

@@ -1,6 +1,7 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Tests.Standby;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Tests.Replica;
@@ -98,6 +99,43 @@ public class RestoreRequestTests
 
         var status = _ensemble[1].Core.Status;
         Assert.Equal((500_000, common), (status.CurrentEpoch.Value, status.CommonEpoch.Value));
+    }
+
+    [Theory]
+    [InlineData(true, "500000", "600000", ErrorCode.NoAuth)]
+    [InlineData(true, "0500000", "600000", ErrorCode.Ok)]
+    [InlineData(false, "500000", "600000", ErrorCode.Ok)]
+    [InlineData(false, "500000", "1", ErrorCode.NoAuth)]
+    public void Other_clients_cannot_remove_the_floor_of_new_trees(
+        bool hasTree, string present, string floor, ErrorCode error)
+    {
+        if (hasTree)
+        {
+            Super().Create("/zookeeper/trees/shop");
+        }
+
+        Super().Ask(OpCode.Create, Frames.Create(EpochFloor.Path, present, acl: AclList.ReadOnly));
+        _ensemble.Elect(1);
+        _ensemble.Advance(60_000);
+
+        var client = new TestClient(_ensemble.Leader).Connect();
+        Assert.Equal(error, client.Error(OpCode.SetData, Frames.SetData(EpochFloor.Path, floor)));
+    }
+
+    [Theory]
+    [InlineData(false, ErrorCode.Ok)]
+    [InlineData(true, ErrorCode.NoAuth)]
+    public void Other_clients_cannot_raise_the_further_trees_of_a_pair(bool hasTree, ErrorCode error)
+    {
+        var leader = _ensemble.Leader;
+        leader.Join(leader.CreateRecord());
+        if (hasTree)
+        {
+            Super().Create("/zookeeper/trees/shop");
+        }
+
+        var client = new TestClient(leader).Connect();
+        Assert.Equal(error, client.Error(OpCode.Create, Frames.Create(EpochFloor.Path, "122163200")));
     }
 
     [Fact]

@@ -96,6 +96,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
             _changes, new RequestPreparerOptions(options.TtlNodes, options.SkipAcl, options.Tree == SystemPaths.RootTree, options.EnforceQuota, options.Reconfiguration, options.MaxTxnBytes), _membership, host.DataCapacity, seed);
         _preparer.HasAdministrator = options is not
             { SuperDigest: null, SuperCertificate: null, SuperUsers.Count: 0, Sasl: false };
+        _preparer.IsPaired = () => state.Standby is not null;
         var effects = new List<Effect>();
         var sure = new RequestPreparer(_changes, new RequestPreparerOptions(true, true, false, false, false, int.MaxValue), _membership, new DataCapacityTracker(), seed);
         _resourceManager = new TreeResourceManager(options.Tree, state, _proposals, _preparer, sure, effects, seed);
