@@ -15,7 +15,6 @@ namespace GrainKeeper.Console.Administration;
 /// <summary>The command that transfers leadership to another server.</summary>
 internal static class MoveLeaderCommand
 {
-    private const int MaxTransfers = 5;
     private static readonly TimeSpan _pause = TimeSpan.FromMilliseconds(20);
 
     internal static Command Make(CommandContext context)
@@ -69,33 +68,14 @@ internal static class MoveLeaderCommand
     private static async Task<CompletedTransfer> MoveAsync(CommandContext context, ParseResult parsed, GrainKeeperClient client, string tree, int leader, int? to, CancellationToken token)
     {
         var begun = Stopwatch.GetTimestamp();
-        await client.Administration.HandOverAsync(tree, to, token);
-        for (var (last, transfers) = (leader, 1); ;)
+        await client.Administration.HandOverAsync(tree, to, context.TimeoutOf(parsed) / 2, token);
+        while (true)
         {
             // The previous leader may still report that it leads until it learns of its successor.
             var report = await EnsembleStatusReader.ReadAsync(context.ClientOptions(parsed) with { Tree = tree }, cancellationToken: token);
-            if (LeaderOf(report, tree) is { } next && next != last)
+            if (LeaderOf(report, tree) is { } next && next != leader)
             {
-                var named = report.Servers.FirstOrDefault(s => s.Server.Id == to);
-                if (named is null || next == to || transfers == MaxTransfers
-                    || Stopwatch.GetElapsedTime(begun) > context.TimeoutOf(parsed) / 2)
-                {
-                    return new(tree, leader, next, (long)Stopwatch.GetElapsedTime(begun).TotalMilliseconds);
-                }
-
-                // The followers elect another server if the previous leader's vote arrives late.
-                if (named.Status is { Phase: ServerPhase.Broadcast } status && status.Leader == next)
-                {
-                    try
-                    {
-                        await client.Administration.HandOverAsync(tree, to, token);
-                        (last, transfers) = (next, transfers + 1);
-                    }
-                    catch (GrainKeeperException)
-                    {
-                        // The next report shows whether to try again.
-                    }
-                }
+                return new(tree, leader, next, (long)Stopwatch.GetElapsedTime(begun).TotalMilliseconds);
             }
 
             await Task.Delay(_pause, token);

@@ -28,8 +28,10 @@ public sealed class OperatorCommandTests
             Ensemble.TimeoutMilliseconds);
     }
 
-    [Fact]
-    public async Task Transfer_is_repeated_if_another_server_than_the_named_one_is_elected()
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Transfer_is_repeated_if_another_server_than_the_named_one_is_elected(bool byProgram)
     {
         var (leader, other, transfers) = (0, 0, 0);
         await using var cluster = new MiniCluster(3, WithAdministrator, withGrains: true, configureSilo: silo =>
@@ -47,6 +49,14 @@ public sealed class OperatorCommandTests
         leader = await cluster.WaitForLeaderAsync();
         await cluster.WaitUntilSynchronizedAsync();
         (other, var named) = (cluster.Ids.First(id => id != leader), cluster.Ids.Last(id => id != leader));
+        if (byProgram)
+        {
+            await using var client = await cluster.ConnectAsync(cluster.Ids);
+            await client.AddAuthAsync("digest", "super:password"u8.ToArray());
+            var elected = await client.Administration.HandOverAsync("root", named);
+            Assert.Equal((named, named, true), (elected, await cluster.WaitForLeaderAsync(), transfers > 0));
+            return;
+        }
 
         var (code, output, error) = await Gk.RunAsync(cluster.Address(
             "--auth", "digest:super:password", "--timeout", "240", "move-leader", $"{named}", "-o", "json"));

@@ -13,7 +13,14 @@ internal sealed class FakeServerQueries : IServerQueries
     /// <summary>Whether the status of each server reports an election instead of the leader.</summary>
     public bool IsElecting { get; set; }
 
-    public Task<ServerStatus> StatusAsync(ServerId server, string tree) => Task.FromResult(StatusOf(server.Value, leader: IsElecting ? null : 2));
+    /// <summary>The leader that <see cref="StatusAsync"/> reports.</summary>
+    public int Leader { get; private set; } = 2;
+
+    /// <summary>The servers that the next transfers elect instead of the named ones.</summary>
+    public Queue<int> Winners { get; } = new();
+
+    public Task<ServerStatus> StatusAsync(ServerId server, string tree) =>
+        Task.FromResult(StatusOf(server.Value, leader: IsElecting ? null : Leader));
 
     /// <summary>Server 1 has no client. The client of the first session is connected to server 2.</summary>
     public Task<ConnectedSession[]> FindSessionsAsync(ServerId server, Credentials caller, string tree, long[] sessions) =>
@@ -54,8 +61,17 @@ internal sealed class FakeServerQueries : IServerQueries
         server.Value == 3 ? "the disk is nearly full. Free some" : null));
 
     /// <summary>Server 3 cannot become the leader.</summary>
-    public Task<string?> TransferLeadershipAsync(ServerId server, Credentials caller, string tree, int successor) =>
-        Task.FromResult(successor == 3 ? $"asked server {server} for {tree} as {(caller.IsSuper ? "administrator" : "anybody")}" : null);
+    public Task<string?> TransferLeadershipAsync(ServerId server, Credentials caller, string tree, int successor)
+    {
+        if (successor == 3)
+        {
+            var who = caller.IsSuper ? "administrator" : "anybody";
+            return Task.FromResult<string?>($"asked server {server} for {tree} as {who}");
+        }
+
+        Leader = server.Value != Leader ? Leader : Winners.TryDequeue(out var winner) ? winner : successor;
+        return Task.FromResult<string?>(null);
+    }
 
     public Task PauseRebalancingAsync(ServerId server, Credentials caller) => Task.CompletedTask;
 

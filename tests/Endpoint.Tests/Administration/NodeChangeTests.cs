@@ -71,6 +71,15 @@ public sealed class NodeChangeTests
             (await PostAsync(port, "tree/leader?tree=root&server=1"), await PostAsync(port, "tree/leader?tree=root&server=2"), await PostAsync(port, "tree/leader?tree=root&server=3"), await PostAsync(port, "tree/leader?tree=shop&server=1"), await PostAsync(port, "tree/leader?tree=root")));
     }
 
+    [Fact]
+    public async Task Leadership_transfer_is_repeated_if_another_server_is_elected()
+    {
+        await using var port = await AdminServerHarness.OpenAsync();
+        port.Queries.Winners.Enqueue(3);
+
+        Assert.Equal((200, 1), (await PostAsync(port, "tree/leader?tree=root&server=1"), port.Queries.Leader));
+    }
+
     private static async Task<int> PostAsync(AdminServerHarness port, string path, string data = "", string? authorization = Token, string? origin = null, string? site = "same-origin", string type = Binary)
     {
         using var request = new HttpRequestMessage(HttpMethod.Post, "/api/" + path) { Content = new ByteArrayContent(Encoding.UTF8.GetBytes(data)) };

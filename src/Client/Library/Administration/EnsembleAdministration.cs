@@ -3,6 +3,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Migration;
+using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Client.Administration;
@@ -12,6 +13,8 @@ public sealed class EnsembleAdministration
 {
     private const int MaxMoves = 5;
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan StatusTimeout = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan TransferLimit = TimeSpan.FromSeconds(30);
     private readonly GrainKeeperClientOptions _options;
     private readonly IRpcClientPool _servers;
     private readonly Func<TransactionProof[]> _proofs;
@@ -22,10 +25,18 @@ public sealed class EnsembleAdministration
     /// <param name="tree">The tree.</param>
     /// <param name="successor">The server that is to lead; null for the server that leads the fewest trees.</param>
     /// <param name="cancellationToken">Cancels the wait; the leadership may still be transferred.</param>
-    /// <returns>The server that becomes the leader a moment later.</returns>
+    /// <returns>
+    /// The server that leads, or becomes the leader a moment later. The call waits up to 30 s for a named successor,
+    /// and repeats the transfer if another server is elected. It returns that server if it gives up.
+    /// </returns>
     /// <exception cref="GrainKeeperException">The leadership was not transferred; the message states the reason.</exception>
     /// <exception cref="ConnectionLossException">No server answers.</exception>
-    public async Task<int> HandOverAsync(string tree, int? successor = null, CancellationToken cancellationToken = default)
+    public Task<int> HandOverAsync(string tree, int? successor = null, CancellationToken cancellationToken = default) =>
+        HandOverAsync(tree, successor, TransferLimit, cancellationToken);
+
+    /// <summary>The same with another limit of the wait for a named successor.</summary>
+    internal async Task<int> HandOverAsync(
+        string tree, int? successor, TimeSpan limit, CancellationToken cancellationToken)
     {
         TreeName.Require(tree);
         var access = await ServerSearch.FindAsync(_servers, _options.ConnectTimeout, cancellationToken).ConfigureAwait(false);
@@ -36,7 +47,9 @@ public sealed class EnsembleAdministration
             var answer = await AskAsync(access, server, tree, a => a.TransferLeadership(successor, _proofs()), cancellationToken).ConfigureAwait(false);
             if (answer.Successor is { } next)
             {
-                return next;
+                return successor is { } named
+                    ? await CompleteAsync(tree, server, named, limit, cancellationToken).ConfigureAwait(false) ?? named
+                    : next;
             }
 
             if (answer.Leader is not { } leader || leader == server || moves == MaxMoves)
@@ -63,6 +76,31 @@ public sealed class EnsembleAdministration
         return answer.Reason.Length == 0 && answer.Zxids.Length == trees.Count
             ? answer.Zxids
             : throw GrainKeeperException.OfAdministration(answer.Reason);
+    }
+
+    private Task<int?> CompleteAsync(string tree, int asked, int successor, TimeSpan limit, CancellationToken token)
+    {
+        return RepeatedTransfer.CompleteAsync(
+            asked, () => TryAsync(a => a.GetStatusAsync(successor, tree, StatusTimeout, token)), Repeat, limit, token);
+
+        async Task<bool> Repeat(int leader) =>
+            await TryAsync(a => AskAsync(a, leader, tree, t => t.TransferLeadership(successor, _proofs()), token))
+                .ConfigureAwait(false) is { Successor: not null };
+
+        async Task<T?> TryAsync<T>(Func<IRpcClientLease, Task<T>> call)
+            where T : class
+        {
+            try
+            {
+                var access = await ServerSearch.FindAsync(_servers, StatusTimeout, token).ConfigureAwait(false);
+                await using var accessEnd = access.ConfigureAwait(false);
+                return await call(access).ConfigureAwait(false);
+            }
+            catch (Exception e) when (e is GrainKeeperException or ServerConnectionException or TimeoutException)
+            {
+                return null;
+            }
+        }
     }
 
     private static async Task<T> AskAsync<T>(IRpcClientLease access, int server, string tree, Func<ITreeAdministration, Task<T>> call, CancellationToken cancellationToken)

@@ -18,6 +18,7 @@ namespace GrainKeeper.Silo.Admin.Dashboard;
 internal sealed class TreeRoutes(DashboardAuthentication dashboardAuthentication, TreeMonitor monitor, ServerFanOut round, IServerQueries queries) : IAdminRoutes
 {
     private static readonly TimeSpan _timeout = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan _transferLimit = TimeSpan.FromSeconds(8);
 
     public void Map(IEndpointRouteBuilder routes)
     {
@@ -45,9 +46,29 @@ internal sealed class TreeRoutes(DashboardAuthentication dashboardAuthentication
                 return string.Empty;
             });
             refusal = await queries.TransferLeadershipAsync(new ServerId(present), caller, tree, successor).WaitAsync(_timeout);
+            refusal ??= await CompleteAsync(caller, tree, present, successor);
         }
 
         await (refusal is null ? DashboardJson.DoneAsync(context) : AdminResponse.TextAsync(context, StatusCodes.Status409Conflict, refusal));
+    }
+
+    private async Task<string?> CompleteAsync(Credentials caller, string tree, int asked, int successor)
+    {
+        var elected = await RepeatedTransfer.CompleteAsync(asked, ReadAsync, RepeatAsync, _transferLimit, default);
+        return elected is null || elected == successor ? null : $"Server {elected} was elected instead: try again.";
+
+        async Task<ServerStatus?> ReadAsync() =>
+            (await TryAsync(queries.StatusAsync(new ServerId(successor), tree))).Answer;
+
+        async Task<bool> RepeatAsync(int leader) =>
+            await TryAsync(queries.TransferLeadershipAsync(new(leader), caller, tree, successor)) is (true, null);
+    }
+
+    private static async Task<(bool IsAnswered, T? Answer)> TryAsync<T>(Task<T> call)
+    {
+        call.Ignore();
+        await ((Task)call).WaitAsync(_timeout).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return call.IsCompletedSuccessfully ? (true, await call) : default;
     }
 }
 
