@@ -126,8 +126,7 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
                 {
                     logger.LogWarning(
                         "The lock {Lock} in tree {Tree} waits for transaction {Id} of its last holder: check its "
-                            + "participants with 'gk tx list'. If tree {Home} was deleted, resolve them, and then "
-                            + "delete the lock's child _tx_...",
+                            + "participants with 'gk tx list'. If tree {Home} was deleted, resolve those in doubt",
                         path,
                         tree,
                         awaited.Key.Id,

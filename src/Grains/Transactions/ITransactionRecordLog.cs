@@ -2,6 +2,7 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Transactions;
@@ -53,8 +54,17 @@ internal interface ITransactionRecordLog
 /// <param name="log">The tree's records.</param>
 /// <param name="leaderAvailable">Called when the tree has a leader, on whichever server.</param>
 /// <param name="logger">For records that cannot be read.</param>
-internal sealed class TransactionHostLeadershipListener(TransactionHost host, Zxid created, TransactionLogClient log, Action leaderAvailable, ILogger logger) : ILeadershipListener
+/// <param name="trees">All trees of this server.</param>
+internal sealed class TransactionHostLeadershipListener(
+    TransactionHost host,
+    Zxid created,
+    TransactionLogClient log,
+    Action leaderAvailable,
+    ILogger logger,
+    TreeHosts trees) : ILeadershipListener
 {
+    private DeletedHomeCheck? _deletedHomes;
+
     // Derives the first sequence number of ids from the tree's identity. The epochs restart when a tree is deleted and created again, while
     // participants elsewhere may still be in doubt about transactions of the old tree. The ids of those transactions must not be allocated again.
     private long FirstId => created == Zxid.Zero ? 0 : (long)(unchecked((ulong)created.Value * 0x9E3779B97F4A7C15) >> 25) << 24;
@@ -62,6 +72,7 @@ internal sealed class TransactionHostLeadershipListener(TransactionHost host, Zx
     /// <inheritdoc/>
     public void OnLeadershipStarted(Epoch epoch, TransactionRecordTable roles)
     {
+        _deletedHomes = new DeletedHomeCheck(trees, id => log.ReleaseBarriers(epoch.Value, id));
         try
         {
             var stored = StoredTransactionRole.TakeUnsettled(roles);
@@ -80,5 +91,9 @@ internal sealed class TransactionHostLeadershipListener(TransactionHost host, Zx
     public void OnLeaderAvailable() => leaderAvailable();
 
     /// <inheritdoc/>
-    public void OnCoordinatorAwaited(TransactionRoleKey tree) => host.AskWhetherFinished(tree);
+    public void OnCoordinatorAwaited(TransactionRoleKey tree)
+    {
+        host.AskWhetherFinished(tree);
+        _deletedHomes?.OnAwaited(tree.Id);
+    }
 }

@@ -250,7 +250,9 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         if (StartHostOf(tree.Context.Tree) is { } host)
         {
             tree.DrainTransactions = host.Submissions.DrainAsync;
-            replica.TransactionLogClient.AddHost(new TransactionHostLeadershipListener(host, tree.Context.Created, replica.TransactionLogClient, () => OnEstablished(tree.Context.Tree), _logger));
+            var log = replica.TransactionLogClient;
+            log.AddHost(new TransactionHostLeadershipListener(
+                host, tree.Context.Created, log, () => OnEstablished(tree.Context.Tree), _logger, _trees));
         }
     }
 

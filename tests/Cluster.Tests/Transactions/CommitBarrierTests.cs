@@ -1,9 +1,11 @@
+using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Cluster.Tests.Ensembles;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Grains.Transactions;
+using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Cluster.Tests.Transactions;
@@ -73,6 +75,54 @@ public sealed class CommitBarrierTests
         await Eventually.Is(async () => await CountAsync() == 0, "the deletion of the barrier");
 
         async Task<int> CountAsync() => (await observer.GetChildrenAsync("/lock")).Names.Count;
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Barrier_whose_home_tree_was_deleted_ends_when_the_participants_have_finished()
+    {
+        await using var bank = await TreeBankCluster.OpenWithLongTimeoutsAsync();
+        var account = (await bank.OpenAccountsAsync(1))[0];
+        await using var program = await bank.Cluster.ConnectAsync(bank.Cluster.Ids);
+        await using var next = await bank.Cluster.ConnectAsync(bank.Cluster.Ids);
+        await next.AddAuthAsync("digest", Encoding.ASCII.GetBytes(TreeBankCluster.Super));
+        StopRight<TransactionRecord.Decided>(bank);
+        var held = await new DistributedLock(program, "/lock").AcquireAsync();
+        var transaction = await program.Transactions.BeginAsync(new() { Home = TreeBankCluster.Left });
+        using var cancel = new CancellationTokenSource();
+        var committing = transaction.Require(held)
+            .Tree(TreeBankCluster.Right, new TreeOperation.SetData(account, "7"u8.ToArray())).CommitAsync(cancel.Token);
+        await Eventually.Is(async () => (await next.GetChildrenAsync("/lock")).Names.Count == 2, "the barrier");
+        await cancel.CancelAsync();
+        await Task.WhenAny(committing);
+        await program.DisposeAsync();
+        await new TreeDirectory(next).DeleteAsync(TreeBankCluster.Left, force: true);
+
+        // The check has run when it reports a transaction without participants.
+        var (unknown, finished) = (new TransactionId(TreeBankCluster.Left, 1, 1), new List<TransactionId>());
+        var trees = bank.Cluster.Running.First().Services.GetRequiredService<TreeHosts>();
+        await Eventually.Is(
+            async () =>
+            {
+                await new DeletedHomeCheck(trees, finished.Add)
+                    .CheckAsync([unknown, TransactionId.Parse(transaction.Id), new(TreeBankCluster.Right, 1, 1)]);
+                return finished.Count > 0;
+            },
+            "the check",
+            Ensemble.TimeoutMilliseconds);
+        Assert.Equal([unknown], finished);
+
+        await ResumeRightAsync(bank);
+        var acquiring = new DistributedLock(next, "/lock").AcquireAsync();
+        var resolve = bank.Cluster.Address(
+            "--auth", "digest:" + TreeBankCluster.Super, "tx", "resolve", transaction.Id, "commit", "--yes");
+        await Eventually.Is(
+            async () => acquiring.IsCompleted || (await Gk.RunAsync(resolve)).Code == 0,
+            "the manual decision",
+            Ensemble.TimeoutMilliseconds);
+
+        await using var acquired = await acquiring.WaitAsync(TimeSpan.FromMilliseconds(Ensemble.TimeoutMilliseconds));
+        Assert.Equal(7, Assert.Single(await bank.BalancesAsync(TreeBankCluster.Right, [account])));
     }
 
     [Fact]

@@ -1,4 +1,5 @@
 using System.Text;
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Clients;
@@ -29,6 +30,10 @@ public sealed class ReplicaQueries
         _connections = connections;
         _skipAcl = skipAcl;
     }
+
+    /// <summary>The transactions of which a role in this tree may still hold something.</summary>
+    internal IEnumerable<TransactionId> UnsettledTransactions =>
+        _state.TransactionRecordTable.Unsettled.Select(role => role.Key.Id);
 
     /// <summary>The tree, for the server's own measurements.</summary>
     internal DataTree Tree => _state.Tree;
