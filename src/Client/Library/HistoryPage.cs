@@ -12,4 +12,7 @@ public sealed record HistoryPage(long Since, long Position, long LastZxid, IRead
 
     /// <summary>The same among the paths whose other changes may be visible.</summary>
     internal long LastGap { get; init; }
+
+    /// <summary>Whether the server has set <see cref="NodeChange.MayHaveGaps"/>.</summary>
+    internal bool MarksGaps { get; init; }
 }

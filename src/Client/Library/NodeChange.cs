@@ -33,4 +33,7 @@ public sealed record NodeChange(long Zxid, DateTimeOffset Time, long Session, No
 
     /// <inheritdoc cref="NodeDetails.IsAclStored"/>
     internal bool IsAclStored { get; init; }
+
+    /// <summary>Whether ACLs may hide other changes of this node.</summary>
+    internal bool MayHaveGaps { get; init; }
 }

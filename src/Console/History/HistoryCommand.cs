@@ -202,6 +202,9 @@ internal sealed class HistoryPageReader(GrainKeeperClient client, string path, b
     /// <summary>The same among the paths whose other changes may be visible.</summary>
     internal long LastGap { get; private set; }
 
+    /// <summary>Whether only nodes with <see cref="NodeChange.MayHaveGaps"/> can have gaps.</summary>
+    internal bool MarksGaps { get; private set; } = true;
+
     /// <summary>Reads the changes, oldest first.</summary>
     /// <param name="reported">Called after each page with the progress and the total.</param>
     /// <param name="token">Cancels the reading.</param>
@@ -221,6 +224,8 @@ internal sealed class HistoryPageReader(GrainKeeperClient client, string path, b
                 throw new IOException($"the servers purged the log from 0x{position:x} to 0x{page.Since:x} while it was being read: try again");
             }
 
+            // A server that has since forgotten former ACLs no longer knows what they have hidden.
+            MarksGaps &= page.MarksGaps && page.Since <= Since;
             (LastWithheld, LastGap) = (Math.Max(LastWithheld, page.LastWithheld), Math.Max(LastGap, page.LastGap));
             foreach (var change in page.Changes)
             {

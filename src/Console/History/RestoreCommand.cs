@@ -228,7 +228,8 @@ internal static class RestoreCommand
         }
 
         if (pages.LastWithheld > at
-            || nodes.Values.Any(n => n is { HasChangedSince: true, Exists: true } && n.DataZxid < pages.LastGap))
+            || nodes.Values.Any(n => n is { HasChangedSince: true, Exists: true } && n.DataZxid < pages.LastGap
+                && (n.MayHaveGaps || !pages.MarksGaps)))
         {
             throw new IOException(
                 $"ACLs hide changes of {node} that this undo needs: nothing was changed. Restore single nodes, or "

@@ -165,9 +165,13 @@ internal sealed class HistoricalNode(string path, long at)
     /// <summary>Whether the node may have changed since.</summary>
     internal bool HasChangedSince => HasDataChangedSince || HasAclChangedSince;
 
+    /// <summary>Whether ACLs may hide some of its changes.</summary>
+    internal bool MayHaveGaps { get; private set; }
+
     /// <summary>Applies the next change of the node.</summary>
     internal void Apply(NodeChange change)
     {
+        MayHaveGaps |= change.MayHaveGaps;
         if (change.Zxid > at)
         {
             // The first later change shows whether the node existed: only a creation means that it did not.

@@ -123,6 +123,7 @@ internal sealed class PastVisibility(ReplicaState state, Visibility caller)
 
     private readonly Dictionary<ReadOnlyMemory<byte>, Listing> _listings = new(new ByteKeyComparer(0));
     private readonly Stack<ReadOnlyMemory<byte>> _unknown = new();
+    private Dictionary<ReadOnlyMemory<byte>, bool>? _wasProtected;
     private long _examinedBytes;
 
     /// <summary>The last change that <see cref="Filter"/> has withheld; zero without one.</summary>
@@ -130,6 +131,28 @@ internal sealed class PastVisibility(ReplicaState state, Visibility caller)
 
     /// <summary>The same among the paths that a read does not refuse, and whose other changes may be visible.</summary>
     public Zxid LastGap { get; private set; }
+
+    /// <summary>Whether the limit was reached, so that changes of any node may have been withheld.</summary>
+    public bool IsExhausted => _examinedBytes > MaxExaminedBytes;
+
+    /// <summary>Whether ACLs may hide other changes of a node that has a visible one.</summary>
+    /// <param name="path">The node.</param>
+    /// <param name="supplied">The length of the start of the path that the caller has named.</param>
+    /// <param name="levels">Limits the ancestors that are examined. Further ones count as protected.</param>
+    public bool MayHaveGaps(ReadOnlyMemory<byte> path, int supplied, int levels = 64)
+    {
+        _wasProtected ??= new(_listings.Comparer);
+        if (!_wasProtected.TryGetValue(path, out var result) && !caller.SeesAll)
+        {
+            _wasProtected[path] = result = levels == 0
+                || caller.IsRefused(state.Tree, path.Span)
+                || state.AclHistory.MayHaveRefused(path.Span, caller)
+                || (path.Length > Math.Max(1, supplied)
+                    && MayHaveGaps(path[..NodeStore.ParentPath(path.Span).Length], supplied, levels - 1));
+        }
+
+        return result;
+    }
 
     /// <summary>Decides whether the caller may see a change.</summary>
     /// <param name="path">The node.</param>

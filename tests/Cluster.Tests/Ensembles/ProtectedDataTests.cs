@@ -101,6 +101,31 @@ public sealed partial class ProtectedDataTests
         }
     }
 
+    [Theory]
+    [InlineData("/app/other", "one")]
+    [InlineData("/app/n", "two")]
+    [InlineData("/app", "two")]
+    public async Task Earlier_hidden_change_prevents_an_undo_only_if_the_restored_node_was_protected(
+        string hidden, string expected)
+    {
+        await using var silo = await TestSilo.StartNewAsync();
+        await using var owner = await ConnectAsync(silo.ClientOptions);
+        foreach (var path in new[] { "/app", "/app/n", "/app/other" })
+        {
+            await owner.CreateAsync(path, "one"u8.ToArray());
+        }
+
+        await owner.SetAclAsync(hidden, Own);
+        await owner.SetDataAsync(hidden, "secret"u8.ToArray());
+        await owner.SetAclAsync(hidden, AclList.Open);
+        var at = (await owner.SetDataAsync("/app/n", "two"u8.ToArray())).Mzxid - 1;
+
+        var (_, _, error) = await Gk.RunAsync(silo.Address("restore", "-r", "/app", "--at", $"0x{at:x}", "--yes"));
+
+        Assert.Equal(expected, Encoding.UTF8.GetString((await owner.GetDataAsync("/app/n")).Data.Span));
+        Assert.Equal(expected == "two", error.Contains("ACLs hide changes", StringComparison.Ordinal));
+    }
+
     [Fact]
     public async Task Next_leader_repeats_an_audit_line_with_its_user_and_zxid()
     {

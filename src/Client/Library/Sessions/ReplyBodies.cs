@@ -126,7 +126,18 @@ internal static class ReplyBodies
         }
 
         var (withheld, gap) = reader.Remaining > 0 ? (reader.ReadLong(), reader.ReadLong()) : (0, 0);
-        return new HistoryPage(since, position, last, changes) { LastWithheld = withheld, LastGap = gap };
+
+        // Servers up to 0.6.0 end here.
+        var marksGaps = reader.Remaining > 0 && reader.ReadBool();
+        for (var i = 0; marksGaps && i < changes.Count; i++)
+        {
+            changes[i] = reader.ReadBool() ? changes[i] with { MayHaveGaps = true } : changes[i];
+        }
+
+        return new HistoryPage(since, position, last, changes)
+        {
+            LastWithheld = withheld, LastGap = gap, MarksGaps = marksGaps,
+        };
     }
 
     internal static NodeAcl Acl(ref JuteReader reader)

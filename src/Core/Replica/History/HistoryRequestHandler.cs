@@ -129,6 +129,12 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
 
         writer.WriteLong(past.LastWithheld.Value);
         writer.WriteLong(past.LastGap.Value);
+        writer.WriteBool(!past.IsExhausted);
+        foreach (var change in visible)
+        {
+            writer.WriteBool(past.MayHaveGaps(change.Path, page.Top.Length));
+        }
+
         ConnectedClients.EndFrame(output, start);
     }
 
