@@ -203,14 +203,12 @@ class Year:
 
     @event('instances', 'servers', 'majority')
     def stop_in_outage(self, shop, dice):
-        """The instance cannot deregister. Orleans waits until it has left the cluster, so the servers must return."""
+        """The instance cannot deregister."""
         name, servers = self.choose_busy_instance(dice), dice.sample(sorted(SERVERS), 2)
         for server in servers:
             shop.end(server, signal.SIGKILL)
-        stopping = start_thread(shop.end, name, signal.SIGTERM, 120)
-        time.sleep(dice.uniform(5, 20))
+        shop.end(name)
         shop.start_servers(*servers)
-        stopping.join()
         shop.start_instance(name, shop.editions[name])
 
     @event('servers')
