@@ -147,6 +147,30 @@ public sealed class BroadcastCheckerTests
     }
 
     [Fact]
+    public void Only_a_server_outside_the_epoch_may_drop_a_transaction_that_a_standby_has_copied_again()
+    {
+        CopyAsThirdInEpoch5();
+        Reestablish(6);
+        Step(Leader.Store(One), ReplicaRole.Leading, 6, Zxid.Zero, Leader.Append(One));
+        CommitCopyInEpoch6();
+
+        InstallEmptyState(Third, 5);
+
+        Assert.Equal((1, Z(1, 1)), (_checker.Installs, _checker.LastCommitted));
+        Violates("committed transactions are never truncated", () => InstallEmptyState(Follower, 6));
+    }
+
+    [Fact]
+    public void Checker_detects_loss_of_a_copy_that_the_next_leader_of_a_standby_has_kept()
+    {
+        CopyAsThirdInEpoch5();
+        Step(Leader.Store(One), ReplicaRole.Following, 5, Zxid.Zero, Leader.Append(One));
+        CommitCopyInEpoch6();
+
+        Violates("committed transactions are never truncated", () => InstallEmptyState(Third, 5));
+    }
+
+    [Fact]
     public void Checker_detects_committed_transaction_lost_from_disk()
     {
         Establish();
@@ -201,6 +225,28 @@ public sealed class BroadcastCheckerTests
 
     private static void Violates(string property, Action action) =>
         Assert.Equal(property, Assert.Throws<PropertyViolatedException>(action).Property);
+
+    private void CopyAsThirdInEpoch5()
+    {
+        var active = new BroadcastCheckerTests();
+        active.Establish();
+        active.Commit(active.Leader, One);
+        _checker.Source = active._checker;
+        Array.ForEach(_servers, server => _checker.DiskChanged(server.Promise(5).Enter(5)));
+        Step(Third.Store(One), ReplicaRole.Leading, 5, Zxid.Zero, Third.Append(One));
+    }
+
+    private void CommitCopyInEpoch6()
+    {
+        Step(Follower.Store(One), ReplicaRole.Following, 6, Zxid.Zero, Follower.Append(One));
+        Reestablish(6);
+        Step(Leader, ReplicaRole.Leading, 6, Z(1, 1));
+    }
+
+    private void InstallEmptyState(FakeServer server, int epoch) => _checker.Stepped(
+        server,
+        server.Be(ReplicaRole.Following, ZabPhase.Synchronization, epoch, Zxid.Zero),
+        [new ZabEffect.CommitSnapshotInstall(Zxid.Zero, server.Token + 1)]);
 
     private void Establish() => Reestablish(1);
 

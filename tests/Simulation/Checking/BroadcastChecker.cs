@@ -25,6 +25,7 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
     private readonly List<CommittedTxn> _committed = [];
     private readonly Dictionary<Epoch, Zxid> _ends = [];
     private readonly Dictionary<Zxid, ProposedTxn> _everCommitted = [];
+    private readonly Dictionary<Zxid, Epoch> _copiedIn = [];
     private readonly HashSet<ProposedTxn> _copiedStates = [];
     private readonly HashSet<(ServerId, Epoch)> _promises = [];
     private readonly List<ServerId> _holders = [];
@@ -330,6 +331,8 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
             && Source?._everCommitted.GetValueOrDefault(txn.Zxid) is { } copied)
         {
             _proposed[txn.Zxid] = copied;
+            var epoch = (view.Leading ?? view.Led).GetValueOrDefault();
+            _copiedIn[txn.Zxid] = Epoch.Max(epoch, _copiedIn.GetValueOrDefault(txn.Zxid));
         }
 
         if (txn.Zxid <= _inherited)
@@ -357,12 +360,20 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
     private void CheckLoss(ICheckedServer server, ServerView view, Zxid keep, string what)
     {
         var lost = view.Log.FirstAfter(keep);
-        if (lost < view.Log.Zxids.Count)
+        if (lost < view.Log.Zxids.Count && !IsAbandonedCopy(server, view, view.Log.Zxids[lost]))
         {
             var first = view.Log.Zxids[lost];
             Require(!_places.ContainsKey(first), "committed transactions are never truncated", server.Id, $"{what} at {keep} and so loses {first}, which is committed");
         }
     }
+
+    /// <summary>
+    /// A standby's leader copies a transaction again, with the same zxid, if the copy of an earlier leader has reached
+    /// no quorum. A server that has not entered the new epoch has no part in that commit, and may drop its old copy.
+    /// </summary>
+    private bool IsAbandonedCopy(ICheckedServer server, ServerView view, Zxid zxid) =>
+        _copiedIn.TryGetValue(zxid, out var epoch) && Acknowledged(server).CurrentEpoch < epoch
+        && view.Committed < zxid && _places.TryGetValue(zxid, out var place) && epoch <= _committed[place].Epoch;
 
     private void CheckCommit(ICheckedServer server, ServerView view, ReplicaStatus status)
     {
