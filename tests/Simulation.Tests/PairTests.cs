@@ -56,19 +56,20 @@ public sealed class PairTests(ITestOutputHelper output)
     [Trait("Tier", "Full")]
     public void Same_seed_replays_identical_run_with_the_recovery_worker()
     {
-        var runs = new List<(string? Failure, long Events, long End, int Writes, Features Used)>();
+        var runs = new List<(string? Failure, long Events, long End, int Writes, int Commits, Features Used)>();
         var required = Features.Programs | TestDepth.Of(gate: Features.Witness, whole: Features.Pair);
 
-        // The worker's continuations run at once only on a thread without the test's synchronization context.
         Runner.RunSeeds(1, 2, 1, _ => PairSimulation.Run(1, required), Add);
 
         Assert.Equal(runs[0], runs[1]);
         Assert.Equal((null, true), (runs[0].Failure, runs[0].Used.HasFlag(Features.Programs)));
+        Assert.True(runs[0].Commits > 5, "programs have committed");
 
         bool Add((PairSimulation Run, Exception? Failure) done)
         {
             var (run, failure) = done;
-            runs.Add((failure?.ToString(), run.Loop.ExecutedEvents, run.Loop.Now, run.Acknowledged, run.Used));
+            var events = run.Loop.ExecutedEvents;
+            runs.Add((failure?.ToString(), events, run.Loop.Now, run.Acknowledged, run.ProgramCommits, run.Used));
             return true;
         }
     }

@@ -141,6 +141,9 @@ public sealed record CombinedRun(int ClockDrift, Func<bool> IsSplit)
     /// <summary>The requests of the clients whose replies are compared with the model.</summary>
     public RequestRegistry Requests { get; } = new();
 
+    /// <summary>The requests with which other clients have closed their sessions.</summary>
+    public ISet<(long Session, int Xid)> Closes { get; } = new HashSet<(long, int)>();
+
     /// <summary>The state that a migration has left, if any.</summary>
     public ReplicaState? Inherited { get; set; }
 }

@@ -7,16 +7,38 @@ using GrainKeeper.Core.Replica;
 namespace GrainKeeper.Simulation.Library;
 
 /// <summary>The network of one program. Each direction can stall on its own, and connections can break.</summary>
-internal sealed class VirtualDialer(SimEnsemble world, SimRandom random, int keptResults) : IServerDialer
+/// <param name="loop">Virtual time.</param>
+/// <param name="findServer">Returns the server with an index in the connect string; null if it is unreachable.</param>
+/// <param name="nextConnection">Returns a new connection number.</param>
+/// <param name="random">Random numbers.</param>
+/// <param name="keptResults">The number of replies to writes that the servers keep for a session.</param>
+/// <param name="latency">The longest delay of a message.</param>
+internal sealed class VirtualDialer(
+    EventLoop loop,
+    Func<int, VirtualServer?> findServer,
+    Func<ConnectionId> nextConnection,
+    SimRandom random,
+    int keptResults,
+    int latency) : IServerDialer
 {
-    private readonly int _latency = random.Pick([200, 2_000, 20_000]);
     private Action<string>? _break;
 
+    public VirtualDialer(SimEnsemble world, SimRandom random, int keptResults)
+        : this(
+            world.Loop,
+            index => world.Servers[index],
+            world.NextConnection,
+            random,
+            keptResults,
+            random.Pick([200, 2_000, 20_000]))
+    {
+    }
+
     /// <summary>Carries data to the servers.</summary>
-    public VirtualThread Up { get; } = new(world.Loop, random, maxDelay: 0);
+    public VirtualThread Up { get; } = new(loop, random, maxDelay: 0);
 
     /// <summary>Carries data to the program.</summary>
-    public VirtualThread Down { get; } = new(world.Loop, random, maxDelay: 0);
+    public VirtualThread Down { get; } = new(loop, random, maxDelay: 0);
 
     public long RefusesUntil { get; set; }
 
@@ -26,25 +48,24 @@ internal sealed class VirtualDialer(SimEnsemble world, SimRandom random, int kep
     /// <summary>When the program sent the newest request that has reached a server.</summary>
     public long LastDelivered { get; private set; }
 
-    private long Now => world.Loop.Now;
+    private long Now => loop.Now;
 
     public Task<IServerConnection> DialAsync(ServerEndpoint endpoint, CancellationToken cancellationToken)
     {
-        var server = world.Servers[endpoint.Port - 1];
-        if (!server.Running || world.Loop.Now < RefusesUntil)
+        if (findServer(endpoint.Port - 1) is not { Running: true } server || loop.Now < RefusesUntil)
         {
             throw new ServerConnectionException("refused");
         }
 
-        var connection = new Connection(this, server, world.NextConnection(), keptResults);
+        var connection = new Connection(this, server, nextConnection(), keptResults);
         _break = connection.Break;
         connection.ToServer(() => server.Open(connection));
         return Task.FromResult<IServerConnection>(connection);
     }
 
     public Task<IServerRpcClient> OpenRpcClientAsync(ServerEndpoint endpoint, CancellationToken cancellationToken) =>
-        world.Servers[endpoint.Port - 1] is TransactionServer { Running: true } server && Now >= RefusesUntil
-            ? Task.FromResult<IServerRpcClient>(new VirtualRpcClient(this, server, world.Loop))
+        findServer(endpoint.Port - 1) is TransactionServer { Running: true } server && Now >= RefusesUntil
+            ? Task.FromResult<IServerRpcClient>(new VirtualRpcClient(this, server, loop))
             : throw new ServerConnectionException("refused");
 
     /// <summary>Carries a message that other messages may overtake.</summary>
@@ -71,15 +92,15 @@ internal sealed class VirtualDialer(SimEnsemble world, SimRandom random, int kep
 
     private void Carry(VirtualThread direction, ref long last, Action arrive)
     {
-        last = Math.Max(last, world.Loop.Now + random.Between(_latency / 2, _latency));
-        world.Loop.At(last, () => direction.Post(arrive));
+        last = Math.Max(last, loop.Now + random.Between(latency / 2, latency));
+        loop.At(last, () => direction.Post(arrive));
     }
 
     private void Arrived(ReadOnlyMemory<byte> frames)
     {
         while (FrameWriter.TryRead(ref frames, out var frame))
         {
-            LastAnswer = frame.Span is [0xff, 0xff, 0xff, 0xff, ..] ? LastAnswer : world.Loop.Now;
+            LastAnswer = frame.Span is [0xff, 0xff, 0xff, 0xff, ..] ? LastAnswer : loop.Now;
         }
     }
 

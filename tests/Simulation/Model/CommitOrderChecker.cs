@@ -68,6 +68,7 @@ public sealed class CommitOrderChecker(
         }
 
         if (header.Type == OpCode.CloseSession && registry.Find(header.SessionId, header.Cxid) is null
+            && Combined?.Closes.Contains((header.SessionId, header.Cxid)) != true
             && model.Sessions.TryGetValue(header.SessionId, out var session))
         {
             var established = _established.GetValueOrDefault(txn.Zxid.Epoch);

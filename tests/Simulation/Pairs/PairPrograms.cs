@@ -21,7 +21,7 @@ public sealed class PairPrograms : IDisposable
     private readonly PairSimulation _world;
     private readonly SimRandom _random;
     private readonly int _tree;
-    private readonly List<LibrarySession> _sessions;
+    private readonly List<ProgramProcess> _processes = [];
     private readonly EnlistedTransactionRecovery _worker;
     private readonly Dictionary<string, CheckedTransaction> _transactions = new(StringComparer.Ordinal);
     private readonly ProgramProcess _operator;
@@ -35,31 +35,35 @@ public sealed class PairPrograms : IDisposable
     public PairPrograms(PairSimulation world, SimRandom random, bool withGrains)
     {
         (_world, _random, _tree) = (world, random, random.Below(world.Trees.Count));
-        _sessions = [.. Enumerable.Range(0, Programs + 1).Select(_ => new LibrarySession(_tree, world, random.Fork()))];
-        _operator = new ProgramProcess(world.Loop, random, _sessions[0], null);
-        _worker = new EnlistedTransactionRecovery(_sessions[0].Client, _operator.Time, NullLogger.Instance);
+        _processes.Add(_operator = new ProgramProcess(_tree, world, random.Fork(), renewsSession: true));
+        _worker = new EnlistedTransactionRecovery(_operator.Client, _operator.Client.Time, NullLogger.Instance);
         _grains = withGrains ? [] : null;
     }
 
-    /// <summary>The sessions of the worker and the programs.</summary>
-    public IReadOnlyList<PairSession> Sessions => _sessions;
+    /// <summary>Whether the programs begin transactions.</summary>
+    public bool IsWorking { get; set; } = true;
+
+    /// <summary>The number of commits that the programs have seen.</summary>
+    public int Committed { get; private set; }
+
+    private EnlistedTransactionStore Records => _operator.Client.EnlistedTransactions;
 
     private bool MayHaveLost => (_world.Used & (Features.Promotion | Features.RestoredDisk | Features.Recovery)) != 0;
 
     /// <summary>Starts the programs and the worker.</summary>
     public void Start()
     {
-        foreach (var session in _sessions.Skip(1))
+        for (var i = 0; i < Programs; i++)
         {
-            Start(session);
+            Start(isFirst: i == 0);
         }
 
-        _ = RepeatAsync(DecideByHandAsync);
+        Repeat(_operator, DecideByHandAsync);
         for (var i = 0; i < CheckedTransaction.Databases; i++)
         {
             IRecoverableDatabase database = i == Grains && _grains is not null ? StartGrains() : new Database(i, this);
             var known = new HashSet<string>();
-            _ = RepeatAsync(() => _worker.RecoverAsync(database, known, CancellationToken.None));
+            Repeat(_operator, () => _worker.RecoverAsync(database, known, CancellationToken.None));
         }
     }
 
@@ -69,14 +73,17 @@ public sealed class PairPrograms : IDisposable
         .Where(t => t.IsPrepared && (!MayHaveLost || _ids?.Contains(t.Name) == true))
         .Select(t => $"{t.Name} is prepared in a database").FirstOrDefault();
 
+    /// <summary>Checks the clients of all processes, dead or alive.</summary>
+    public void Check() => _processes.ForEach(p => p.Check());
+
     /// <summary>Removes the worker from the library's static metrics, which would keep the run in memory.</summary>
     public void Dispose() => ClientTelemetry.RecordUnfinished(_worker, null);
 
     /// <summary>Lets prepared grains ask for their outcomes. They run beyond the line between the ensembles.</summary>
     private InquiringDatabase StartGrains()
     {
-        var inquiry = new OutcomeInquiry(_sessions[0].Client, $"{Grains}");
-        _ = RepeatAsync(async () =>
+        var inquiry = new OutcomeInquiry(_operator.Client, $"{Grains}");
+        Repeat(_operator, async () =>
         {
             foreach (var grain in _grains!.Values.Where(g => g.IsPrepared && !_world.Line.IsPartitioned).ToList())
             {
@@ -89,25 +96,23 @@ public sealed class PairPrograms : IDisposable
     }
 
     /// <summary>Starts a process, and the next one after its death.</summary>
-    private void Start(LibrarySession session)
+    private void Start(bool isFirst)
     {
-        var process = new ProgramProcess(_world.Loop, _random, session, _sessions[0]);
-        process.Death.Task.GetAwaiter().OnCompleted(() => Start(session));
-        _ = RepeatAsync(
-            () => session.IsWorking ? CommitAsync(process, session == _sessions[1]) : Task.CompletedTask,
-            () => process.Death.Task.IsCompleted);
+        var process = new ProgramProcess(_tree, _world, _random.Fork(), renewsSession: _random.Chance(0.3))
+        {
+            Died = () => Start(isFirst),
+        };
+        _processes.Add(process);
+        Repeat(process, () => IsWorking ? CommitAsync(process, isFirst) : Task.CompletedTask);
     }
 
-    private async Task RepeatAsync(Func<Task> work, Func<bool>? hasEnded = null)
+    private void Repeat(ProgramProcess process, Func<Task> work) => process.Run(() => RepeatAsync(work));
+
+    private async Task RepeatAsync(Func<Task> work)
     {
         while (true)
         {
             await DelayAsync(_random.Between(500, 2_500) * Millisecond);
-            if (hasEnded?.Invoke() == true)
-            {
-                return;
-            }
-
             try
             {
                 await work();
@@ -126,7 +131,7 @@ public sealed class PairPrograms : IDisposable
     /// <summary>Runs one transaction. Some are those of a scope, whose connections finish in the background.</summary>
     private async Task CommitAsync(ProgramProcess process, bool isFirst)
     {
-        if (process.IsSessionEnded)
+        if (process.Client.IsSessionEnded)
         {
             process.Die();
             return;
@@ -135,10 +140,8 @@ public sealed class PairPrograms : IDisposable
         var timeout = TimeSpan.FromSeconds(_random.Pick([1, 10]));
         var name = _random.Chance(0.3) ? null : "transaction";
         await using var coordinator =
-            new EnlistedTransactionCoordinator(process, name, timeout) { DetectsRollbacks = name is null };
+            new EnlistedTransactionCoordinator(process.Client, name, timeout) { DetectsRollbacks = name is null };
         coordinator.Enlist(new Connection(0, process, this));
-
-        // A task with two waiting continuations would run the second one on another thread.
         var id = await coordinator.GetIdAsync();
         var transaction = _transactions[id] = new CheckedTransaction(id, _world);
         coordinator.Enlist(new Connection(1, process, this));
@@ -149,11 +152,11 @@ public sealed class PairPrograms : IDisposable
         }));
 
         // The program's statements.
-        await process.DelayAsync(TimeSpan.FromMilliseconds(_random.Chance(0.5) ? _random.Between(0, 2_000) : 0));
+        await DelayAsync(_random.Chance(0.5) ? _random.Between(0, 2_000) * Millisecond : 0);
         while (isFirst && _world is { IsFaulty: true, Operator.IsDisasterDue: true })
         {
             // The standby then has the record, but not the decision.
-            await process.DelayAsync(TimeSpan.FromMilliseconds(50));
+            await DelayAsync(50 * Millisecond);
         }
 
         TransactionOutcome outcome;
@@ -168,6 +171,7 @@ public sealed class PairPrograms : IDisposable
             CheckSplit(transaction);
             var decision = outcome is TransactionOutcome.Committed ? Decision.Commit : Decision.Abort;
             transaction.Observe(decision, "the program");
+            Committed += decision == Decision.Commit ? 1 : 0;
         }
     }
 
@@ -179,8 +183,8 @@ public sealed class PairPrograms : IDisposable
             return;
         }
 
-        _ids = await _operator.EnlistedTransactions.ReadIdsAsync(CancellationToken.None);
-        await foreach (var listed in _operator.EnlistedTransactions.ListAsync())
+        _ids = await Records.ReadIdsAsync(CancellationToken.None);
+        await foreach (var listed in Records.ListAsync())
         {
             if (listed is { State: EnlistedTransactionState.InDoubt, Record.Decision: EnlistedTransactionRecord.Lost }
                 && MayHaveLost && _transactions.GetValueOrDefault(listed.Id) is { IsPrepared: true } transaction)
@@ -191,8 +195,7 @@ public sealed class PairPrograms : IDisposable
                 if (_grains is not null)
                 {
                     var decision = commit ? EnlistedTransactionRecord.Commit : EnlistedTransactionRecord.Abort;
-                    await _operator.EnlistedTransactions
-                        .WriteAsync(listed.Id, listed.Record with { Decision = decision }, listed.Version);
+                    await Records.WriteAsync(listed.Id, listed.Record with { Decision = decision }, listed.Version);
                     continue;
                 }
 
@@ -259,7 +262,8 @@ public sealed class PairPrograms : IDisposable
         private async Task<CheckedTransaction> ReachAsync(string branch, double death, CancellationToken token)
         {
             var random = programs._random;
-            await process.PauseAsync(TimeSpan.FromMilliseconds(random.Between(0, random.Chance(0.2) ? 500 : 5)), token);
+            await programs.DelayAsync(random.Between(0, random.Chance(0.2) ? 500 : 5) * Millisecond);
+            token.ThrowIfCancellationRequested();
             var transaction = programs._transactions[branch.Split('/')[0]];
 
             // The worst moment: one database has committed, and the standby lacks the decision.

@@ -13,7 +13,7 @@ namespace GrainKeeper.Simulation.Pairs;
 public abstract class PairSession(int tree, PairSimulation world, SimRandom random)
 {
     /// <summary>The session's timeout in ms.</summary>
-    protected const int Timeout = 15_000;
+    protected internal const int Timeout = 15_000;
 
     private const long RequestTimeout = 5 * EventLoop.Second;
 
@@ -78,13 +78,18 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
         world.Loop.After(random.Between(20, 400) * EventLoop.Millisecond, Start);
     }
 
-    /// <summary>Abandons the session and forgets what it has seen, as a restarted program does.</summary>
-    public void Restart()
+    /// <summary>Checks a server's report that a session has expired.</summary>
+    internal static void CheckExpiry(PairSimulation world, long session, string server, long lastReceivedAt)
     {
-        (_session, LastSeen) = (0, Zxid.Zero);
-        Array.Clear(_password);
-        Expired();
-        Disconnect();
+        world.Trace.Write("client", $"session 0x{session:x} has expired at {server}");
+        var silence = world.Loop.Now - lastReceivedAt;
+        if (silence < SafeTime && world.PromotedAt < lastReceivedAt && world.Loop.Now > world.SplitUntil)
+        {
+            throw new PropertyViolatedException(
+                "sessions survive",
+                $"session 0x{session:x} has expired at {server} {silence / EventLoop.Millisecond} ms "
+                    + "after its client's last contact");
+        }
     }
 
     /// <summary>Sends the next request, or returns null to send nothing now.</summary>
@@ -101,11 +106,6 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
 
     /// <summary>The session has expired.</summary>
     protected virtual void Expired()
-    {
-    }
-
-    /// <summary>The connection has ended, and a request in progress gets no reply.</summary>
-    protected virtual void Disconnected()
     {
     }
 
@@ -143,7 +143,6 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
     {
         _connection = null;
         _pending = null;
-        Disconnected();
     }
 
     private void Write(Connection? connection)
@@ -215,11 +214,7 @@ public abstract class PairSession(int tree, PairSimulation world, SimRandom rand
         connection.IsOpen = _session != 0;
         if (_session == 0)
         {
-            world.Trace.Write("client", $"session 0x{before:x} has expired at {connection.Server.Name}");
-            if (world.Loop.Now - LastReceivedAt < SafeTime && world.PromotedAt < LastReceivedAt && world.Loop.Now > world.SplitUntil)
-            {
-                throw new PropertyViolatedException("sessions survive", $"session 0x{before:x} has expired at {connection.Server.Name} {(world.Loop.Now - LastReceivedAt) / EventLoop.Millisecond} ms after its client's last contact");
-            }
+            CheckExpiry(world, before, connection.Server.Name, LastReceivedAt);
 
             // A new session starts without a last seen zxid, as in ZooKeeper's clients.
             LastSeen = Zxid.Zero;

@@ -185,6 +185,9 @@ public sealed class PairSimulation
     /// <summary>The transactions that the servers coordinate.</summary>
     public PairTransfers Transfers { get; }
 
+    /// <summary>The number of commits that programs have coordinated and seen.</summary>
+    public int ProgramCommits => _programs?.Committed ?? 0;
+
     /// <summary>How often clients have had a lock.</summary>
     public int Locks => _lockers.Sum(l => l.Acquired);
 
@@ -203,6 +206,7 @@ public sealed class PairSimulation
         try
         {
             run.Run();
+            run._programs?.Check();
             return (run, null);
         }
         catch (Exception e)
@@ -445,7 +449,7 @@ public sealed class PairSimulation
         }
 
         _programs = Has(Features.Programs) ? new PairPrograms(this, Random.Fork(), _seed % 4 == 3) : null;
-        _sessions.AddRange([.. _clients, .. _watchers, .. _lockers, .. _programs?.Sessions ?? []]);
+        _sessions.AddRange([.. _clients, .. _watchers, .. _lockers]);
         _sessions.AddRange(Has(Features.Reconfiguration) ? [_reconfigurer] : []);
         _sessions.AddRange(Has(Features.Reconfiguration | Features.Pair) ? [] : [TreeAdministrator]);
         _sessions.ForEach(s => s.Start());
@@ -649,6 +653,7 @@ public sealed class PairSimulation
         }
 
         _sessions.ForEach(c => c.IsWorking = false);
+        _programs?.IsWorking = false;
         Transfers.IsWorking = false;
         RunUntil(Loop.Now + (7 * EventLoop.Second));
         while (WhatIsMissing() is { } missing)

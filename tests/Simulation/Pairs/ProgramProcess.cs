@@ -1,115 +1,67 @@
 using GrainKeeper.Client;
-using GrainKeeper.Client.Transactions;
-using GrainKeeper.Contracts.Transactions;
-using Microsoft.Extensions.Logging;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Simulation.Library;
 
 namespace GrainKeeper.Simulation.Pairs;
 
-/// <summary>One process of a program, with one session. It gives the library's code virtual time.</summary>
-internal sealed class ProgramProcess : IProgramSession
+/// <summary>One process of a program, with a real client. Its threads, clock and network are virtual.</summary>
+internal sealed class ProgramProcess
 {
     private readonly EventLoop _loop;
-    private readonly SimRandom _random;
-    private readonly LibrarySession _session;
-    private readonly LibrarySession? _spare;
-    private readonly int _generation;
+    private readonly VirtualScheduler _threads;
+    private readonly PairDialer _network;
 
-    /// <summary>Starts a process.</summary>
-    /// <param name="loop">Virtual time.</param>
-    /// <param name="random">Random numbers.</param>
-    /// <param name="session">Its session.</param>
-    /// <param name="spare">Serves as its further sessions; null if this is one, which then never ends.</param>
-    public ProgramProcess(EventLoop loop, SimRandom random, LibrarySession session, LibrarySession? spare)
+    public ProgramProcess(int tree, PairSimulation world, SimRandom random, bool renewsSession)
     {
-        (_loop, _random, _session, _spare, _generation) = (loop, random, session, spare, session.Generation);
-        Client = spare is null ? session.Client : session.CreateClient(_generation);
-        Time = new VirtualTimeProvider(loop);
-        TransactionCleaner = new EnlistedTransactionCleaner(this);
-        EnlistedTransactions = new EnlistedTransactionStore(Client, TransactionCleaner) { FillRandom = Fill };
+        // Without kept replies, a broken connection leaves the outcome of a write unknown.
+        var keptResults = random.Pick([0, 128]);
+        var numbers = new Random(random.Below(int.MaxValue));
+        _loop = world.Loop;
+        _network = new PairDialer(tree, world, random.Fork(), keptResults);
+        _threads = new VirtualScheduler(_loop, random.Fork());
+        _threads.Pool.Context = new VirtualProgramContext(_threads, numbers);
+        var options = new GrainKeeperClientOptions
+        {
+            Servers = _network.Servers,
+            SessionTimeout = TimeSpan.FromMilliseconds(PairSession.Timeout),
+            MaxWritesInFlight = keptResults,
+            RenewSession = renewsSession,
+            GrowThreadPool = false,
+            TimeProvider = _threads.Clock,
+        };
+        GrainKeeperClient? client = null;
+        VirtualThread.RunIn(
+            _threads.Pool.Context, () => client = GrainKeeperClient.Start(options, _network, numbers, _threads));
+        Client = client!;
     }
 
-    public IGrainKeeperClient Client { get; }
+    public GrainKeeperClient Client { get; }
 
-    public EnlistedTransactionStore EnlistedTransactions { get; }
+    /// <summary>Called after its death.</summary>
+    public Action? Died { get; init; }
 
-    public EnlistedTransactionCleaner TransactionCleaner { get; }
+    /// <summary>Starts work on its thread pool, where all continuations of the work run too.</summary>
+    public void Run(Func<Task> work) => _threads.Pool.Post(() => _ = work());
 
-    public string Tree => "tree";
-
-    public ILogger? Logger => null;
-
-    public TimeProvider Time { get; }
-
-    public bool IsSessionEnded => _spare is not null && _session.Generation != _generation;
-
-    /// <summary>Completes when the process dies. Its timers and databases then never answer.</summary>
-    public TaskCompletionSource Death { get; } = new();
-
-    public Task<IProgramSession> ReopenAsync(CancellationToken cancellationToken) => Death.Task.IsCompleted
-        ? new TaskCompletionSource<IProgramSession>().Task
-        : Task.FromResult<IProgramSession>(new ProgramProcess(_loop, _random, _spare!, null));
-
-    public EnlistedTransactionRecord Describe(EnlistedTransactionRecord record) => record;
-
-    public void CancelAfter(CancellationTokenSource source, TimeSpan delay) => After(delay, () =>
-    {
-        try
-        {
-            source.Cancel();
-        }
-        catch (ObjectDisposedException)
-        {
-            // The operation has ended in time.
-        }
-    });
-
-    public Task PauseAsync(TimeSpan delay, CancellationToken cancellationToken)
-    {
-        var passed = new TaskCompletionSource();
-        After(delay, () => _ = cancellationToken.IsCancellationRequested
-            ? passed.TrySetCanceled(cancellationToken)
-            : passed.TrySetResult());
-        return passed.Task;
-    }
-
-    public Task DelayAsync(TimeSpan delay) => PauseAsync(delay, CancellationToken.None);
-
-    public void Run(Func<Task> work) => After(TimeSpan.Zero, () => work());
-
-    /// <summary>Ends the process without a message.</summary>
+    /// <summary>Stops all threads forever, and closes the connections, but not the sessions.</summary>
     public void Die()
     {
-        if (!IsSessionEnded)
-        {
-            _session.Abandon();
-        }
-
-        Death.SetResult();
+        Array.ForEach([_threads.Session, _threads.Pool, _threads.Callbacks], t => t.Stall(long.MaxValue / 2));
+        _network.CloseAll();
+        _loop.After(0, () => Died?.Invoke());
     }
 
-    public ValueTask DisposeAsync() => ValueTask.CompletedTask;
-
-    private void Fill(Span<byte> bytes)
+    /// <summary>Checks that the client has neither left virtual time nor failed.</summary>
+    public void Check()
     {
-        foreach (ref var value in bytes)
+        if ((_threads.Session.Escape ?? _threads.Pool.Escape) is { } stack)
         {
-            value = (byte)_random.Below(256);
+            throw new PropertyViolatedException("the library does not need the thread pool", stack);
+        }
+
+        if (Client.Session.EndedBy is { } reason and not SessionExpiredException)
+        {
+            throw new PropertyViolatedException("a session ends only by its expiry", reason.Message);
         }
     }
-
-    private void After(TimeSpan delay, Action action) => _loop.After((long)delay.TotalMicroseconds, () =>
-    {
-        if (!Death.Task.IsCompleted)
-        {
-            action();
-        }
-    });
-}
-
-/// <summary>Timestamps in virtual time.</summary>
-internal sealed class VirtualTimeProvider(EventLoop loop) : TimeProvider
-{
-    public override long TimestampFrequency => EventLoop.Second;
-
-    public override long GetTimestamp() => loop.Now;
 }

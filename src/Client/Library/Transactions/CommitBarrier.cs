@@ -45,7 +45,7 @@ internal sealed record CommitBarrier(string Path, string? Record, string? Transa
         for (var round = 1; left.Count > 0; round++)
         {
             // A running program deletes its barrier within milliseconds.
-            await ((IProgramSession)client).PauseAsync(Interval, token).EndedOnPool();
+            await Task.Delay(Interval, ProgramContext.Time, token).EndedOnPool();
             if (token.IsCancellationRequested || client.IsSessionEnded)
             {
                 return;

@@ -10,7 +10,7 @@ namespace GrainKeeper.Client.Transactions;
 /// because a server-coordinated transaction can lock the nodes, and a request for a locked node blocks all later requests of its session. Thread-safe.
 /// </summary>
 /// <param name="client">The program's session.</param>
-internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyncDisposable
+internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAsyncDisposable
 {
     /// <summary>No new transaction may begin while this many records wait for a change.</summary>
     public const int MaxPending = 10_000;
@@ -71,7 +71,7 @@ internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyn
             if (!_isRunning)
             {
                 _isRunning = true;
-                client.Run(RepeatAsync);
+                _ = client.Session.Scheduler.RunOnPoolAsync(RepeatAsync);
             }
         }
     }
@@ -109,7 +109,7 @@ internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyn
         if (!finishing.IsCompleted)
         {
             using var limit = new CancellationTokenSource();
-            client.CancelAfter(limit, FinishLimit);
+            ProgramContext.CancelAfter(limit, FinishLimit);
             await finishing.WaitAsync(limit.Token).EndedOnPool();
         }
 
@@ -126,7 +126,7 @@ internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyn
 
     private async Task RepeatAsync()
     {
-        IProgramSession? other = null;
+        GrainKeeperClient? other = null;
         string? problem = null;
         while (TryContinue(out var pending))
         {
@@ -159,14 +159,14 @@ internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyn
                     client.Logger?.LogWarning("Records of transactions cannot be changed at present, and these may hold locks in databases. Retrying: {Reason}", failure);
                 }
 
-                await client.PauseAsync(Pause, _disposing.Token).EndedOnPool();
+                await Task.Delay(Pause, ProgramContext.Time, _disposing.Token).EndedOnPool();
             }
         }
 
         await CloseAsync(other).OnPool();
     }
 
-    private static ValueTask CloseAsync(IProgramSession? other) => other?.DisposeAsync() ?? ValueTask.CompletedTask;
+    private static ValueTask CloseAsync(GrainKeeperClient? other) => other?.DisposeAsync() ?? ValueTask.CompletedTask;
 
     private bool TryContinue(out KeyValuePair<string, RecordChange>[] pending)
     {
@@ -184,7 +184,7 @@ internal sealed class EnlistedTransactionCleaner(IProgramSession client) : IAsyn
     }
 
     /// <returns>Why it failed; null if it succeeded.</returns>
-    private async Task<string?> ChangeAsync(IProgramSession other, string id, RecordChange change)
+    private async Task<string?> ChangeAsync(GrainKeeperClient other, string id, RecordChange change)
     {
         try
         {

@@ -16,7 +16,7 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="client">The session.</param>
 /// <param name="transaction">The id that the caller receives with the outcome; null for a <c>TransactionScope</c>, whose connections finish by themselves after they have learned the outcome.</param>
 /// <param name="timeout">The maximum duration of each phase.</param>
-internal sealed class EnlistedTransactionCoordinator(IProgramSession client, string? transaction, TimeSpan timeout)
+internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, string? transaction, TimeSpan timeout)
     : IAsyncDisposable
 {
     private static readonly TimeSpan MinRetryDelay = TimeSpan.FromMilliseconds(50);
@@ -127,7 +127,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             return;
         }
 
-        _record = client.Describe(_record) with
+        _record = Describe(_record) with
         {
             Transaction = transaction,
             Databases = [.. _record.Databases, database],
@@ -214,6 +214,15 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     }
 
     private static string BranchOf(string id, int index) => $"{id}/{index + 1}";
+
+    /// <summary>Names the process, except in the simulation, whose runs depend on the size of a record.</summary>
+    private static EnlistedTransactionRecord Describe(EnlistedTransactionRecord record) =>
+        ProgramContext.Active is not null ? record : record with
+        {
+            Program = AppDomain.CurrentDomain.FriendlyName,
+            Host = Environment.MachineName,
+            Process = Environment.ProcessId,
+        };
 
     // The SQLSTATEs of constraints and RAISE, and those of serialization failures, deadlocks and lock timeouts.
     private static NoVoteCause Classify(ITransactionResource resource, Exception e) =>
@@ -326,7 +335,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             Required.UseBarriers(id, null);
             _record = _record with { Barriers = Required.Barriers };
             TreeOperation[] all = [.. EnlistedTransactionStore.Amend(id, _record), .. Required.Operations];
-            var result = await client.Client.MultiAsync(all).OnPool();
+            var result = await client.MultiAsync(all).OnPool();
             return result.Succeeded ? null : Explain(result, all);
         }
         catch (Exception e) when (e is GrainKeeperException or FormatException or ObjectDisposedException)
@@ -349,7 +358,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         var votes = await _gate.RunAsync(async () =>
         {
             using var limit = CancellationTokenSource.CreateLinkedTokenSource(_disposing.Token);
-            client.CancelAfter(limit, timeout);
+            ProgramContext.CancelAfter(limit, timeout);
             return await Task.WhenAll(_resources.Select((r, i) => PrepareAsync(r, BranchOf(id, i), limit.Token)))
                 .OnPool();
         }).OnPool();
@@ -375,7 +384,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
             Databases = [.. _record.Databases.Select(d => d with { Xids = [.. _resources.Zip(votes).Where(r => r.First.DatabaseId == d.Id && r.Second.Xid is not null).Select(r => r.Second.Xid!)] })],
         };
         _decidedAt = _time.GetTimestamp();
-        _decidedIn = new Zxid(client.Client.LastZxid).Epoch;
+        _decidedIn = new Zxid(client.LastZxid).Epoch;
         _trace?.Enter("Decide");
         var outcome = await DecideAsync(id, operations, submit, isRepeated: false).OnPool();
         if (outcome is TransactionOutcome.InDoubt)
@@ -394,7 +403,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         }
 
         using var limit = new CancellationTokenSource();
-        client.CancelAfter(limit, timeout);
+        ProgramContext.CancelAfter(limit, timeout);
         try
         {
             return await CheckPrepared(limit.Token).OnPool();
@@ -431,7 +440,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         {
             if (submit is null)
             {
-                var result = await client.Client.MultiAsync(all).OnPool();
+                var result = await client.MultiAsync(all).OnPool();
                 return result.Succeeded
                     ? await FinishAsync(id).OnPool()
                     : await AbortAsync([Explain(result, all)], isPrepared: true).OnPool();
@@ -487,7 +496,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         var (isKnown, state) = await EndAsync(id, mayBeLocked).OnPool();
 
         // Another session may have read the outcome.
-        (client as GrainKeeperClient)?.Session.FreshReads.Mark();
+        client.Session.FreshReads.Mark();
 
         // A missing record proves an abort only if the decision was sent recently, because a worker deletes the record
         // of a committed transaction some time after all databases have finished.
@@ -522,13 +531,13 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         // The disposal ends only the wait for the servers, which finish by themselves.
         using var limit = new CancellationTokenSource();
         using var serverLimit = CancellationTokenSource.CreateLinkedTokenSource(limit.Token, _disposing.Token);
-        client.CancelAfter(limit, timeout);
+        ProgramContext.CancelAfter(limit, timeout);
         try
         {
             await UnlessScopeAsync(() => CommitAllAsync(id)).OnPool();
             for (var pause = MinRetryDelay; _committed!.Contains(false); pause *= pause < MaxRetryDelay / 2 ? 2 : 1)
             {
-                await client.PauseAsync(pause, limit.Token).OnPool();
+                await Task.Delay(pause, ProgramContext.Time, limit.Token).OnPool();
                 await UnlessScopeAsync(() => CommitAllAsync(id, limit.Token)).OnPool();
             }
 
@@ -543,7 +552,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
                 Required.DeleteBarriers(client);
             }
 
-            (WaitsForParticipants ? client as GrainKeeperClient : null)?.Session.FreshReads.MarkAll();
+            (WaitsForParticipants ? client : null)?.Session.FreshReads.MarkAll();
             return true;
         }
         catch (Exception e) when (e is not OutOfMemoryException)
@@ -555,7 +564,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     private async Task CommitAllAsync(string id, CancellationToken token = default)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(token);
-        client.CancelAfter(limit, timeout);
+        ProgramContext.CancelAfter(limit, timeout);
         var isFirst = _committed is null;
         var committed = _committed ??= new bool[_resources.Count];
         if (await AllAsync(CommitOneAsync, isFirst ? "committed" : null).OnPool())
@@ -600,7 +609,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         async Task AbortAllAsync()
         {
             using var limit = new CancellationTokenSource();
-            client.CancelAfter(limit, timeout);
+            ProgramContext.CancelAfter(limit, timeout);
             var isLeft = 0;
             var isFinished = await AllAsync(RollbackAsync, "rolled back").OnPool();
             EndTrace(nameof(TransactionOutcome.Aborted));
@@ -681,7 +690,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
         finished = finished with { HasUnlistedDatabases = HasUnlistedDatabases };
         await client.TransactionCleaner
             .RunAsync(id, (store, ended, token) => store.ReplaceAsync(ended, finished, token)).OnPool();
-        await client.DelayAsync(ScopeLifetime).OnPool();
+        await Task.Delay(ScopeLifetime, client.Time).OnPool();
         if (!HasUnlistedDatabases)
         {
             await client.TransactionCleaner.RunAsync(id, DeleteAsync).OnPool();
@@ -712,11 +721,11 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
     {
         // Without the outcome, the connections stay prepared, and a required lock blocked, until a worker runs.
         using var limit = new CancellationTokenSource();
-        client.CancelAfter(limit, timeout);
+        ProgramContext.CancelAfter(limit, timeout);
         using var disposal = Required.Paths.Count > 0 || timeout < DisposalWait
             ? default
-            : _disposing.Token.UnsafeRegister(_ => client.CancelAfter(limit, DisposalWait), null);
-        IProgramSession? other = null;
+            : _disposing.Token.UnsafeRegister(_ => ProgramContext.CancelAfter(limit, DisposalWait), null);
+        GrainKeeperClient? other = null;
         try
         {
             for (var pause = MinRetryDelay; ; pause = pause * 2 < MaxRetryDelay ? pause * 2 : MaxRetryDelay)
@@ -737,7 +746,7 @@ internal sealed class EnlistedTransactionCoordinator(IProgramSession client, str
                 }
                 catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
                 {
-                    await client.PauseAsync(pause, limit.Token).OnPool();
+                    await Task.Delay(pause, ProgramContext.Time, limit.Token).OnPool();
                 }
             }
         }

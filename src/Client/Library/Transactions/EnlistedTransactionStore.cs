@@ -37,7 +37,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     private RecordRoot? _root;
 
     /// <summary>Fills a buffer with the random bytes of ids.</summary>
-    public Action<Span<byte>> FillRandom { get; init; } =
+    private Action<Span<byte>> FillRandom { get; } =
         ProgramContext.Active is { } context ? context.Numbers.NextBytes : RandomNumberGenerator.Fill;
 
     /// <summary>The client's default ACL. Without one, new nodes get the ACL of their parent.</summary>

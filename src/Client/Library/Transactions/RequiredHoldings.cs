@@ -64,7 +64,7 @@ internal sealed class RequiredHoldings
         _barriers = [.. Paths.Select(p => CommitBarrier.Beside(p, record, transaction))];
 
     /// <summary>Begins to delete the barriers, because all changes are visible or rolled back.</summary>
-    public void DeleteBarriers(IProgramSession session)
+    public void DeleteBarriers(GrainKeeperClient session)
     {
         foreach (var barrier in _barriers)
         {
