@@ -15,14 +15,16 @@ internal static class RepeatedTransfer
 
     /// <summary>Waits until the successor leads, and repeats the request while it follows another server.</summary>
     /// <param name="asked">The leader that has accepted the first request.</param>
-    /// <param name="readSuccessor">Returns the status of the successor; null if it does not answer.</param>
+    /// <param name="successor">The server that is to lead.</param>
+    /// <param name="read">Returns the status of a server; null if it does not answer.</param>
     /// <param name="ask">Sends the request to a leader, and returns whether that has accepted it.</param>
     /// <param name="limit">The time after which no further request begins.</param>
     /// <param name="token">Cancels the wait.</param>
     /// <returns>The leader; null if the result of the last request is not known in time.</returns>
     public static async Task<int?> CompleteAsync(
         int asked,
-        Func<Task<ServerStatus?>> readSuccessor,
+        int successor,
+        Func<int, Task<ServerStatus?>> read,
         Func<int, Task<bool>> ask,
         TimeSpan limit,
         CancellationToken token)
@@ -30,7 +32,7 @@ internal static class RepeatedTransfer
         var (clock, askedAt, epochs) = (Stopwatch.StartNew(), TimeSpan.Zero, new HashSet<int>());
         while (true)
         {
-            var status = await readSuccessor().ConfigureAwait(false);
+            var status = await read(successor).ConfigureAwait(false);
             if (status is { Phase: ServerPhase.Broadcast, Leader: { } leader }
                 && (leader != asked || clock.Elapsed - askedAt >= RepeatDelay))
             {
@@ -47,7 +49,9 @@ internal static class RepeatedTransfer
             }
             else if (clock.Elapsed >= limit)
             {
-                return null;
+                // The successor may have failed after the request.
+                return await read(asked).ConfigureAwait(false) is { Phase: ServerPhase.Broadcast } other
+                    && (other.Leader != asked || clock.Elapsed - askedAt >= RepeatDelay) ? other.Leader : null;
             }
 
             await Task.Delay(Pause, token).ConfigureAwait(false);

@@ -80,6 +80,20 @@ public sealed class NodeChangeTests
         Assert.Equal((200, 1), (await PostAsync(port, "tree/leader?tree=root&server=1"), port.Queries.Leader));
     }
 
+    [Fact]
+    public async Task Transfer_to_a_server_that_has_failed_reports_the_elected_one()
+    {
+        var elected = await Contracts.Servers.RepeatedTransfer.CompleteAsync(
+            asked: 3,
+            successor: 1,
+            async server => server == 1 ? null : await new FakeServerQueries().StatusAsync(new(server), "root"),
+            _ => Task.FromResult(true),
+            TimeSpan.Zero,
+            default);
+
+        Assert.Equal(2, elected);
+    }
+
     private static async Task<int> PostAsync(AdminServerHarness port, string path, string data = "", string? authorization = Token, string? origin = null, string? site = "same-origin", string type = Binary)
     {
         using var request = new HttpRequestMessage(HttpMethod.Post, "/api/" + path) { Content = new ByteArrayContent(Encoding.UTF8.GetBytes(data)) };

@@ -27,7 +27,8 @@ public sealed class EnsembleAdministration
     /// <param name="cancellationToken">Cancels the wait; the leadership may still be transferred.</param>
     /// <returns>
     /// The server that leads, or becomes the leader a moment later. The call waits up to 30 s for a named successor,
-    /// and repeats the transfer if another server is elected. It returns that server if it gives up.
+    /// and repeats the transfer if another server is elected. It returns that server if it gives up, and the named one
+    /// if no leader is known by then.
     /// </returns>
     /// <exception cref="GrainKeeperException">The leadership was not transferred; the message states the reason.</exception>
     /// <exception cref="ConnectionLossException">No server answers.</exception>
@@ -80,8 +81,9 @@ public sealed class EnsembleAdministration
 
     private Task<int?> CompleteAsync(string tree, int asked, int successor, TimeSpan limit, CancellationToken token)
     {
-        return RepeatedTransfer.CompleteAsync(
-            asked, () => TryAsync(a => a.GetStatusAsync(successor, tree, StatusTimeout, token)), Repeat, limit, token);
+        return RepeatedTransfer.CompleteAsync(asked, successor, Read, Repeat, limit, token);
+
+        Task<ServerStatus?> Read(int server) => TryAsync(a => a.GetStatusAsync(server, tree, StatusTimeout, token));
 
         async Task<bool> Repeat(int leader) =>
             await TryAsync(a => AskAsync(a, leader, tree, t => t.TransferLeadership(successor, _proofs()), token))

@@ -54,11 +54,12 @@ internal sealed class TreeRoutes(DashboardAuthentication dashboardAuthentication
 
     private async Task<string?> CompleteAsync(Credentials caller, string tree, int asked, int successor)
     {
-        var elected = await RepeatedTransfer.CompleteAsync(asked, ReadAsync, RepeatAsync, _transferLimit, default);
+        var elected =
+            await RepeatedTransfer.CompleteAsync(asked, successor, ReadAsync, RepeatAsync, _transferLimit, default);
         return elected is null || elected == successor ? null : $"Server {elected} was elected instead: try again.";
 
-        async Task<ServerStatus?> ReadAsync() =>
-            (await TryAsync(queries.StatusAsync(new ServerId(successor), tree))).Answer;
+        async Task<ServerStatus?> ReadAsync(int server) =>
+            (await TryAsync(queries.StatusAsync(new ServerId(server), tree))).Answer;
 
         async Task<bool> RepeatAsync(int leader) =>
             await TryAsync(queries.TransferLeadershipAsync(new(leader), caller, tree, successor)) is (true, null);
