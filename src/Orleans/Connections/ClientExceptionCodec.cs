@@ -1,5 +1,6 @@
 using System.Buffers;
 using GrainKeeper.Client.Errors;
+using Microsoft.Extensions.DependencyInjection;
 using Orleans.Serialization.Buffers;
 using Orleans.Serialization.Serializers;
 using Orleans.Serialization.WireProtocol;
@@ -11,9 +12,12 @@ namespace GrainKeeper.Orleans.Connections;
 /// and the directory throw them during an outage, where no grain can catch them. Without a codec, a caller on another
 /// silo would get an error of the serializer, which is not transient.
 /// </summary>
-internal sealed class ClientExceptionCodec : IGeneralizedCodec
+internal sealed class ClientExceptionCodec(IServiceProvider services) : IGeneralizedCodec
 {
-    public bool IsSupportedType(Type type) => type.IsAssignableTo(typeof(GrainKeeperException));
+    /// <summary>The program's own codecs take precedence. Two packages contain this class.</summary>
+    public bool IsSupportedType(Type type) => type.IsAssignableTo(typeof(GrainKeeperException))
+        && !services.GetServices<IGeneralizedCodec>()
+            .Any(codec => codec.GetType().FullName != GetType().FullName && codec.IsSupportedType(type));
 
     public void WriteField<TBufferWriter>(
         ref Writer<TBufferWriter> writer, uint fieldIdDelta, Type? expectedType, object? value)

@@ -1,7 +1,11 @@
+using System.Buffers;
 using GrainKeeper.Client.Errors;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Orleans.Serialization;
+using Orleans.Serialization.Buffers;
+using Orleans.Serialization.Serializers;
+using Orleans.Serialization.WireProtocol;
 
 namespace GrainKeeper.Orleans.Tests.Enlistment;
 
@@ -55,6 +59,21 @@ public sealed class ProviderOutageTests(GrainKeeperFixture keeper)
         Assert.IsType<NoAuthException>(serializer.Deserialize(serializer.SerializeToArray(new NoAuthException("no"))));
     }
 
+    [Fact]
+    public void Codec_that_the_program_adds_after_a_provider_sends_these_exceptions()
+    {
+        using var services = new ServiceCollection()
+            .AddOrleans(silo => silo.AddGrainKeeperGrainDirectory().UseGrainKeeperTransactions())
+            .AddSingleton<IGeneralizedCodec, OwnCodec>()
+            .BuildServiceProvider();
+        var serializer = services.GetRequiredService<Serializer<Exception>>();
+
+        Assert.Equal("own", Send(new NoAuthException("no")));
+        Assert.Equal("ConnectionLossException: no", Send(new ConnectionLossException("no")));
+
+        string Send(Exception error) => serializer.Deserialize(serializer.SerializeToArray(error))!.Message;
+    }
+
     private static async Task<Exception> FailActivationAsync(PurseCluster cluster, Exception cause)
     {
         cluster.Storage.BeforeRead = () => throw cause;
@@ -63,5 +82,16 @@ public sealed class ProviderOutageTests(GrainKeeperFixture keeper)
             () => transaction.EnlistAsync(cluster.Grains, () => cluster.NewPurse().Add(1)));
         Assert.Contains(cause.Message, $"{error}", StringComparison.Ordinal);
         return error;
+    }
+
+    private sealed class OwnCodec : IGeneralizedCodec
+    {
+        public bool IsSupportedType(Type type) => type == typeof(NoAuthException);
+
+        public void WriteField<T>(ref Writer<T> writer, uint fieldIdDelta, Type? expectedType, object? value)
+            where T : IBufferWriter<byte> => writer.Session.CodecProvider.GetCodec<OrleansException>()
+                .WriteField(ref writer, fieldIdDelta, expectedType!, new OrleansException("own"));
+
+        public object ReadValue<TInput>(ref Reader<TInput> reader, Field field) => throw new NotSupportedException();
     }
 }
