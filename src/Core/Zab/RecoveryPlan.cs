@@ -116,6 +116,7 @@ public sealed class RecoveryPlan
     public string? Obstacle =>
         !IsServed && !_list.CanLead(Source.Server)
             ? $"server {Source.Server} cannot lead: make it a participant in the server list, or choose another copy"
+                + (_list.IsWitness(Source.Server) ? null : ". docs/use/recovery.md shows how to move its copy")
         : !IsServed && !IsQuorum([.. Replicas.Select(r => r.Server)])
             ? $"no majority runs: start server {string.Join(", ", Absent)}, with an empty dataDir if its disk is lost"
         : NeedsConsent && IsAbandoned(Source) && Replicas.Any(r => r.LastZxid != Zxid.Zero)
