@@ -53,7 +53,7 @@ public sealed class OperatorCommandTests
         {
             await using var client = await cluster.ConnectAsync(cluster.Ids);
             await client.AddAuthAsync("digest", "super:password"u8.ToArray());
-            var elected = await client.Administration.HandOverAsync("root", named);
+            var elected = await client.Administration.HandOverAsync("root", named, TimeSpan.FromMinutes(2), default);
             Assert.Equal((named, named, true), (elected, await cluster.WaitForLeaderAsync(), transfers > 0));
             return;
         }
