@@ -96,4 +96,7 @@ public sealed class TransactionIdSequence(string home, long incarnation, long fi
 
     /// <summary>Whether this incarnation has allocated the id, and therefore may begin the transaction. The caller must remember which transactions have begun.</summary>
     public bool MayBegin(TransactionId id) => id.Home == home && id.Incarnation == incarnation && id.Sequence > _first && id.Sequence <= _last;
+
+    /// <summary>Whether an id is of this tree, and not of a deleted one with the same name.</summary>
+    internal bool IsInRange(TransactionId id) => id.Home == home && id.Sequence - _first is > 0 and < 1L << 40;
 }

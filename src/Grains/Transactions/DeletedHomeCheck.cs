@@ -22,7 +22,7 @@ internal sealed class DeletedHomeCheck(TreeHosts trees, Action<TransactionId> fi
     /// <summary>Notes that a barrier waits for a transaction. The caller repeats this while it waits.</summary>
     public void OnAwaited(TransactionId id)
     {
-        if (trees.Find(id.Home) is not null)
+        if (trees.Find(id.Home) is { } home && IsHomeOf(home, id))
         {
             return;
         }
@@ -55,6 +55,10 @@ internal sealed class DeletedHomeCheck(TreeHosts trees, Action<TransactionId> fi
         }
     }
 
+    private static bool IsHomeOf(TreeHost tree, TransactionId id) => new TransactionIdSequence(
+        tree.Context.Tree, id.Incarnation, TransactionHostLeadershipListener.FirstIdOf(tree.Context.Created))
+        .IsInRange(id);
+
     private async Task KeepFinishedAsync(HashSet<TransactionId> ids, bool catchUp)
     {
         if (ids.Count == 0)
@@ -82,7 +86,7 @@ internal sealed class DeletedHomeCheck(TreeHosts trees, Action<TransactionId> fi
 
         var report = replica.InspectAsync(core =>
         {
-            ids.RemoveWhere(id => id.Home == replica.Tree);
+            ids.RemoveWhere(id => IsHomeOf(host, id));
             ids.ExceptWith(core.Queries.UnsettledTransactions);
             return core.Status.Serving ? core.Report(ReplicaReportParts.Trees, int.MaxValue) : null;
         });

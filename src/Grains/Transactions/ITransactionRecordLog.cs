@@ -67,7 +67,8 @@ internal sealed class TransactionHostLeadershipListener(
 
     // Derives the first sequence number of ids from the tree's identity. The epochs restart when a tree is deleted and created again, while
     // participants elsewhere may still be in doubt about transactions of the old tree. The ids of those transactions must not be allocated again.
-    private long FirstId => created == Zxid.Zero ? 0 : (long)(unchecked((ulong)created.Value * 0x9E3779B97F4A7C15) >> 25) << 24;
+    internal static long FirstIdOf(Zxid created) =>
+        created == Zxid.Zero ? 0 : (long)(unchecked((ulong)created.Value * 0x9E3779B97F4A7C15) >> 25) << 24;
 
     /// <inheritdoc/>
     public void OnLeadershipStarted(Epoch epoch, TransactionRecordTable roles)
@@ -76,7 +77,7 @@ internal sealed class TransactionHostLeadershipListener(
         try
         {
             var stored = StoredTransactionRole.TakeUnsettled(roles);
-            host.Lead(log, epoch.Value, stored, FirstId, log.ClockBefore, log.Lineage, log.Pair, roles);
+            host.Lead(log, epoch.Value, stored, FirstIdOf(created), log.ClockBefore, log.Lineage, log.Pair, roles);
         }
         catch (FormatException e)
         {

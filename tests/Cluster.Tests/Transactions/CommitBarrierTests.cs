@@ -77,9 +77,11 @@ public sealed class CommitBarrierTests
         async Task<int> CountAsync() => (await observer.GetChildrenAsync("/lock")).Names.Count;
     }
 
-    [Fact]
+    [Theory]
     [Trait("Tier", "Full")]
-    public async Task Barrier_whose_home_tree_was_deleted_ends_when_the_participants_have_finished()
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Barrier_whose_home_tree_was_deleted_ends_when_the_participants_have_finished(bool isCreatedAgain)
     {
         await using var bank = await TreeBankCluster.OpenWithLongTimeoutsAsync();
         var account = (await bank.OpenAccountsAsync(1))[0];
@@ -97,6 +99,11 @@ public sealed class CommitBarrierTests
         await Task.WhenAny(committing);
         await program.DisposeAsync();
         await new TreeDirectory(next).DeleteAsync(TreeBankCluster.Left, force: true);
+        if (isCreatedAgain)
+        {
+            await new TreeDirectory(next).CreateAsync(TreeBankCluster.Left);
+            await bank.Cluster.WaitForLeaderAsync(TreeBankCluster.Left);
+        }
 
         // The check has run when it reports a transaction without participants.
         var (unknown, finished) = (new TransactionId(TreeBankCluster.Left, 1, 1), new List<TransactionId>());
@@ -105,7 +112,7 @@ public sealed class CommitBarrierTests
             async () =>
             {
                 await new DeletedHomeCheck(trees, finished.Add)
-                    .CheckAsync([unknown, TransactionId.Parse(transaction.Id), new(TreeBankCluster.Right, 1, 1)]);
+                    .CheckAsync([unknown, TransactionId.Parse(transaction.Id), new("root", 1, 1)]);
                 return finished.Count > 0;
             },
             "the check",

@@ -15,6 +15,9 @@ public sealed class TwoPhaseCoordinator(TransactionId id, CommitOptions options,
     public const string LostDecision = "it began in another ensemble, or before a promotion, a restore or the loss of "
         + "disks, so its decision may be missing here: compare the participants' data";
 
+    /// <summary>Whether its records were deleted with their tree, while the other trees kept their commits.</summary>
+    internal bool IsOfDeletedTree { get; set; }
+
     private protected override CommitProtocol Protocol => CommitProtocol.TwoPhase;
 
     private protected override TransactionMessage CreateVoteRequest(ReadOnlyMemory<byte> payload, LockTurn turn) =>
@@ -81,7 +84,8 @@ public sealed class TwoPhaseCoordinator(TransactionId id, CommitOptions options,
         {
             Send(from, new TransactionMessage.Decide(decision));
         }
-        else if (MayHaveLostRecords && State == CoordinatorState.WithoutRecords && !HasOnlyTrees(inquiry.Descriptor))
+        else if (MayHaveLostRecords && State == CoordinatorState.WithoutRecords
+            && (IsOfDeletedTree || !HasOnlyTrees(inquiry.Descriptor)))
         {
             ReportLost();
             Send(from, new TransactionMessage.Undecided());

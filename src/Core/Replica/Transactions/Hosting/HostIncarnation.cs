@@ -25,6 +25,7 @@ public sealed class HostIncarnation
     private readonly Dictionary<TransactionRoleKey, HostedTransactionRole> _roles = [];
     private readonly Dictionary<ParticipantId, HashSet<HostedTransactionRole>> _ofParticipant = [];
     private readonly PriorityQueue<HostedTransactionRole, long> _due = new();
+    private readonly TransactionIdSequence? _ids;
     private long _leaders;
     private long _roleBytes;
     private int _paxosRoles;
@@ -44,7 +45,7 @@ public sealed class HostIncarnation
         TransactionIdSequence? ids = null,
         long? clockBefore = null)
     {
-        (Environment, Options, Number) = (environment, options, number);
+        (Environment, Options, Number, _ids) = (environment, options, number, ids);
         Remembered = new RememberedRoles(this, settled);
         Contention = new GrainContention(this);
         Admission = ids is null ? null : new CoordinatorAdmission(this, ids, clockBefore);
@@ -325,13 +326,18 @@ public sealed class HostIncarnation
     /// </remarks>
     public long NextLeaderNumber() => (Number << (Admission is null ? 20 : 32)) + ++_leaders;
 
+    /// <summary>Whether a coordinator ran in a deleted tree of this name, whose decisions this log lacks.</summary>
+    internal bool IsOfDeletedTree(TransactionRoleKey key) =>
+        key.Role == TransactionRole.Coordinator && _ids?.IsInRange(key.Id) == false;
+
     private void OnDone(TransactionRoleKey key, TransactionDelivery delivery)
     {
         if (key.Role != TransactionRole.Coordinator)
         {
             Environment.ReleaseBarriers(key.Id);
         }
-        else if (Environment.Owns(delivery) && key.Id.Incarnation <= Number && Find(key) is null or { Finished: true })
+        else if (Environment.Owns(delivery) && key.Id.Incarnation <= Number && Find(key) is null or { Finished: true }
+            && !IsOfDeletedTree(key))
         {
             // The decision precedes its barrier, and is forgotten only after the end. An earlier leader may lack it.
             var answer = delivery.Envelope with { From = key.Role, To = delivery.Envelope.From };

@@ -161,10 +161,11 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
 
         // A tree's log holds the change itself, so the state machine need not note that it was applied.
         var notesCompletion = isParticipant && !IsTree;
-        var mayHaveLost = incarnation.Lineage.MayHaveLost(key.Id.Incarnation);
+        var mayHaveLost = incarnation.Lineage.MayHaveLost(key.Id.Incarnation) || incarnation.IsOfDeletedTree(key);
         Machine = TransactionStateMachineFactory.Create(
             key, Protocol, Options, _records, isNew, incarnation.NextLeaderNumber, mark, notesCompletion,
             mayHaveLost);
+        (Machine as AtomicCommit.TwoPhase.TwoPhaseCoordinator)?.IsOfDeletedTree = incarnation.IsOfDeletedTree(key);
         _hasNoRecords = _records.Count == 0;
 
         // A restored role reports its decision again, and the metrics must not count it twice. With Paxos Commit the
