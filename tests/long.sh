@@ -37,12 +37,12 @@ needs() { PATH=$PATH:/usr/sbin command -v "$1" >/dev/null || refuse "This part n
 long_tests() {
   local release program=src/Silo/bin/Release/net10.0/GrainKeeper.Silo
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  for release in bc5ffb78 4f6844a; do
+  for release in dc0ac4fd 4f6844a; do
     mkdir "$earlier/$release"
     git archive $release | tar -x -C "$earlier/$release" || refuse "$release is missing: run git fetch --unshallow"
     CI=true built "$earlier/$release/src/Silo"
   done
-  export GRAINKEEPER_EARLIER=$earlier/bc5ffb78/$program GRAINKEEPER_FIRST=$earlier/4f6844a/$program
+  export GRAINKEEPER_EARLIER=$earlier/dc0ac4fd/$program GRAINKEEPER_FIRST=$earlier/4f6844a/$program
   CheckTrimming=true ./test --all
 }
 
@@ -91,7 +91,7 @@ long_samples() {
 long_services() {
   needs prometheus
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  git archive bc5ffb78 | tar -x -C "$earlier" || refuse "bc5ffb78 is missing: run git fetch --unshallow"
+  git archive dc0ac4fd | tar -x -C "$earlier" || refuse "dc0ac4fd is missing: run git fetch --unshallow"
   CI=true built "$earlier/src/Silo"
   for project in src/Silo src/Console tests/Shop; do
     built $project
@@ -121,12 +121,12 @@ long_regions() {
 long_packages() {
   local version=9.9.9
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  git archive bc5ffb78 | tar -x -C "$earlier" || refuse "bc5ffb78 is missing: run git fetch --unshallow"
+  git archive dc0ac4fd | tar -x -C "$earlier" || refuse "dc0ac4fd is missing: run git fetch --unshallow"
   ./release $version packages linux-x64 || return
   step packaging/try artifacts/$version
   step packaging/guide artifacts/$version/grainkeeper_${version}_amd64.deb
-  "$earlier/release" 0.6.0 linux-x64 || return
-  EARLIER=$earlier/artifacts/0.6.0/grainkeeper_0.6.0_amd64.deb step packaging/try artifacts/$version upgrade
+  "$earlier/release" 0.7.0 linux-x64 || return
+  EARLIER=$earlier/artifacts/0.7.0/grainkeeper_0.7.0_amd64.deb step packaging/try artifacts/$version upgrade
 }
 
 # The commands of the manual against a real API server, also for an installed chart of the last release. Needs root.

@@ -127,7 +127,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: "grainkeeper", grainkeeper/ensemble: "grainkeeper" }
       containers:
         - name: grainkeeper
-          image: grainkeeper:0.7.0
+          image: grainkeeper:0.8.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
