@@ -90,6 +90,25 @@ public sealed class CertificateExpiryTests : IDisposable
         }
     }
 
+    [Theory]
+    [InlineData("own.pem")]
+    [InlineData("trust.pem")]
+    public void Monitor_and_check_name_an_empty_file(string name)
+    {
+        File.WriteAllText(Own, Pem("CN=own", -9, 90));
+        File.WriteAllText(Trust, Pem("CN=A", -9, 90));
+        using var monitor = new CertificateMonitor(_file.Load(PeerTls), NullLogger<CertificateMonitor>.Instance);
+
+        File.WriteAllText(Path.Combine(_file.Directory, name), string.Empty);
+        monitor.Check(DateTime.UtcNow);
+        Assert.Contains($"{name} is empty", monitor.Problems.Single().ToString(), StringComparison.Ordinal);
+
+        using var errors = new StringWriter();
+        var sources = new ConfigurationSources { File = _file.File, Settings = PeerTls };
+        Assert.NotEqual(0, CheckCommand.Run(ServerConfigurationLoader.Examine(sources), TextWriter.Null, errors));
+        Assert.Contains($"{name} is empty", errors.ToString(), StringComparison.Ordinal);
+    }
+
     [Fact]
     public void Check_reports_that_the_own_certificate_is_revoked()
     {

@@ -64,6 +64,19 @@ public sealed class CertificateReloaderTests : IDisposable
         Assert.Equal("second", renewed.Current);
     }
 
+    [Fact]
+    public void Unexpected_exception_of_a_reload_keeps_the_previous_state()
+    {
+        var file = _directory.Below("file");
+        Write("first");
+        var renewed = new CertificateReloader<string>(
+            () => File.ReadAllText(file)[..5], [file], _clock, NullLogger.Instance);
+
+        Write(string.Empty);
+        _clock.Advance(TimeSpan.FromMinutes(1));
+        Assert.Equal(("first", true), (renewed.Current, renewed.Problem is not null));
+    }
+
     // Replaces the file like kubelet: the path is a permanent link that leads through a second link, and that one is replaced.
     private void Write(string text)
     {

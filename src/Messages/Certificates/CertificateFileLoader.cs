@@ -55,6 +55,11 @@ public static partial class CertificateFileLoader
     {
         HomeDirectory.EnsureOnUnix();
         var content = LimitedFile.ReadBytes(path);
+        if (content.Length == 0)
+        {
+            throw new CryptographicException($"{path} is empty");
+        }
+
         var certificates = new X509Certificate2Collection();
         string? pem;
         try

@@ -1,4 +1,3 @@
-using System.Security.Cryptography;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Silo.Configuration;
@@ -96,7 +95,7 @@ internal sealed partial class CertificateMonitor(ServerConfiguration configurati
 
             (expiries, failure) = (loaded.Current, loaded.Problem);
         }
-        catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
+        catch (Exception e)
         {
             failure = e.Message;
         }

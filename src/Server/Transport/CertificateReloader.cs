@@ -94,7 +94,7 @@ internal sealed class CertificateReloader<T>
             _problem = null;
             _logger.LogInformation("Certificates: {Files} have changed, and are used for new connections.", string.Join(", ", _files));
         }
-        catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
+        catch (Exception e)
         {
             Report(e.Message);
         }
