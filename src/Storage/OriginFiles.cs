@@ -100,6 +100,26 @@ internal static class OriginFiles
         }
     }
 
+    /// <summary>Stores durably where the last loss was served.</summary>
+    public static void WriteSite(IFileSystem files, string directory, LossSite site) =>
+        SmallFiles.Site.Write(files, directory, $"{site.Loss} {Uri.EscapeDataString(site.Address)}");
+
+    /// <summary>Reads where the last loss was served; null if the file is missing or damaged.</summary>
+    public static LossSite? FindSite(IFileSystem files, string directory)
+    {
+        try
+        {
+            return SmallFiles.Site.Read(files, directory)?.Split(' ') is [var first, var address]
+                && int.TryParse(first, NumberStyles.None, CultureInfo.InvariantCulture, out var epoch)
+                    ? new(new(epoch), Uri.UnescapeDataString(address))
+                    : null;
+        }
+        catch (Exception e) when (e is StorageException or IOException)
+        {
+            return null;
+        }
+    }
+
     private static LossRecord? ParseLoss(string text) => text.Split(' ') is [var first, var second, var third]
         && long.TryParse(first, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var history)
         && int.TryParse(second, NumberStyles.None, CultureInfo.InvariantCulture, out var epoch)

@@ -114,14 +114,14 @@ internal static class RecoveryText
 
         if (plan.Fork is var (before, after))
         {
-            var (kind, right) = source.Server == after ? ("only a trial", before) : ("real", after);
+            var (kind, right) = source.Server == after ? ("only a drill", before) : ("real", after);
             yield return $"If the recovery or restore was {kind}, do NOT continue: use --from {right}.";
         }
 
         if (plan.IsServed && plan.SetAside.FirstOrDefault(r => r.Loss.Epoch > source.AcceptedEpoch) is { } later)
         {
             yield return $"Fencing tokens rise above those of server {later.Server}, perhaps above 2^53. If its disk "
-                + "is from a trial, stop that server and empty its dataDir instead.";
+                + "is from a drill, stop that server and empty its dataDir instead.";
         }
 
         if (plan.MayLoseWrites)

@@ -200,7 +200,7 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
         // The other trees of the discarded side must not continue to serve.
         var only = tree == root && plan.Fork is not null ? request.Tree : tree;
         var reason = plan.Fork is var (earlier, later)
-            ? $"tree {tree} has two histories, from before and after a recovery or restore. If that was only a trial, "
+            ? $"tree {tree} has two histories, from before and after a recovery or restore. If that was only a drill, "
                 + $"add {Options(earlier)}. If it was real, add {Options(later)}"
             : $"tree {tree} has {plan.Doubt}: to continue as shown, add {Options(plan.Source.Server)}; or name another "
                 + "server";

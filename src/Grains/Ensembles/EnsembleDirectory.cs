@@ -27,6 +27,7 @@ public sealed class EnsembleDirectory
     /// <exception cref="IOException">The file cannot be read.</exception>
     public EnsembleDirectory(IReadOnlyList<ServerEntry> servers, QuorumConfiguration quorum, string? directory)
     {
+        Loss = new RootLoss(this);
         _file = directory is null ? null : new ServerListFile(directory, servers);
         _view = new View(new MembershipList(Zxid.Zero, servers), quorum, default);
         if (_file?.Read() is { } stored)
@@ -55,7 +56,7 @@ public sealed class EnsembleDirectory
     internal Func<HistoryId> ReadOrigin { get; set; } = static () => HistoryId.None;
 
     /// <summary>The root tree's last loss.</summary>
-    internal RootLoss Loss { get; } = new();
+    internal RootLoss Loss { get; }
 
     /// <summary>Completes with the next change.</summary>
     public Task NextChange
@@ -76,6 +77,7 @@ public sealed class EnsembleDirectory
     {
         ArgumentNullException.ThrowIfNull(membership);
         TaskCompletionSource changed;
+        MembershipList before;
         lock (_gate)
         {
             if (membership.Quorum.Version <= _view.Quorum.Version)
@@ -86,6 +88,7 @@ public sealed class EnsembleDirectory
             var text = Encoding.UTF8.GetString(membership.Text.Span);
             var list = MembershipListFormat.Parse(text);
             _file?.Write(text);
+            before = _view.List;
             _view = new View(list, membership.Quorum, membership.Text);
             changed = _changed;
             _changed = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -93,6 +96,7 @@ public sealed class EnsembleDirectory
 
         changed.SetResult();
         Changed?.Invoke();
+        Loss.OnListChanged(before);
     }
 
     /// <summary>Applies a peer's list, unless it belongs to another history than this server's data.</summary>

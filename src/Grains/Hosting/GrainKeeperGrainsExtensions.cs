@@ -42,10 +42,10 @@ public static class GrainKeeperGrainsExtensions
         services.AddSingleton(ensemble);
         var migration = new MigrationStore(options.DataDirectory);
         services.AddSingleton(migration);
-        ensemble.ReadOrigin = () => OriginFiles.FindId(
-            TreeDirectories.Of(options.DataDirectory, TreeName.Root, migration.Root));
-        ensemble.Loss.Read = () => OriginFiles.FindLoss(
-            DiskFileSystem.Instance, TreeDirectories.Of(options.DataDirectory, TreeName.Root, migration.Root))
+        ensemble.Loss.Directory = () => TreeDirectories.Of(options.DataDirectory, TreeName.Root, migration.Root);
+        ensemble.Loss.Self = options.Self;
+        ensemble.ReadOrigin = () => OriginFiles.FindId(ensemble.Loss.Directory());
+        ensemble.Loss.Read = () => OriginFiles.FindLoss(DiskFileSystem.Instance, ensemble.Loss.Directory())
             is { Epoch.Value: > 0 } loss ? loss : new(ensemble.ReadOrigin(), default, default);
         var loading = new RootTreePreloader(options, ensemble, migration);
         if (options.LoadsAtOnce)

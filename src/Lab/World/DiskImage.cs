@@ -45,6 +45,9 @@ public sealed class DiskImage
     /// <summary>The last loss that the server has stored.</summary>
     internal LossRecord Loss { get; set; }
 
+    /// <summary>Where the server has served a loss, or null.</summary>
+    internal LossSite? Site { get; set; }
+
     /// <summary>The log contains all transactions after this one.</summary>
     public Zxid LogStart { get; private set; }
 
@@ -121,7 +124,7 @@ public sealed class DiskImage
     public void Replace()
     {
         Lose();
-        (AcceptedEpoch, Loss) = (Epoch.None, default);
+        (AcceptedEpoch, Loss, Site) = (Epoch.None, default, null);
         IsReplaced = true;
     }
 
@@ -222,6 +225,7 @@ public sealed class DiskImage
         Empty();
         (AcceptedEpoch, CurrentEpoch, LogStart) = (copy.AcceptedEpoch, copy.CurrentEpoch, copy.LogStart);
         (HistoryId, EmptyReason, Rivals, Loss) = (copy.HistoryId, copy.EmptyReason, copy.Rivals, copy.Loss);
+        Site = copy.Site;
         _log.AddRange(copy._log);
         _snapshots.AddRange(copy._snapshots);
     }

@@ -80,7 +80,7 @@ internal sealed class PostgresFence(string participant, string? former = null)
         return rows == Keys.Length
             ? null
             : $"a later leader than that of epoch {epoch} has claimed the database. If no such leader exists, for "
-                + $"example because it belonged to a trial, delete the row '{string.Join("' and '", Keys)}' from "
+                + $"example because it belonged to a drill, delete the row '{string.Join("' and '", Keys)}' from "
                 + "grainkeeper.fence";
     }
 

@@ -161,8 +161,8 @@ public sealed class RecoverCommandTests
         await ExpectAsync(cluster, 0, "serve: root", ["recover", "--yes", .. Administrator]);
         await cluster.StartAsync(3);
         await WaitUntilStoppedAsync(cluster, 3);
-        await ExpectAsync(cluster, 1, "only a trial, do NOT continue: use --from 3", "recover", "--dry-run");
-        await ExpectAsync(cluster, 1, "only a trial, add --from 3", ["recover", "-y", .. Administrator]);
+        await ExpectAsync(cluster, 1, "only a drill, do NOT continue: use --from 3", "recover", "--dry-run");
+        await ExpectAsync(cluster, 1, "only a drill, add --from 3", ["recover", "-y", .. Administrator]);
         await ExpectAsync(cluster, 0, "serve: root", ["recover", "--yes", "--from", "1", .. Administrator]);
         var trees = cluster.Running.Single(s => s.Id == 3).Services.GetRequiredService<TreeHosts>();
 
@@ -216,7 +216,7 @@ public sealed class RecoverCommandTests
     [InlineData(false)]
     [InlineData(true)]
     [Trait("Tier", "Full")]
-    public async Task Ensemble_that_has_met_a_disk_of_a_trial_restore_keeps_its_own_data(bool wasAbandoned)
+    public async Task Disk_of_a_drill_at_the_same_addresses_stops_the_ensemble_until_one_command(bool wasAbandoned)
     {
         await using var cluster = await StartAsync(isExplicit: true);
         await ExpectAsync(cluster, 0, "is founded", ["init", .. Administrator]);
@@ -253,10 +253,10 @@ public sealed class RecoverCommandTests
 
         await cluster.StartAsync(1, 2, 3);
         await WaitUntilStoppedAsync(cluster, 3);
+        await WaitUntilStoppedAsync(cluster, 1);
+        await WaitUntilStoppedAsync(cluster, 2);
         string[] recover = ["recover", "--yes", .. Administrator];
-        await (wasAbandoned
-            ? ExpectAsync(cluster, 1, "If that was only a trial, add --from", recover)
-            : ExpectAsync(cluster, 0, string.Empty, "set", "/paid", "again"));
+        await ExpectAsync(cluster, 1, "If that was only a drill, add --from", recover);
         await ExpectAsync(cluster, 0, "serve: root", [.. recover, "--tree", "root", "--from", "2"]);
 
         await cluster.WaitForLeaderAsync("orders");
@@ -266,9 +266,11 @@ public sealed class RecoverCommandTests
         string DataOf(int id) => cluster.ConfigurationOf(id).DataDirectory;
     }
 
-    [Fact]
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
     [Trait("Tier", "Full")]
-    public async Task Old_disks_that_replace_a_majority_at_once_do_not_undo_a_recovery()
+    public async Task Old_disks_that_replace_a_majority_at_once_do_not_undo_a_recovery(bool restartsAll)
     {
         await using var cluster = await StartAsync(isExplicit: true);
         await ExpectAsync(cluster, 0, "is founded", ["init", .. Administrator]);
@@ -299,6 +301,12 @@ public sealed class RecoverCommandTests
             {
                 await cluster.KillAsync(id);
                 replace(cluster.ConfigurationOf(id).DataDirectory);
+            }
+
+            if (restartsAll)
+            {
+                await cluster.KillAsync(3);
+                await cluster.StartAsync(3);
             }
 
             await cluster.StartAsync(1, 2);

@@ -197,6 +197,7 @@ public sealed class HelloSessionTests
         var (recovered, loss) = (cluster[1].Services, new LossRecord(new(5), new(900), LossStage.Recorded));
         var stored = recovered.GetRequiredService<PeerTracker>().Ensemble.Loss;
         stored.Read = () => loss;
+        stored.Directory = () => cluster.ConfigurationOf(1).DataDirectory;
         Assert.False(stored.Announce().IsFinal);
         stored.OnServing();
         var (nonce, here, there) = (new byte[HelloProtocol.NonceBytes], new Pipe(), new Pipe());

@@ -80,7 +80,7 @@ public sealed class RecoveryProcedureTests
         procedure.Confirm(Assert.IsType<RecoveryAction.Ask>(procedure.Recover(before, 0)));
 
         Assert.EndsWith(
-            "only a trial, add --from 1. If it was real, add --from 3",
+            "only a drill, add --from 1. If it was real, add --from 3",
             Assert.IsType<RecoveryAction.Refuse>(procedure.Recover(met, 0)).Reason,
             StringComparison.Ordinal);
     }

@@ -75,6 +75,8 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
         world.RunUntil(world.Loop.Now + random.Between(0, 3 * Second));
         world.Trace.Write("op", $"restores {source.Name} to {copy.Trees[0].Last}");
         var lost = ensemble.Servers[_victim].Data;
+        var majority = ensemble.Servers.Take(ensemble.List.Count).Where(s => s != source)
+            .Select(s => (s, s.Image.Copy())).ToList();
         foreach (var server in ensemble.Servers)
         {
             server.Hold();
@@ -113,6 +115,7 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
         world.Await("a restored ensemble serves", () => world.KnownTrees.All(t => t[0].IsHealthy));
         AwaitCommonEpoch();
         Return(ensemble.Servers[_victim], lost);
+        RestartWithOldMajority(source, majority);
     }
 
     /// <summary>A majority starts without its volumes, and gets them later. Nothing may serve or be lost.</summary>
@@ -222,6 +225,30 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
         {
             throw new PropertyViolatedException("a lost server sets its files aside", $"{kept.Name} has kept them");
         }
+    }
+
+    /// <summary>All servers restart, and all but one have their root trees from before the recovery again.</summary>
+    private void RestartWithOldMajority(PairServer recovered, List<(PairServer Server, DiskImage Disk)> old)
+    {
+        const string Property = "a recovery stops older data after a restart";
+        if (!recovered.Image.Loss.IsFinal || old.Exists(o => o.Disk.HistoryId == default || o.Disk.Last == Zxid.Zero))
+        {
+            return;
+        }
+
+        StopAll(recovered.Home);
+        recovered.Release();
+        world.Await(Property, () => recovered.IsAwake);
+        foreach (var (server, disk) in old)
+        {
+            server.Mount(disk);
+            server.Release();
+        }
+
+        world.Await(Property, () => old.TrueForAll(o => o.Server.Summary.Condition == ReplicaCondition.Foreign));
+        StopAll(recovered.Home).ForEach(s => s.Unmount());
+        StartInAnyOrder(recovered.Home);
+        world.Await("the recovered disks serve again", () => world.KnownTrees.All(t => t[0].IsHealthy));
     }
 
     /// <returns>The servers in a random order.</returns>

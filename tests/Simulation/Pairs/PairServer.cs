@@ -702,6 +702,7 @@ public sealed class PairServer : SimServer
 
         if (effect is ZabEffect.RoleChanged { Phase: ZabPhase.Broadcast })
         {
+            Disk.Image.Site = LossSite.Of(Disk.Image.Loss, Id, Home.Machines);
             Process.Deliver(Process.Acceptor.OnLeaderAvailable);
             foreach (var replica in Process.Replicas)
             {

@@ -25,9 +25,20 @@ public sealed class SurveyHost(PairServer server, PairSimulation world)
 
             if (isUp && !_connections.ContainsKey(peer))
             {
+                ReceiveHello(peer);
                 Report(peer, new ReplicaSummary(peer.Id, ReplicaCondition.Unknown));
                 Ask(peer, _connections[peer] = new Connection(peer.Process.Incarnation), FirstPause);
             }
+        }
+    }
+
+    private void ReceiveHello(PairServer peer)
+    {
+        var loss = LossSite.Announce(peer.Disk.Image.Loss, peer.Disk.Image.Site, peer.Id, peer.Home.Machines);
+        if (server == server.Process && server.Quorum.Contains(peer.Id) && loss.IsFinal
+            && loss.Epoch > server.Disk.Image.Loss.Epoch)
+        {
+            server.Post(new ReplicaInput.Zab(new ZabInput.LossReported(peer.Id, loss)));
         }
     }
 

@@ -48,6 +48,7 @@ internal sealed class TrialDisk(PairSimulation world, SimRandom random)
         var epoch = new Epoch(disk.AcceptedEpoch.Value + random.Pick([1_000, 100_000_000]));
         (disk.AcceptedEpoch, disk.CurrentEpoch) = (epoch, epoch);
         disk.Loss = new(disk.HistoryId, epoch, LossStage.Declared) { Tag = new(99) };
+        disk.Site = LossSite.Of(disk.Loss, server.Id, [.. server.Home.List.Select(s => s with { Host = "spare" })]);
         if (random.Chance(0.7))
         {
             var state = new ReplicaState();
