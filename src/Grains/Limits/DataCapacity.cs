@@ -288,7 +288,6 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
         private static readonly TimeSpan _shortInterval = TimeSpan.FromSeconds(1);
         private static readonly TimeSpan _callTimeout = TimeSpan.FromSeconds(4);
         private ITimer? _timer;
-        private int _isMeasuring;
         private bool _hasReported;
         private bool _isUrgent;
 
@@ -306,8 +305,9 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
         {
             capacity.Records.LimitForEarlierRelease(
                 options.Limits.GetRolesOfEarlierRelease(options.Replica), () => liveness.Features);
-            capacity.MeasureNow = Measure;
-            _timer = CoalescingTimeProvider.Instance.CreateTimer(_ => Measure(), null, TimeSpan.Zero, _interval);
+            var measurement = new SideTask("The measurement of the disk", logger);
+            capacity.MeasureNow = () => measurement.Run(Measure);
+            _timer = measurement.Repeat(Measure, (int)_interval.TotalMilliseconds, startsNow: true);
             return Task.CompletedTask;
         }
 
@@ -319,12 +319,6 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
 
         private void Measure()
         {
-            // A disk that hangs blocks one measurement, and the timer skips the next ones.
-            if (Interlocked.Exchange(ref _isMeasuring, 1) != 0)
-            {
-                return;
-            }
-
             var disk = capacity.Disk;
             disk.Update(options.ReadDisk(options.DataDirectory, disk.AmpleFreeBytes));
             Interlocked.Increment(ref capacity._updates);
@@ -338,7 +332,6 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
             }
 
             Report(shortage);
-            Volatile.Write(ref _isMeasuring, 0);
         }
 
         private void Report(AvailableCapacity? shortage)

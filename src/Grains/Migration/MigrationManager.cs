@@ -105,7 +105,7 @@ internal sealed class MigrationManager(
     {
         proxies.Created = Subscribe;
         liveness.PeerUp += OnPeerUp;
-        _timer = CoalescingTimeProvider.Instance.CreateTimer(_ => Supervise(), null, Interval, Interval);
+        _timer = new SideTask("The check of the migration", logger).Repeat(Supervise, (int)Interval.TotalMilliseconds);
         return Task.CompletedTask;
     }
 

@@ -63,23 +63,33 @@ internal sealed class LeaderBalancer : ILifecycleParticipant<ISiloLifecycle>, ID
     private async Task RunAsync()
     {
         var interval = TimeSpan.FromMilliseconds(Math.Max(_options.BalanceQuiet / 6, 50));
+        var balancing = new SideTask("The balancing of leaders", _logger);
         try
         {
             while (true)
             {
                 await Task.Delay(interval, CoalescingTimeProvider.Instance, _stopping.Token);
-                var configuration = _ensemble.Quorum;
-                var seats = await CollectReportsAsync(configuration);
-                if (_balance.Evaluate(configuration, seats, Environment.TickCount64) is { } move)
-                {
-                    _logger.LogInformation("Tree {Tree}: server {From} transfers the leadership to server {To}, which leads fewer trees", move.Tree, move.From, move.To);
-                    _trees.Find(move.Tree)?.Replica?.TransferLeadership(move.To);
-                }
+                await balancing.RunAsync(BalanceAsync, _stopping.Token);
             }
         }
         catch (OperationCanceledException) when (_stopping.IsCancellationRequested)
         {
             // The server is stopping.
+        }
+    }
+
+    private async Task BalanceAsync()
+    {
+        var configuration = _ensemble.Quorum;
+        var seats = await CollectReportsAsync(configuration);
+        if (_balance.Evaluate(configuration, seats, Environment.TickCount64) is { } move)
+        {
+            _logger.LogInformation(
+                "Tree {Tree}: server {From} transfers the leadership to server {To}, which leads fewer trees",
+                move.Tree,
+                move.From,
+                move.To);
+            _trees.Find(move.Tree)?.Replica?.TransferLeadership(move.To);
         }
     }
 

@@ -13,12 +13,11 @@ namespace GrainKeeper.Silo.Hosting;
 internal sealed partial class CertificateMonitor(ServerConfiguration configuration, ILogger<CertificateMonitor> logger)
     : IHostedService, IDisposable
 {
-    private static readonly TimeSpan Interval = TimeSpan.FromSeconds(10);
+    private const int Interval = 10_000;
     private static readonly TimeSpan LogInterval = TimeSpan.FromHours(6);
 
     private readonly TlsFiles[] _files = [.. CertificateExpiry.FilesOf(configuration)];
     private readonly Dictionary<TlsFiles, CertificateReloader<List<CertificateExpiry>>> _loaded = [];
-    private readonly Lock _gate = new();
     private Dictionary<Problem, DateTime> _loggedAt = [];
     private ITimer? _timer;
     private volatile CertificateExpiry[] _expiries = [];
@@ -34,9 +33,8 @@ internal sealed partial class CertificateMonitor(ServerConfiguration configurati
     {
         if (_files.Length > 0)
         {
-            // A check may wait for a download, so it must not run on the thread of all timers.
-            _timer = CoalescingTimeProvider.Instance.CreateTimer(
-                _ => ThreadPool.QueueUserWorkItem(_ => Check(DateTime.UtcNow)), null, TimeSpan.Zero, Interval);
+            _timer = new SideTask("The check of the certificates", logger)
+                .Repeat(() => Check(DateTime.UtcNow), Interval, startsNow: true);
         }
 
         return Task.CompletedTask;
@@ -50,34 +48,22 @@ internal sealed partial class CertificateMonitor(ServerConfiguration configurati
 
     public void Dispose() => _timer?.Dispose();
 
-    /// <summary>Checks the files and the downloaded lists, unless a check is in progress.</summary>
+    /// <summary>Checks the files and the downloaded lists. Not thread-safe.</summary>
     /// <param name="now">The time in UTC.</param>
     internal void Check(DateTime now)
     {
-        if (!_gate.TryEnter())
-        {
-            return;
-        }
-
-        try
-        {
-            List<Problem> problems = [];
-            var overdue = _files.Any(f => f.Restrictions.ChecksRevocation)
-                ? RevocationListCache.Shared.FindOverdue()
-                : [];
-            _expiries =
-            [
-                .. _files.SelectMany(files => Read(files, problems)),
-                .. overdue.Select(d => CertificateExpiry.OfList(d.Address, d.Issuer, d.Until, TimeSpan.MaxValue)),
-            ];
-            problems.AddRange(CertificateExpiry.FindProblems(_expiries, now));
-            _problems = [.. problems];
-            _loggedAt = problems.Distinct().ToDictionary(problem => problem, problem => LogIfDue(problem, now));
-        }
-        finally
-        {
-            _gate.Exit();
-        }
+        List<Problem> problems = [];
+        var overdue = _files.Any(f => f.Restrictions.ChecksRevocation)
+            ? RevocationListCache.Shared.FindOverdue()
+            : [];
+        _expiries =
+        [
+            .. _files.SelectMany(files => Read(files, problems)),
+            .. overdue.Select(d => CertificateExpiry.OfList(d.Address, d.Issuer, d.Until, TimeSpan.MaxValue)),
+        ];
+        problems.AddRange(CertificateExpiry.FindProblems(_expiries, now));
+        _problems = [.. problems];
+        _loggedAt = problems.Distinct().ToDictionary(problem => problem, problem => LogIfDue(problem, now));
     }
 
     private List<CertificateExpiry> Read(TlsFiles files, List<Problem> problems)

@@ -46,7 +46,8 @@ internal sealed partial class DiskSpaceMonitor(
 
     public Task StartAsync(CancellationToken cancellationToken)
     {
-        _timer = CoalescingTimeProvider.Instance.CreateTimer(_ => Check(Environment.TickCount64, Space), null, TimeSpan.FromMilliseconds(Interval), TimeSpan.FromMilliseconds(Interval));
+        _timer = new SideTask("The check of disk space", logger)
+            .Repeat(() => Check(Environment.TickCount64, Space), Interval);
         return Task.CompletedTask;
     }
 

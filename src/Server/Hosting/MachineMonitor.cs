@@ -52,8 +52,8 @@ internal sealed partial class CapacityMonitor(ITreeStatusSource trees, ILogger<C
 
     public Task StartAsync(CancellationToken cancellationToken)
     {
-        _timer = CoalescingTimeProvider.Instance.CreateTimer(
-            _ => Check(Environment.TickCount64, GC.GetGCMemoryInfo().TotalAvailableMemoryBytes), null, TimeSpan.FromMilliseconds(Interval), TimeSpan.FromMilliseconds(Interval));
+        _timer = new SideTask("The check of the capacity", logger)
+            .Repeat(() => Check(Environment.TickCount64, GC.GetGCMemoryInfo().TotalAvailableMemoryBytes), Interval);
         return Task.CompletedTask;
     }
 
@@ -107,7 +107,7 @@ internal sealed partial class BlockedThreadMonitor(ThreadPoolStarvationGuard poo
 
     public Task StartAsync(CancellationToken cancellationToken)
     {
-        _timer = CoalescingTimeProvider.Instance.CreateTimer(_ => Check(), null, TimeSpan.FromMilliseconds(Interval), TimeSpan.FromMilliseconds(Interval));
+        _timer = new SideTask("The check of the threads", logger).Repeat(Check, Interval);
         return Task.CompletedTask;
     }
 

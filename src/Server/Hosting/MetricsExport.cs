@@ -1,6 +1,7 @@
 using System.Diagnostics.Metrics;
 using System.IO.Compression;
 using System.Text;
+using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Silo.Admin;
@@ -15,16 +16,21 @@ namespace GrainKeeper.Silo.Hosting;
 /// Exports the metrics with OpenTelemetry. The provider is created at the first scrape, or at startup when metrics are pushed
 /// (<c>OTEL_EXPORTER_OTLP_ENDPOINT</c>). Totals are counted independently of it, so no earlier events are lost.
 /// </summary>
-internal sealed class MetricsExport(ServerConfiguration configuration, ServerMeter server, ZooKeeperMeter zooKeeper, ITreeStatusSource trees) : IHostedService, IDisposable
+internal sealed class MetricsExport(
+    ServerConfiguration configuration,
+    ServerMeter server,
+    ZooKeeperMeter zooKeeper,
+    ITreeStatusSource trees,
+    ILogger<MetricsExport> logger) : IHostedService, IDisposable
 {
     private const int ShutdownTimeout = 1_000;
     private const int MinPoints = 64;
     private const int MinTrees = 16;
     private const int OperationsAndKinds = 100;
-    private static readonly TimeSpan _pushedCheck = TimeSpan.FromSeconds(10);
+    private const int PushedCheckInterval = 10_000;
     private readonly Lock _gate = new();
     private readonly HashSet<string> _seenTrees = new(StringComparer.Ordinal);
-    private Timer? _pushed;
+    private ITimer? _pushed;
     private Meter? _own;
     private Meter? _named;
     private MeterProvider? _provider;
@@ -74,8 +80,9 @@ internal sealed class MetricsExport(ServerConfiguration configuration, ServerMet
     {
         if (IsPushed)
         {
-            _ = Provider;
-            _pushed = new Timer(_ => RenewPushed(), null, _pushedCheck, _pushedCheck);
+            var export = new SideTask("The export of metrics", logger);
+            export.Run(RenewPushed);
+            _pushed = export.Repeat(RenewPushed, PushedCheckInterval);
         }
 
         return Task.CompletedTask;

@@ -39,7 +39,7 @@ internal sealed partial class OverloadMonitor(
 
     public Task StartAsync(CancellationToken cancellationToken)
     {
-        _timer = CoalescingTimeProvider.Instance.CreateTimer(_ => Check(Environment.TickCount64), null, TimeSpan.FromMilliseconds(Interval), TimeSpan.FromMilliseconds(Interval));
+        _timer = new SideTask("The check of the load", logger).Repeat(() => Check(Environment.TickCount64), Interval);
         return Task.CompletedTask;
     }
 

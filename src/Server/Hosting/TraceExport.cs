@@ -10,7 +10,8 @@ namespace GrainKeeper.Silo.Hosting;
 /// Exports the spans of transactions by OTLP if the environment names an endpoint. Without <c>OTEL_TRACES_SAMPLER</c>
 /// it exports only those whose callers record a trace, so that an endpoint for metrics adds no cost to transactions.
 /// </summary>
-internal sealed class TraceExport(ServerConfiguration configuration) : IHostedService, IDisposable
+internal sealed class TraceExport(ServerConfiguration configuration, ILogger<TraceExport> logger)
+    : IHostedService, IDisposable
 {
     private const int ShutdownTimeout = 1_000;
     private TracerProvider? _provider;
@@ -22,7 +23,15 @@ internal sealed class TraceExport(ServerConfiguration configuration) : IHostedSe
     {
         if (IsEnabled)
         {
-            Start();
+            try
+            {
+                Start();
+            }
+            catch (Exception e)
+            {
+                // Another attempt would read the same variables.
+                logger.LogWarning(e, "Traces are not exported. Correct the variables OTEL_*, and restart the server.");
+            }
         }
 
         return Task.CompletedTask;

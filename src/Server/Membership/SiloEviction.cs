@@ -1,4 +1,5 @@
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Silo.Configuration;
 
@@ -56,7 +57,13 @@ internal sealed partial class SiloEviction(
         // Counts ticks instead of time, so that a pause of this process does not count against its peers.
         var downFor = new Dictionary<SiloAddress, int>();
         using var timer = new PeriodicTimer(TimeSpan.FromMilliseconds(Interval));
+        var eviction = new SideTask("The eviction of silos", logger);
         while (await timer.WaitForNextTickAsync(stoppingToken))
+        {
+            await eviction.RunAsync(EvictAsync, stoppingToken);
+        }
+
+        async Task EvictAsync()
         {
             var quorum = peers.Ensemble.Quorum;
             var down = quorum.IsQuorum([.. quorum.Participants.Where(peers.IsUp)]) ? peers.FindEvictable() : [];

@@ -98,7 +98,6 @@ internal sealed class RevocationListCache(TimeProvider time, TimeSpan timeout)
             return null;
         }
         catch (Exception e)
-            when (e is HttpRequestException or IOException or OperationCanceledException or CryptographicException)
         {
             return e.Message;
         }

@@ -77,7 +77,7 @@ internal sealed class SystemdStatusReporter(
                 systemd.Send(_notification.Format(report, await probe.DetectHangAsync()));
             }
         }
-        catch (Exception e) when (e is not OutOfMemoryException)
+        catch (Exception)
         {
             // The server does not answer, for example while its grains stop. Nothing is reported; if this continues, systemd restarts the
             // server.

@@ -2,6 +2,7 @@ using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Silo.Admin.Dashboard;
 using GrainKeeper.Silo.Endpoint;
+using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Endpoint.Tests.Administration;
 
@@ -12,7 +13,7 @@ public sealed class LoadHistoryTests
     public void Load_history_keeps_ten_minutes_and_fills_missed_intervals()
     {
         var statistics = new EndpointStatistics();
-        using var memory = new LoadHistory(statistics, new FakeServer());
+        using var memory = new LoadHistory(statistics, new FakeServer(), NullLogger<LoadHistory>.Instance);
         Answer(5);
         Assert.Empty(memory.Read(300, 10_000).Samples);
         Answer(3);

@@ -11,11 +11,13 @@ namespace GrainKeeper.Silo.Admin.Dashboard;
 /// Keeps the server's client load of the last ten minutes, so that a new page can show it at once. Samples existing counters every two
 /// seconds.
 /// </summary>
-internal sealed class LoadHistory(EndpointStatistics statistics, ITreeStatusSource trees) : ILoadHistory, IHostedService, IDisposable
+internal sealed class LoadHistory(EndpointStatistics statistics, ITreeStatusSource trees, ILogger<LoadHistory> logger)
+    : ILoadHistory, IHostedService, IDisposable
 {
     /// <summary>A delay in ms after the end of a step. A timer that fires early would sample the same step again.</summary>
     private const int SampleDelay = 10;
 
+    private readonly SideTask _sampling = new("The sampling of the load", logger);
     private readonly Lock _gate = new();
     private readonly Queue<LoadSample> _samples = new();
     private readonly long _began = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - Environment.TickCount64;
@@ -58,7 +60,7 @@ internal sealed class LoadHistory(EndpointStatistics statistics, ITreeStatusSour
         var now = Now;
         lock (_gate)
         {
-            Sample(now);
+            _sampling.Run(() => Sample(now));
         }
 
         try
