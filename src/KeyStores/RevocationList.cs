@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Contracts.Platforms;
@@ -17,6 +18,9 @@ internal sealed class RevocationList
     private readonly HashSet<BigInteger> _revoked;
     private readonly IssuingDistributionPoint? _scope;
 
+    // Verifying the signature would cost more than the rest of a handshake.
+    private readonly ConcurrentDictionary<string, bool> _isSignedBy = [];
+
     private RevocationList(X509Crl list)
     {
         _list = list;
@@ -35,6 +39,15 @@ internal sealed class RevocationList
 
     /// <summary>Equal for a list and the later ones that replace it.</summary>
     public string Series => $"{Issuer} {_scope}";
+
+    /// <summary>The position in its series, big-endian; empty if the list has none.</summary>
+    public byte[] Number => _list.GetExtensionValue(X509Extensions.CrlNumber) is { } number
+        ? DerInteger.GetInstance(Asn1Object.FromByteArray(number.GetOctets())).Value.ToByteArray()
+        : [];
+
+    /// <summary>The revoked certificates, with the times of their revocation in UTC.</summary>
+    public IEnumerable<(byte[] SerialNumber, DateTime RevokedAt)> Entries =>
+        _list.GetRevokedCertificates()?.Select(e => (e.SerialNumber.ToByteArray(), e.RevocationDate)) ?? [];
 
     /// <summary>Reads one list in DER or PEM format.</summary>
     /// <exception cref="CryptographicException">The content is not a list.</exception>
@@ -60,19 +73,9 @@ internal sealed class RevocationList
                 .SelectMany(point => NamesOf(point.DistributionPointName))
                 .ToArray());
 
-    public bool IsSignedBy(X509Certificate2 authority)
-    {
-        try
-        {
-            var signer = new X509CertificateParser().ReadCertificate(authority.RawData);
-            return _list.IssuerDN.Equivalent(signer.SubjectDN) && _list.IsSignatureValid(signer.GetPublicKey());
-        }
-        catch (Exception e) when (e is not OutOfMemoryException)
-        {
-            // An authority of the same name may have a key of another algorithm.
-            return false;
-        }
-    }
+    /// <param name="authority">A trusted authority. The result is kept for each.</param>
+    public bool IsSignedBy(X509Certificate2 authority) =>
+        _isSignedBy.GetOrAdd(authority.GetCertHashString(HashAlgorithmName.SHA256), _ => Verify(authority));
 
     /// <summary>Whether the list revokes a certificate of its authority.</summary>
     public bool Contains(X509Certificate2 certificate) =>
@@ -95,6 +98,20 @@ internal sealed class RevocationList
         return _scope is null || (_scope is { OnlySomeReasons: null, OnlyContainsAttributeCerts: false }
             && !(isAuthority ? _scope.OnlyContainsUserCerts : _scope.OnlyContainsCACerts)
             && (_scope.DistributionPoint is not { } point || NamesOf(point).Intersect(AddressesIn(certificate)).Any()));
+    }
+
+    private bool Verify(X509Certificate2 authority)
+    {
+        try
+        {
+            var signer = new X509CertificateParser().ReadCertificate(authority.RawData);
+            return _list.IssuerDN.Equivalent(signer.SubjectDN) && _list.IsSignatureValid(signer.GetPublicKey());
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            // An authority of the same name may have a key of another algorithm.
+            return false;
+        }
     }
 
     private static IEnumerable<string> NamesOf(DistributionPointName? point) =>

@@ -82,6 +82,67 @@ public sealed class CertsCommandTests : IDisposable
         Assert.Equal(CertificateFileLoader.LoadWithChain(FileOf("alice.pem"), "long enough").Certificate, own);
     }
 
+    [Fact]
+    public async Task Missing_password_of_a_key_store_does_not_prevent_other_renewals()
+    {
+        await DoneAsync("init");
+        await DoneAsync("client", "billing", "--days", "10");
+        await DoneAsync("server", "c.example", "--days", "10");
+        await File.WriteAllTextAsync(FileOf("billing.p12"), "a key store");
+
+        var (code, _, error) = await RunAsync("renew");
+        Assert.Equal(2, code);
+        Assert.Contains("not renewed: billing. ", error, StringComparison.Ordinal);
+        Assert.Matches(@"^gk: \S+billing.pem expires soon.*\n$", (await RunAsync("list")).Error);
+    }
+
+    [Fact]
+    public async Task Revocations_include_replaced_certificates_and_add_up_in_one_list()
+    {
+        await DoneAsync("init", "--clients", "shop", "billing", "copied");
+        var (first, billing, copied) = (SerialOf("shop"), SerialOf("billing"), SerialOf("copied"));
+
+        // Versions before 0.8.0 wrote no records.
+        Directory.Delete(FileOf(".issued"), recursive: true);
+        await DoneAsync("renew", "shop");
+        var second = SerialOf("shop");
+        await DoneAsync("client", "shop", "--force", "--days", "10");
+        byte[][] all = [first, second, SerialOf("shop"), copied, billing];
+
+        Assert.Equal("xx---", await RevokeAsync("shop", "--replaced"));
+        Assert.Equal("xx-x-", await RevokeAsync("--file", FileOf("copied.pem")));
+        Assert.Equal("xxxx-", await RevokeAsync("shop"));
+
+        // A removed team gets no new certificate, and causes no warning.
+        await DoneAsync("renew");
+        Assert.Equal(all[2], SerialOf("shop"));
+        Assert.Contains("revoked", await DoneAsync("list"), StringComparison.Ordinal);
+
+        async Task<string> RevokeAsync(params string[] words)
+        {
+            Assert.Equal(0, (await RunAsync(["revoke", .. words])).Code);
+            var list = CertificateRevocationListBuilder.LoadPem(await File.ReadAllTextAsync(FileOf("ca.pem")), out _);
+            return string.Concat(all.Select(serial => list.RemoveEntry(serial) ? 'x' : '-'));
+        }
+    }
+
+    [Fact]
+    public async Task Revocation_keeps_another_authority_and_refuses_its_certificates()
+    {
+        var other = _directory.Below("other");
+        await Gk.RunAsync(["certs", "init", "--dir", other, "--clients", "shop"]);
+        await Gk.RunAsync(["certs", "revoke", "shop", "--dir", other]);
+        await DoneAsync("init", "--clients", "shop");
+        await File.AppendAllTextAsync(FileOf("ca.pem"), await File.ReadAllTextAsync(Path.Combine(other, "ca.pem")));
+        var both = await File.ReadAllTextAsync(FileOf("ca.pem"));
+
+        Assert.Equal(2, (await RunAsync("revoke", "--file", Path.Combine(other, "shop.pem"))).Code);
+        Assert.Equal(2, (await RunAsync("revoke", "--file", FileOf("ca.pem"))).Code);
+        Assert.Equal(0, (await RunAsync("revoke", "shop")).Code);
+        Assert.StartsWith(
+            both + "-----BEGIN X509 CRL", await File.ReadAllTextAsync(FileOf("ca.pem")), StringComparison.Ordinal);
+    }
+
     [Theory]
     [InlineData("server", "a:2181")]
     [InlineData("server", "../a")]
@@ -90,6 +151,9 @@ public sealed class CertsCommandTests : IDisposable
     [InlineData("client", "a", "--days", "0")]
     [InlineData("client", "a,O=b")]
     [InlineData("renew", "a")]
+    [InlineData("revoke")]
+    [InlineData("revoke", "a")]
+    [InlineData("revoke", "ca")]
     [InlineData("init", "--servers", "a", "b:2181")]
     [InlineData("init", "--servers", "a", "--clients", "a")]
     public async Task Invalid_certs_arguments_create_no_files(params string[] words)
@@ -99,6 +163,9 @@ public sealed class CertsCommandTests : IDisposable
         Assert.Equal(2, (await RunAsync(words)).Code);
         Assert.Equal(["ca.key", "ca.pem"], Directory.EnumerateFiles(Folder).Select(Path.GetFileName).Order(StringComparer.Ordinal));
     }
+
+    private byte[] SerialOf(string name) =>
+        X509Certificate2.CreateFromPem(File.ReadAllText(FileOf(name + ".pem"))).SerialNumberBytes.ToArray();
 
     private string FileOf(string name) => Path.Combine(Folder, name);
 

@@ -23,6 +23,9 @@ internal sealed class CertificateFolder(string directory)
 
     internal string JavaFileOf(string name) => Path.Combine(directory, name + Java);
 
+    /// <summary>Has a folder for each name, with all its certificates but no keys, for a later revocation.</summary>
+    private string Records => Path.Combine(directory, ".issued");
+
     /// <summary>The names of the certificates in the folder, sorted.</summary>
     internal IReadOnlyList<string> Names => !Directory.Exists(directory)
         ? []
@@ -76,15 +79,49 @@ internal sealed class CertificateFolder(string directory)
     }
 
     /// <exception cref="UsageException">The folder has no such certificate.</exception>
-    internal X509Certificate2 Read(string name)
+    internal X509Certificate2 Read(string name) => ReadFile(FileOf(name));
+
+    /// <summary>Returns the present certificate of a name; null if its file is missing or damaged.</summary>
+    internal X509Certificate2? TryRead(string name)
     {
         try
         {
-            return X509Certificate2.CreateFromPem(LimitedFile.ReadText(FileOf(name)));
+            return Read(name);
+        }
+        catch (UsageException)
+        {
+            return null;
+        }
+    }
+
+    /// <summary>Returns the files with the present and the replaced certificates of a name.</summary>
+    internal IEnumerable<string> AllFilesOf(string name)
+    {
+        var folder = Path.Combine(Records, name);
+        var recorded = (Directory.Exists(folder) ? Directory.GetFiles(folder, "*.crt") : []).Order();
+        return File.Exists(FileOf(name)) ? recorded.Prepend(FileOf(name)) : recorded;
+    }
+
+    /// <summary>Adds certificates to the revocation list in the authority's file.</summary>
+    /// <exception cref="IOException">Another process is changing the list.</exception>
+    internal void Revoke(X509Certificate2 authority, IEnumerable<X509Certificate2> certificates)
+    {
+        Directory.CreateDirectory(Records);
+        using var turn = File.Open(Path.Combine(Records, ".lock"), FileMode.Create, FileAccess.Write, FileShare.None);
+        var text = new RevocationFile(AuthorityFile, authority).With(certificates, DateTime.UtcNow);
+        Replace(AuthorityFile, Encoding.UTF8.GetBytes(text), isPrivate: false);
+    }
+
+    /// <exception cref="UsageException">The file has no certificate in PEM format.</exception>
+    internal static X509Certificate2 ReadFile(string file)
+    {
+        try
+        {
+            return X509Certificate2.CreateFromPem(LimitedFile.ReadText(file));
         }
         catch (Exception e) when (e is CryptographicException or FileNotFoundException or DirectoryNotFoundException)
         {
-            throw new UsageException($"{FileOf(name)} is not a certificate: {e.Message}");
+            throw new UsageException($"{file} is not a certificate: {e.Message}");
         }
     }
 
@@ -94,6 +131,15 @@ internal sealed class CertificateFolder(string directory)
     /// <param name="java">A key store for Java programs; null to write none.</param>
     internal void Write(string name, X509Certificate2 own, byte[]? java)
     {
+        // Versions before 0.8.0 have not recorded the certificate that is replaced.
+        using var replaced = TryRead(name);
+        var records = Directory.CreateDirectory(Path.Combine(Records, name)).FullName;
+        foreach (var certificate in new[] { replaced, own }.OfType<X509Certificate2>())
+        {
+            var text = Encoding.ASCII.GetBytes(certificate.ExportCertificatePem() + "\n");
+            Replace(Path.Combine(records, certificate.SerialNumber + ".crt"), text, isPrivate: false);
+        }
+
         using var key = own.GetECDsaPrivateKey()!;
         if (java is not null)
         {
@@ -103,11 +149,11 @@ internal sealed class CertificateFolder(string directory)
         Replace(FileOf(name), Encoding.ASCII.GetBytes($"{own.ExportCertificatePem()}\n{key.ExportPkcs8PrivateKeyPem()}\n"));
     }
 
-    private static void Replace(string file, byte[] content)
+    private static void Replace(string file, byte[] content, bool isPrivate = true)
     {
         var unfinished = file + ".part";
         File.Delete(unfinished);
-        WriteNew(unfinished, content, isPrivate: true);
+        WriteNew(unfinished, content, isPrivate);
         BusyFiles.Replace(unfinished, file);
     }
 

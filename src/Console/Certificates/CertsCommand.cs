@@ -16,9 +16,12 @@ internal static class CertsCommand
     /// <summary>Certificates that expire within this number of days should be renewed.</summary>
     private const int SoonDays = 30;
 
+    private static string? JavaPassword =>
+        TlsOptions.Variable(TlsOptions.Password) is { Length: >= JavaKeyStore.MinPasswordLength } text ? text : null;
+
     internal static Command Make(CommandContext context) => new("certs", "Create a certificate authority and TLS certificates for servers and clients; needs no server")
     {
-        Init(context), Server(context), Client(context), Renew(context), List(context),
+        Init(context), Server(context), Client(context), Renew(context), Revoke(context), List(context),
     };
 
     private static Command Init(CommandContext context)
@@ -122,15 +125,106 @@ internal static class CertsCommand
         {
             var files = new CertificateFolder(parsed.GetValue(folder)!);
             var now = DateTimeOffset.UtcNow;
-            string[] chosen = parsed.GetValue(names) is { Length: > 0 } given ? given : [.. files.Names.Where(n => DaysLeft(files.Read(n), now) < SoonDays)];
+            using var authority = files.ReadAuthority();
+            var revoked = new RevocationFile(files.AuthorityFile, authority.Certificate);
+            bool IsDue(X509Certificate2 own) => DaysLeft(own, now) < SoonDays && !revoked.Contains(own);
+            string[] chosen = parsed.GetValue(names) is { Length: > 0 } given
+                ? [.. given.Distinct()]
+                : [.. files.Names.Where(n => IsDue(files.Read(n)))];
             Array.ForEach(chosen, CertificateFolder.CheckName);
-            var passwords = chosen.ToDictionary(n => n, n => File.Exists(files.JavaFileOf(n)) ? PasswordFor(files.JavaFileOf(n)) : null);
             var old = chosen.ToDictionary(n => n, files.Read);
-            using var localCertificateAuthority = files.ReadAuthority();
-            Show(context, OutputFormat.IsJson(parsed, output), [.. chosen.Select(n => Issue(
-                files, localCertificateAuthority, n, old[n].SubjectName, old[n].Extensions.OfType<X509SubjectAlternativeNameExtension>().FirstOrDefault(), parsed.GetValue(days), passwords[n]))]);
+            var forJava = Array.FindAll(chosen, n => File.Exists(files.JavaFileOf(n)));
+            var skipped = JavaPassword is null ? forJava : [];
+            var rows = chosen.Except(skipped).Select(n => Issue(
+                files,
+                authority,
+                n,
+                old[n].SubjectName,
+                old[n].Extensions.OfType<X509SubjectAlternativeNameExtension>().FirstOrDefault(),
+                parsed.GetValue(days),
+                forJava.Contains(n) ? JavaPassword : null)).ToArray();
+            if (rows is not [] || skipped is [])
+            {
+                Show(context, OutputFormat.IsJson(parsed, output), rows);
+            }
+
+            if (skipped is not [])
+            {
+                throw new UsageException(
+                    $"not renewed: {string.Join(", ", skipped)}. A key store for Java needs a password: set the old or "
+                    + $"a new one of {JavaKeyStore.MinPasswordLength} characters or more in {TlsOptions.Password}");
+            }
         });
         return command;
+    }
+
+    private static Command Revoke(CommandContext context)
+    {
+        var names = new Argument<string[]>("name")
+        {
+            Description = "Revoke the present and all replaced certificates of these names",
+            Arity = ArgumentArity.ZeroOrMore,
+        };
+        var replaced = new Option<bool>("--replaced") { Description = "Keep the present certificates valid" };
+        var copies = new Option<string[]>("--file")
+        {
+            Description = "Revoke the certificate in this PEM file, such as one that gk replaced before version 0.8.0",
+        };
+        var (folder, yes, output) = (FolderOption(), Confirmation.Option(), OutputFormat.Make());
+        var command = new Command(
+            "revoke", "Add certificates to the revocation list in ca.pem. Servers load that file without a restart")
+        {
+            names, replaced, copies, folder, yes, output,
+        };
+        command.SetAction(async (parsed, token) =>
+        {
+            var (files, now) = (new CertificateFolder(parsed.GetValue(folder)!), DateTimeOffset.UtcNow);
+            using var authority = files.ReadAuthority();
+            RequireValid(files, authority, now);
+            var chosen = (parsed.GetValue(names) ?? [])
+                .SelectMany(name => FindRevocable(files, authority, name, parsed.GetValue(replaced)))
+                .Concat(parsed.GetValue(copies) ?? [])
+                .Select(file => (File: file, Certificate: CertificateFolder.ReadFile(file)))
+                .DistinctBy(c => c.Certificate.Thumbprint).ToList();
+            if (chosen is [])
+            {
+                throw new UsageException("name the certificates to revoke: see 'gk certs list'");
+            }
+
+            if (chosen.Find(c => !authority.HasIssued(c.Certificate)).File is { } foreign)
+            {
+                throw new UsageException($"{files.AuthorityFile} has not issued {foreign}: name its issuer with --dir");
+            }
+
+            var question = $"this permanently revokes {string.Join(", ", chosen.Select(c => c.File))}";
+            if (!await Confirmation.AskIfPossibleAsync(context.Terminal, parsed.GetValue(yes), question, token))
+            {
+                return ExitCode.Failed;
+            }
+
+            files.Revoke(authority.Certificate, chosen.Select(c => c.Certificate));
+            var rows = chosen.Select(c => RowOf(c.File, c.Certificate, now) with { Revoked = true });
+            Show(context, OutputFormat.IsJson(parsed, output), [.. rows]);
+            await context.Terminal.Error.WriteLineAsync(
+                $"gk: now install {files.AuthorityFile} on all servers. They need ssl.crl=true and ssl.quorum.crl=true "
+                + "(docs/use/security.md#revoke)");
+            return ExitCode.Ok;
+        });
+        return command;
+    }
+
+    /// <summary>Returns the files with the certificates of a name, except those of an earlier authority.</summary>
+    private static List<string> FindRevocable(
+        CertificateFolder files, LocalCertificateAuthority authority, string name, bool keepsPresent)
+    {
+        CertificateFolder.CheckName(name);
+        var kept = keepsPresent ? files.Read(name).Thumbprint : null;
+        var found = files.AllFilesOf(name)
+            .Where(file => CertificateFolder.ReadFile(file) is var c && c.Thumbprint != kept && authority.HasIssued(c))
+            .ToList();
+        return found is not [] ? found : throw new UsageException(
+            $"the authority has no record of a {(keepsPresent ? "replaced " : null)}certificate '{name}': "
+            + "check the name and --dir, or pass a copy of the certificate with --file");
     }
 
     private static Command List(CommandContext context)
@@ -142,9 +236,16 @@ internal static class CertsCommand
             var files = new CertificateFolder(parsed.GetValue(folder)!);
             var now = DateTimeOffset.UtcNow;
             using var localCertificateAuthority = files.ReadAuthority();
-            CertificateRow[] rows = [RowOf(files.AuthorityFile, localCertificateAuthority.Certificate, now), .. files.Names.Select(n => RowOf(files.FileOf(n), files.Read(n), now))];
+            var revoked = new RevocationFile(files.AuthorityFile, localCertificateAuthority.Certificate);
+            CertificateRow[] rows =
+            [
+                RowOf(files.AuthorityFile, localCertificateAuthority.Certificate, now),
+                .. from name in files.Names
+                   let certificate = files.Read(name)
+                   select RowOf(files.FileOf(name), certificate, now) with { Revoked = revoked.Contains(certificate) },
+            ];
             Show(context, OutputFormat.IsJson(parsed, output), rows);
-            var ending = rows.Where(r => r.Days < SoonDays).ToArray();
+            var ending = rows.Where(r => r.Days < SoonDays && !r.Revoked).ToArray();
             foreach (var row in ending)
             {
                 context.Terminal.Error.WriteLine($"gk: {row.File} {(row.Days < 1 ? "has expired" : "expires soon")}: {(row.For == ForText(CertificatePurpose.Authority) ? "create a new authority" : "renew it with 'gk certs renew'")}");
@@ -158,11 +259,7 @@ internal static class CertsCommand
     private static CertificateRow Issue(CertificateFolder files, LocalCertificateAuthority localCertificateAuthority, string name, X500DistinguishedName subject, X509Extension? hosts, int days, string? password)
     {
         var now = DateTimeOffset.UtcNow;
-        if (DaysLeft(localCertificateAuthority.Certificate, now) < 1)
-        {
-            throw new UsageException($"the authority of {files.AuthorityFile} has expired: create a new one in its own folder ('gk certs init --dir')");
-        }
-
+        RequireValid(files, localCertificateAuthority, now);
         using var certificate = localCertificateAuthority.Issue(subject, hosts, now, days);
         files.Write(name, certificate, password is null ? null : JavaKeyStore.Make(certificate, localCertificateAuthority.Certificate, password));
         return RowOf(files.FileOf(name), certificate, now);
@@ -172,9 +269,18 @@ internal static class CertsCommand
 
     private static Option<int> DaysOption(int usual) => new("--days") { Description = $"Validity in days, 1 to {MaxDays}; limited by the validity of the authority", DefaultValueFactory = _ => usual, CustomParser = NumberParser.Between(1, MaxDays) };
 
-    private static string PasswordFor(string file) => Environment.GetEnvironmentVariable(TlsOptions.Password) is { Length: >= JavaKeyStore.MinPasswordLength } password
-        ? password
-        : throw new UsageException($"{file} needs a password: set {JavaKeyStore.MinPasswordLength} characters or more in the variable {TlsOptions.Password}");
+    private static string PasswordFor(string file) => JavaPassword ?? throw new UsageException(
+        $"{file} needs a password: set {JavaKeyStore.MinPasswordLength} characters or more in the variable "
+        + TlsOptions.Password);
+
+    private static void RequireValid(CertificateFolder files, LocalCertificateAuthority authority, DateTimeOffset now)
+    {
+        if (DaysLeft(authority.Certificate, now) < 1)
+        {
+            throw new UsageException($"the authority of {files.AuthorityFile} has expired: "
+                + "create a new one in its own folder ('gk certs init --dir')");
+        }
+    }
 
     private static int DaysLeft(X509Certificate2 certificate, DateTimeOffset now) => (int)Math.Ceiling((certificate.NotAfter.ToUniversalTime() - now.UtcDateTime).TotalDays);
 
@@ -206,7 +312,7 @@ internal static class CertsCommand
             table.AddRow(
                 TerminalText.Cell(row.File), row.For, TerminalText.Cell(row.Subject),
                 TerminalText.Cell(string.Join(' ', row.Hosts ?? [])), row.Date,
-                row.Days.ToString(CultureInfo.InvariantCulture));
+                row.Revoked ? "revoked" : row.Days.ToString(CultureInfo.InvariantCulture));
         }
 
         context.Terminal.Table(table, $"no certificate expires within {SoonDays} days");
@@ -222,5 +328,7 @@ internal static class CertsCommand
 /// <param name="Days">The number of remaining days, including the last one; 0 or less when the certificate has expired.</param>
 internal sealed record CertificateRow(string File, string For, string Subject, IReadOnlyList<string>? Hosts, DateTimeOffset Until, int Days)
 {
+    public bool Revoked { get; init; }
+
     internal string Date => Until.ToString("yyyy-MM-dd", CultureInfo.InvariantCulture);
 }

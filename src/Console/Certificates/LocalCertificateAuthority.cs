@@ -2,6 +2,7 @@ using System.Net;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Console.Commands;
+using GrainKeeper.Contracts.Certificates;
 
 namespace GrainKeeper.Console.Certificates;
 
@@ -61,6 +62,17 @@ internal sealed class LocalCertificateAuthority(X509Certificate2 root) : IDispos
         var from = Max(now - _before, root.NotBefore);
         using var bare = request.Create(root, from, Min(now.AddDays(days), root.NotAfter), RandomNumberGenerator.GetBytes(SerialBytes));
         return bare.CopyWithPrivateKey(key);
+    }
+
+    /// <summary>Whether this authority has signed a certificate other than its own. It may have expired.</summary>
+    internal bool HasIssued(X509Certificate2 certificate)
+    {
+        using var chain = new X509Chain { ChainPolicy = CertificateValidator.CreateHandshakePolicy() };
+        chain.ChainPolicy.ExtraStore.Add(root);
+        chain.ChainPolicy.VerificationFlags =
+            X509VerificationFlags.IgnoreNotTimeValid | X509VerificationFlags.AllowUnknownCertificateAuthority;
+        return chain.Build(certificate) && chain.ChainElements is [_, var issuer, ..]
+            && issuer.Certificate.RawDataMemory.Span.SequenceEqual(root.RawDataMemory.Span);
     }
 
     private static DateTimeOffset Max(DateTimeOffset a, DateTimeOffset b) => a > b ? a : b;

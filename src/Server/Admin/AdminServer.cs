@@ -340,12 +340,13 @@ internal static class AdminTls
 
         SslServerAuthenticationOptions OptionsFor(ConnectionContext connection)
         {
-            var options = certificates.Current.Handshake(rule, connection.RemoteEndPoint);
+            var options = certificates.Current.Handshake(rule, connection.RemoteEndPoint, Watch(certificates));
             var admits = options.RemoteCertificateValidationCallback!;
             options.RemoteCertificateValidationCallback = (sender, shown, sent, errors) =>
             {
                 var isAdmitted = admits(sender, shown, sent, errors);
-                if (isAdmitted && shown is X509Certificate2 own && clients?.Current.Trusts(own, sent) == true)
+                if (isAdmitted && shown is X509Certificate2 own && clients is not null
+                    && clients.Current.Trust.Validate(own, sent, Watch(clients)) is null)
                 {
                     connection.Features.Set(new ClientSubjectFeature(DistinguishedName.Of(own.SubjectName)));
                 }
@@ -353,6 +354,14 @@ internal static class AdminTls
                 return isAdmitted;
             };
             return options;
+
+            RevocationWatch Watch(CertificateReloader<ClientCertificates> files)
+            {
+                var logger = loggers.CreateLogger<ClientCertificates>();
+                var watch = new RevocationWatch(() => files.Current.Trust, connection, logger);
+                connection.ConnectionClosed.Register(watch.Dispose);
+                return watch;
+            }
         }
     }
 

@@ -221,18 +221,20 @@ internal sealed partial class ClientCertificates
     private readonly string? _trustFile;
     private readonly WarningRateLimiter _warnings;
     private readonly ILogger _logger;
-    private TrustStore _trust;
 
-    private ClientCertificates(ClientTlsOptions options, WarningRateLimiter warnings, ILogger logger)
+    private ClientCertificates(
+        ClientTlsOptions options, WarningRateLimiter warnings, ILogger logger, CertificateWithChain? own = null)
     {
-        Own = CertificateFileLoader.LoadShared(options.CertificateFile, options.CertificatePassword);
-        _trust = new TrustStore(options.TrustFile, options.TrustPassword, options.Restrictions);
+        Own = own ?? CertificateFileLoader.LoadShared(options.CertificateFile, options.CertificatePassword);
+        Trust = new TrustStore(options.TrustFile, options.TrustPassword, options.Restrictions);
         _cipherSuites = options.Restrictions.CipherSuites;
         (_trustFile, _warnings, _logger) = (options.TrustFile, warnings, logger);
     }
 
     /// <summary>The server's certificate with its private key.</summary>
     public CertificateWithChain Own { get; private set; }
+
+    public TrustStore Trust { get; private set; }
 
     /// <summary>Loads the files, and reloads them when they change.</summary>
     /// <exception cref="CryptographicException">A file is invalid.</exception>
@@ -247,22 +249,22 @@ internal sealed partial class ClientCertificates
             TimeProvider.System,
             logger)
         {
+            WithNewTrust = used => new ClientCertificates(options, warnings, logger, used.Own),
             KeepValidParts = static (used, loaded) =>
             {
-                (loaded.Own, loaded._trust, var problem) =
-                    CertificateRenewal.Choose((used.Own, used._trust), (loaded.Own, loaded._trust));
+                (loaded.Own, loaded.Trust, var problem) =
+                    CertificateRenewal.Choose((used.Own, used.Trust), (loaded.Own, loaded.Trust));
                 return problem;
             },
         };
     }
 
-    /// <summary>Whether a handshake would accept a client's certificate.</summary>
-    public bool Trusts(X509Certificate2 certificate, X509Chain? sent) => _trust.Validate(certificate, sent) is null;
-
     /// <summary>Returns the TLS options for a handshake with a client. A refused certificate is logged, because the client only sees a closed connection.</summary>
     /// <param name="rule">Whether the client needs a certificate.</param>
     /// <param name="client">The client's address.</param>
-    public SslServerAuthenticationOptions Handshake(ClientCertificateRule rule, EndPoint? client) => new()
+    /// <param name="watch">Ends the connection if the certificate is revoked later.</param>
+    public SslServerAuthenticationOptions Handshake(
+        ClientCertificateRule rule, EndPoint? client, RevocationWatch? watch = null) => new()
     {
         ServerCertificateContext = Own.Chain,
         ClientCertificateRequired = rule != ClientCertificateRule.None,
@@ -273,7 +275,7 @@ internal sealed partial class ClientCertificates
         AllowTlsResume = rule == ClientCertificateRule.None,
         RemoteCertificateValidationCallback = (_, shown, sent, _) =>
         {
-            var problem = shown is X509Certificate2 certificate ? _trust.Validate(certificate, sent)
+            var problem = shown is X509Certificate2 certificate ? Trust.Validate(certificate, sent, watch)
                 : rule == ClientCertificateRule.Need ? "it sent no certificate"
                 : null;
             if (problem is not null && _warnings.ShouldWarn($"{(client as IPEndPoint)?.Address} {problem}"))

@@ -13,6 +13,7 @@ internal sealed class ClientTlsMiddleware(ClientEndpointOptions options, IServic
         services.GetRequiredService<CertificateReloader<ClientCertificates>>();
 
     private readonly ZooKeeperConnectionHandler _clients = services.GetRequiredService<ZooKeeperConnectionHandler>();
+    private readonly ILogger _logger = services.GetRequiredService<ILogger<ClientCertificates>>();
 
     /// <summary>Serves a client of <c>secureClientPort</c>.</summary>
     public Task OnConnectedAsync(ConnectionContext connection) => RunAsync(connection, ServeAsync);
@@ -21,11 +22,13 @@ internal sealed class ClientTlsMiddleware(ClientEndpointOptions options, IServic
     public async Task RunAsync(ConnectionContext connection, ConnectionDelegate next)
     {
         await using var tls = new TlsLayer(connection);
+        using var watch = new RevocationWatch(() => _certificates.Current.Trust, connection, _logger);
         try
         {
             await tls.HandshakeAsync(
                 (stream, token) => stream.AuthenticateAsServerAsync(
-                    _certificates.Current.Handshake(options.Tls!.ClientCertificate, connection.RemoteEndPoint), token),
+                    _certificates.Current.Handshake(options.Tls!.ClientCertificate, connection.RemoteEndPoint, watch),
+                    token),
                 TimeSpan.FromMilliseconds(options.HandshakeTimeout));
         }
         catch (Exception e) when (TlsLayer.IsHandshakeFailure(e))

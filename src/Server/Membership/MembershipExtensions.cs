@@ -123,14 +123,8 @@ public static class MembershipExtensions
         {
             PeerTlsMiddleware? made = null;
             PeerTlsMiddleware Middleware(IServiceProvider services) => made ??= new PeerTlsMiddleware(
-                new CertificateReloader<PeerCertificates>(
-                    () => PeerCertificates.Load(tls),
-                    [tls.CertificateFile, tls.TrustFile],
-                    TimeProvider.System,
-                    services.GetRequiredService<ILogger<PeerCertificates>>())
-                {
-                    KeepValidParts = PeerCertificates.KeepValidParts,
-                },
+                PeerCertificates.Open(
+                    tls, TimeProvider.System, services.GetRequiredService<ILogger<PeerCertificates>>()),
                 ensemble,
                 services.GetRequiredService<PeerTracker>(),
                 tls.VerifyHostNames,

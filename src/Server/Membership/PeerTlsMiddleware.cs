@@ -34,10 +34,11 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
         string? problem = null;
         var certificates = files.Current;
         await using var tls = new TlsLayer(context);
+        using var watch = new RevocationWatch(() => files.Current.Trust, context, log);
         var options = new SslServerAuthenticationOptions { ServerCertificateContext = certificates.Own.Chain, ClientCertificateRequired = true, AllowTlsResume = false, CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy() };
         options.CipherSuitesPolicy = certificates.CipherSuites;
         options.RemoteCertificateValidationCallback = (_, certificate, chain, _) =>
-            (problem = ProblemOf(certificates, certificate, chain, hosts: null)
+            (problem = ProblemOf(certificates, certificate, chain, hosts: null, watch)
                 ?? FindWrongPurpose(certificates.Own.Certificate, (X509Certificate2)certificate!)) is null;
         await AuthenticateAsync(context, tls, (s, token) => s.AuthenticateAsServerAsync(options, token), () => problem);
         context.Items[Shown] = Fingerprint(tls.RemoteCertificate!);
@@ -50,11 +51,12 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
         var certificates = files.Current;
         var (hosts, known) = TargetOf(context);
         await using var tls = new TlsLayer(context);
+        using var watch = new RevocationWatch(() => files.Current.Trust, context, log);
         var options = certificates.HandshakeWith(hosts[0]);
         options.RemoteCertificateValidationCallback = (_, certificate, chain, _) =>
         {
             var checksName = verifyHost && (known is null || certificate is null || Fingerprint(certificate) != known);
-            return (problem = ProblemOf(certificates, certificate, chain, checksName ? hosts : null)) is null;
+            return (problem = ProblemOf(certificates, certificate, chain, checksName ? hosts : null, watch)) is null;
         };
         await AuthenticateAsync(context, tls, (s, token) => s.AuthenticateAsClientAsync(options, token), () => problem);
         context.Items[Shown] = Fingerprint(tls.RemoteCertificate!);
@@ -125,10 +127,15 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
     }
 
     /// <summary>Returns the problem of a certificate; null if it is valid.</summary>
-    internal static string? ProblemOf(PeerCertificates certificates, X509Certificate? given, X509Chain? sent, string[]? hosts) => given switch
+    internal static string? ProblemOf(
+        PeerCertificates certificates,
+        X509Certificate? given,
+        X509Chain? sent,
+        string[]? hosts,
+        RevocationWatch? watch = null) => given switch
     {
         not X509Certificate2 => "it presented no certificate",
-        X509Certificate2 certificate when certificates.Trust.Validate(certificate, sent) is { } problem => problem,
+        X509Certificate2 shown when certificates.Trust.Validate(shown, sent, watch) is { } problem => problem,
         X509Certificate2 certificate when hosts is not null && !hosts.Any(h => certificate.MatchesHostname(h, allowCommonName: true)) => $"{certificate.Subject} is not issued for {hosts[0]} (ssl.quorum.hostnameVerification)",
         _ => null,
     };
@@ -137,9 +144,9 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
 /// <summary>The certificate that this server presents to its peers, and the authorities that it trusts for their certificates.</summary>
 public sealed class PeerCertificates
 {
-    private PeerCertificates(PeerTlsOptions options)
+    private PeerCertificates(PeerTlsOptions options, CertificateWithChain? own = null)
     {
-        Own = CertificateFileLoader.LoadShared(options.CertificateFile, options.CertificatePassword);
+        Own = own ?? CertificateFileLoader.LoadShared(options.CertificateFile, options.CertificatePassword);
         Trust = new TrustStore(options.TrustFile, options.TrustPassword, options.Restrictions);
         CipherSuites = options.Restrictions.CipherSuites;
     }
@@ -158,6 +165,15 @@ public sealed class PeerCertificates
     /// <exception cref="CryptographicException">A file is invalid.</exception>
     /// <exception cref="IOException">A file cannot be read.</exception>
     public static PeerCertificates Load(PeerTlsOptions options) => new(options);
+
+    /// <summary>Loads both files, and reloads them when they change.</summary>
+    internal static CertificateReloader<PeerCertificates> Open(
+        PeerTlsOptions options, TimeProvider time, ILogger logger) =>
+        new(() => Load(options), [options.CertificateFile, options.TrustFile], time, logger)
+        {
+            KeepValidParts = KeepValidParts,
+            WithNewTrust = used => new(options, used.Own),
+        };
 
     /// <summary>See <see cref="CertificateReloader{T}.KeepValidParts"/>.</summary>
     internal static string? KeepValidParts(PeerCertificates used, PeerCertificates loaded)

@@ -5,7 +5,6 @@ using System.Net;
 using System.Net.Security;
 using System.Net.Sockets;
 using System.Security.Authentication;
-using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Calls;
@@ -15,6 +14,8 @@ using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.Standby;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Membership;
+using GrainKeeper.Silo.Transport;
+using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Silo.Standby;
 
@@ -42,7 +43,7 @@ internal sealed class RemoteEnsemble(ClientTlsOptions? tls) : IRemoteEnsemble, I
         {
             return await connection.AskAsync(server.Id.Value, tree, question);
         }
-        catch (Exception e) when (e is (IOException and not RemoteRefusalException) or SocketException or TimeoutException or OperationCanceledException or AuthenticationException or CryptographicException or FormatException)
+        catch (Exception e) when (e is not RemoteRefusalException)
         {
             // Discards the failed connection. The next request opens a new one.
             _connections.TryRemove(new KeyValuePair<(string, int), RemoteConnection>(key, connection));
@@ -195,12 +196,18 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
             ? (tls.CertificateFile, tls.CertificatePassword)
             : (tls.TrustFile, tls.TrustPassword);
         var files = new PeerTlsOptions(tls.CertificateFile, tls.CertificatePassword, trust, password, true);
-        var certificates = PeerCertificates.Load(files with { Restrictions = tls.Restrictions });
+
+        // The client ports log the problems of these files, and the next handshake reports a revocation.
+        var log = NullLogger.Instance;
+        var loaded = PeerCertificates.Open(files with { Restrictions = tls.Restrictions }, TimeProvider.System, log);
+        var watch = new RevocationWatch(() => loaded.Current.Trust, plain.Dispose, address, log);
+        _ending.Token.Register(watch.Dispose);
+        var certificates = loaded.Current;
         string? problem = null;
         var secure = new SslStream(plain, leaveInnerStreamOpen: false, (_, certificate, chain, _) =>
         {
             problem = certificate is not X509Certificate2 shown ? "it has none"
-                : certificates.Trust.Validate(shown, chain)
+                : certificates.Trust.Validate(shown, chain, watch)
                     ?? (shown.MatchesHostname(host) ? null : $"it is not issued for {host}");
             return problem is null;
         });

@@ -44,6 +44,12 @@ internal sealed class CertificateReloader<T>
     /// </summary>
     public Func<T, T, string?>? KeepValidParts { get; init; }
 
+    /// <summary>
+    /// Returns a copy of the object in use with a newly loaded trust store. Called after a failed load, so that an
+    /// unusable key store does not delay a revocation.
+    /// </summary>
+    public Func<T, T>? WithNewTrust { get; init; }
+
     /// <summary>Why the files could not be used at the last check; null if they are in use.</summary>
     public string? Problem => _problem;
 
@@ -96,7 +102,24 @@ internal sealed class CertificateReloader<T>
         }
         catch (Exception e)
         {
+            ReloadTrust();
             Report(e.Message);
+        }
+    }
+
+    private void ReloadTrust()
+    {
+        try
+        {
+            if (WithNewTrust?.Invoke(_current) is { } loaded)
+            {
+                KeepValidParts?.Invoke(_current, loaded);
+                _current = loaded;
+            }
+        }
+        catch (Exception)
+        {
+            // The caller reports the first unusable file.
         }
     }
 

@@ -36,14 +36,36 @@ internal sealed class TrustStore
     public RevocationListCache Downloads { get; init; } = RevocationListCache.Shared;
 
     /// <summary>Returns the problem of a certificate; null if it is valid. May wait for a download.</summary>
-    public string? Validate(X509Certificate2 certificate, X509Chain? sent) =>
-        CertificateValidator.ValidateWithRevocation(
-            certificate, sent, Authorities, _lists is null ? null : FindRevocation);
+    /// <param name="certificate">The certificate of the other side.</param>
+    /// <param name="sent">Its chain.</param>
+    /// <param name="watch">Ends the connection if the certificate is revoked later.</param>
+    public string? Validate(X509Certificate2 certificate, X509Chain? sent, RevocationWatch? watch = null)
+    {
+        var path = new List<(X509Certificate2, X509Certificate2)>();
+        var problem = CertificateValidator.ValidateWithRevocation(
+            certificate, sent, Authorities, _lists is null ? null : Check);
+        if (problem is null && path.Count > 0)
+        {
+            watch?.Begin(path);
+        }
+
+        return problem;
+
+        string? Check(X509Certificate2 issued, X509Certificate2 issuer)
+        {
+            path.Add((issued, issuer));
+            return FindRevocation(issued, issuer).Problem;
+        }
+    }
+
+    /// <summary>Whether a list names a certificate. False if that is unknown. May wait for a download.</summary>
+    public bool IsRevoked(X509Certificate2 certificate, X509Certificate2 issuer) =>
+        FindRevocation(certificate, issuer).IsRevoked;
 
     /// <summary>Returns a store that also has some other lists.</summary>
     public TrustStore With(IEnumerable<RevocationList> lists) => new(this, [.. Lists, .. lists]);
 
-    private string? FindRevocation(X509Certificate2 certificate, X509Certificate2 issuer)
+    private (bool IsRevoked, string? Problem) FindRevocation(X509Certificate2 certificate, X509Certificate2 issuer)
     {
         var name = CertificateValidator.NameOf(certificate);
         try
@@ -58,13 +80,12 @@ internal sealed class TrustStore
                 problem = $"{address}: {failure ?? "the list has expired, or is for other certificates"}";
             }
 
-            return lists.Exists(l => l.Contains(certificate)) ? $"{name} is revoked"
-                : problem is null || IsKnown() ? null
-                : $"it is unknown whether {name} is revoked: {problem}";
+            return lists.Exists(l => l.Contains(certificate)) ? (true, $"{name} is revoked")
+                : (false, problem is null || IsKnown() ? null : $"it is unknown whether {name} is revoked: {problem}");
         }
         catch (CryptographicException e)
         {
-            return $"it is unknown whether {name} is revoked: {e.Message}";
+            return (false, $"it is unknown whether {name} is revoked: {e.Message}");
         }
     }
 }
