@@ -79,8 +79,16 @@ public sealed class FirstEnsemble : IAsyncLifetime
         await Eventually.Is(async () => holds(last = await RunAsync(user, command)), () => $"{command}: {last}");
     }
 
-    public Task PassesAsync() =>
-        ExpectAsync("admin", "check --strict", r => r is (0, "The checklist for production has no findings.\n", ""));
+    public Task PassesAsync() => FindsAsync();
+
+    /// <summary>Expects findings with these beginnings, besides that about the test's temporary directories.</summary>
+    public Task FindsAsync(params string[] expected) => ExpectAsync("admin", "check --strict", result =>
+    {
+        var all = result.Output.Split("warning: ")[1..];
+        var found = Array.FindAll(all, finding => !finding.StartsWith("storage ", StringComparison.Ordinal));
+        return (result.Code, result.Error, found.Length) == (all is [] ? 0 : 1, string.Empty, expected.Length)
+            && found.Zip(expected).All(pair => pair.First.StartsWith(pair.Second, StringComparison.Ordinal));
+    });
 
     public async Task DisposeAsync()
     {

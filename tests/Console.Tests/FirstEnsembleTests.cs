@@ -44,8 +44,7 @@ public sealed partial class FirstEnsembleTests(FirstEnsemble ensemble) : IClassF
             Assert.Matches("admits every client with .* CN=shop", (await ensemble.RunAsync("shop", command)).Error);
         }
 
-        await ensemble.ExpectAsync("admin", "check --strict", r => r.Code == 1
-            && r.Output.StartsWith("warning: shared-certificate (tree root: /shop/", StringComparison.Ordinal));
+        await ensemble.FindsAsync("shared-certificate (tree root: /shop/");
         await ensemble.ExpectAsync("shop", "setAcl /shop auth::cdrwa -R --yes", r => r is (0, _, ""));
         await ensemble.PassesAsync();
     }
@@ -57,8 +56,7 @@ public sealed partial class FirstEnsembleTests(FirstEnsemble ensemble) : IClassF
         await using (await ensemble.StartAsync(
             1, "id=4", $"server.4=127.0.0.1:{port}:{port + 1}:observer", $"secureClientPort={port + 2}", "skipACL=yes"))
         {
-            await ensemble.ExpectAsync("admin", "check --strict", r => r.Code == 1
-                && r.Output.StartsWith("warning: acl-check (server 4)", StringComparison.Ordinal));
+            await ensemble.FindsAsync("acl-check (server 4)");
         }
 
         await ensemble.PassesAsync();

@@ -238,7 +238,10 @@ class Checks:
 
     def ensemble_is_ready_for_production(self):
         self.shop.gk('status', '-a')
-        self.shop.gk('check', '--strict')
+        findings = json.loads(self.shop.gk('check', '-o', 'json'))['findings']
+
+        # The servers of this test have their data in a temporary directory.
+        assert {finding['item'] for finding in findings} <= {'storage'}, findings
 
     def alarms_have_cleared(self):
         alarms = self.shop.alarms

@@ -1,3 +1,4 @@
+using System.Runtime.Versioning;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Silo.Commands;
 using GrainKeeper.Silo.Configuration;
@@ -45,6 +46,10 @@ public sealed class ProductionChecklistTests : IDisposable
     [InlineData("server.3=B:13:14", "voters")]
     [InlineData("weight.1=2", "voters")]
     [InlineData("server.3=c:11:12:witness", "")]
+    [InlineData("dataDir=/tmp/zookeeper", "storage")]
+    [InlineData("dataLogDir=/var/tmp/a/b/", "storage")]
+    [InlineData("dataDir=/dev/shm/zookeeper", "storage")]
+    [InlineData("dataDir=/tmpdata/tmp", "")]
     [InlineData("secret=", "secret")]
     [InlineData("sslQuorum=false", "server-tls")]
     [InlineData("sslQuorum=false siloPort.requireSecret=false", "server-tls secret-check")]
@@ -101,7 +106,45 @@ public sealed class ProductionChecklistTests : IDisposable
     {
         File.WriteAllText(Own, _authority.IssuePem("CN=a", isExpired: true));
         File.WriteAllText(Path.Combine(_file.Directory, "ensemble.dynamic"), "server.1=a:11:12\nversion=5\n");
-        Assert.Equal((1, "voters certificates"), Check($"dataDir={_file.Directory}", isStrict: true));
+        Assert.Equal(
+            (1, "voters storage certificates"), Check($"dataDir=/tmp/a dataLogDir={_file.Directory}", isStrict: true));
+    }
+
+    [Theory]
+    [InlineData("zoo.cfg", true, "secret-files")]
+    [InlineData("own.pem", true, "secret-files")]
+    [InlineData("token", true, "secret-files")]
+    [InlineData("own.pem.trust", true, "")]
+    [InlineData("own.pem", false, "")]
+    [UnsupportedOSPlatform("windows")]
+    public void Secret_that_all_users_can_read_is_a_finding(string name, bool isReachable, string items)
+    {
+        // TMPDIR may be closed to other users.
+        var folder = Directory.CreateDirectory($"/tmp/gk-{Guid.NewGuid()}");
+        var (link, moved) = (Path.Combine(_file.Directory, name), Path.Combine(folder.FullName, name));
+        try
+        {
+            File.WriteAllText(Path.Combine(_file.Directory, "token"), "0123456789abcdef");
+            File.Move(link, moved);
+            File.CreateSymbolicLink(link, moved);
+            File.SetUnixFileMode(moved, UnixFileMode.UserRead | UnixFileMode.OtherRead);
+            folder.UnixFileMode = File.GetUnixFileMode(_file.Directory) | (isReachable ? UnixFileMode.OtherExecute : 0);
+            Assert.Equal((0, items), Check($"admin.tokenFile={_file.Directory}/token", isStrict: false));
+        }
+        finally
+        {
+            folder.Delete(recursive: true);
+        }
+    }
+
+    [Theory]
+    [InlineData("ssl.crl=true", "revocation")]
+    [InlineData("ssl.quorum.crl=true", "revocation")]
+    [InlineData("ssl.crl=true ssl.quorum.crl=true", "")]
+    public void Ignored_revocation_list_is_a_finding(string settings, string items)
+    {
+        File.AppendAllText(Own + ".trust", _authority.Revoke(DateTimeOffset.UtcNow));
+        Assert.Equal((0, items), Check(settings, isStrict: false));
     }
 
     [Theory]

@@ -43,11 +43,21 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             "the failure of one server or host stops the ensemble",
             "Use at least three voting servers on different hosts, with weights that make none indispensable",
             f => HasIndispensableHost(f.Server)),
+        Listing(
+            "storage",
+            "the data is in memory, `/tmp` or `/var/tmp`, which a restart or the system's cleanup empties",
+            "Stop the server, and move `dataDir` and `dataLogDir` to a permanent directory on a disk",
+            server => new[] { server.DataDirectory, server.LogDirectory }.Where(PathRisks.IsTemporary)),
         new(
             "secret",
             "the ensemble's secret can be guessed, so a stranger can impersonate a server or take over a session",
             "Set `secretFile` to a file with the output of `openssl rand -hex 32`, the same on all servers",
             f => f.Server.Secret.Span.SequenceEqual(EnsembleSecret.Derive(f.Server.ClusterId))),
+        Listing(
+            "secret-files",
+            "every user of the machine can read or change a file with a secret, a password or a private key",
+            "Give the file the server's group, and run `chmod 640`",
+            server => server.SecretFiles.Where(PathRisks.IsOpenToAll)),
         new(
             "server-tls",
             "without TLS, a host on the path can read and change the traffic between the servers",
@@ -63,11 +73,16 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             "the gateway port accepts clients without TLS and without a certificate",
             "Set `secureClientPort` and `gateway.portUnification=false`",
             f => !f.Server.Clients.GatewayRequiresTls),
-        new(
+        Listing(
             "certificates",
             "a certificate or revocation list expires soon or is unusable, so new connections will fail",
-            "Replace the file that `grainkeeper check` names",
-            f => CertificateExpiry.FindWarnings(f.Server).Any()),
+            "Install a valid file that the server's user can read",
+            server => CertificateExpiry.FindWarnings(server).Select(warning => warning.What)),
+        Listing(
+            "revocation",
+            "the server ignores the revocation list in a trust store, so it admits revoked certificates",
+            "Set `ssl.crl=true` and `ssl.quorum.crl=true`",
+            server => CertificateExpiry.FilesOf(server).Where(IgnoresList).Select(files => files.Trust!)),
         new(
             "public-authorities",
             $"a trust store has more than {MaxOwnAuthorities} authorities, so it probably admits public certificates",
@@ -208,7 +223,9 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
     public IEnumerable<ProductionFinding> OfSettings(IReadOnlyList<ServerEntry> servers, StandbyRecord? pair)
     {
         var facts = new Facts(configuration with { Servers = servers }, pair);
-        return Settings.Where(item => item.Find(facts)).Select(item => item.Finding);
+        return Settings.Where(item => item.Find(facts)).Select(item => item.Causes is { } causes
+            ? item.Finding with { Risk = $"{item.Finding.Risk} ({string.Join("; ", causes(facts).Distinct())})" }
+            : item.Finding);
     }
 
     public IEnumerable<ProductionFinding> OfNodes(string tree, ProtectionScan scan) =>
@@ -225,21 +242,32 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
     public ProductionFinding? OfPair(StandbyRecord pair) =>
         EmptyRegion.Find(new(configuration, pair)) ? EmptyRegion.Finding : null;
 
+    /// <summary>Creates an item whose finding lists its causes.</summary>
+    private static Item<Facts, bool> Listing(
+        string name, string risk, string remedy, Func<ServerConfiguration, IEnumerable<string>> causes) =>
+        new(name, risk, remedy, f => causes(f.Server).Any()) { Causes = f => causes(f.Server) };
+
+    private static bool IgnoresList(TlsFiles files) => !files.Restrictions.ChecksRevocation
+        && TryLoad(files.Trust, files.TrustPassword, new(ChecksRevocation: true, null)) is { Lists.Count: > 0 };
+
     private static bool HasExamplePassword(ReplicaOptions options) =>
         options.SuperDigest?.Split(':')[0] is { } user && ExamplePasswords.Append(user)
             .Select(password => Encoding.UTF8.GetBytes($"{user}:{password}"))
             .Any(proof => new AccessPolicy(options).Authenticate(Credentials.None, "digest", proof)?.IsSuper == true);
 
-    private static X509Certificate2Collection AuthoritiesIn(string? trustFile, string? password)
+    private static X509Certificate2Collection AuthoritiesIn(string? trustFile, string? password) =>
+        TryLoad(trustFile, password, default)?.Authorities ?? [];
+
+    private static TrustStore? TryLoad(string? trustFile, string? password, TlsRestrictions restrictions)
     {
         try
         {
-            return new TrustStore(trustFile, password, default).Authorities;
+            return new TrustStore(trustFile, password, restrictions);
         }
         catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
         {
             // The item "certificates" reports this.
-            return [];
+            return null;
         }
     }
 
@@ -255,6 +283,8 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
 
     private sealed record Item<TInput, TResult>(string Name, string Risk, string Remedy, Func<TInput, TResult> Find)
     {
+        public Func<TInput, IEnumerable<string>>? Causes { get; init; }
+
         public string[] Row => [Name, Risk, Remedy];
 
         public ProductionFinding Finding => new(Name, Risk.Replace('`', '\''), Remedy.Replace('`', '\''));

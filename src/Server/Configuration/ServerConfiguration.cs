@@ -122,6 +122,9 @@ public sealed record ServerConfiguration
         Replica = new ReplicaOptions { TickTime = 3_000, Zab = ShippedOptions.Zab },
     };
 
+    /// <summary>The files with secrets or private keys from which this configuration was loaded.</summary>
+    internal IReadOnlyList<string> SecretFiles { get; init; } = [];
+
     /// <summary>The address to announce, if a peer has reported it after a conflict.</summary>
     internal IPEndPoint? PublishedAddress { get; init; }
 

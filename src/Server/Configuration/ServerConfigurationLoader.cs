@@ -41,6 +41,7 @@ public static class ServerConfigurationLoader
             configuration = configuration.WithoutConflictingPorts(values, own);
         }
 
+        configuration = configuration with { SecretFiles = settings.SecretFiles };
         var applying = settings.Where(s => s.Value.Length > 0 && UnknownKeys.FindWarning(s) is null).ToList();
         return new ConfigurationReport(applying, problems, problems.Exists(p => p.IsError) ? null : configuration with { Logging = logging, Warnings = problems });
     }

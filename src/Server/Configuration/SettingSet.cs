@@ -20,6 +20,9 @@ internal sealed class SettingSet : IEnumerable<Setting>
         _written = new SettingValueParser(request.Environment, problems);
     }
 
+    /// <summary>The files with secrets or private keys that were read for these settings.</summary>
+    public List<string> SecretFiles { get; } = [];
+
     public Setting? this[string key] => _byKey.GetValueOrDefault(Setting.Normalize(key));
 
     public static SettingSet Collect(ConfigurationSources request, List<ConfigurationProblem> problems)
@@ -92,7 +95,7 @@ internal sealed class SettingSet : IEnumerable<Setting>
             var settings = JsonSettings.Read(path);
             if (!IsClientConfiguration(settings))
             {
-                Put(settings, plain: true);
+                PutFile(path, settings, plain: true);
             }
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
@@ -128,12 +131,22 @@ internal sealed class SettingSet : IEnumerable<Setting>
     {
         try
         {
-            Put(IsJson(path) ? JsonSettings.Read(path) : PropertiesFile.Read(path), IsJson(path));
+            PutFile(path, IsJson(path) ? JsonSettings.Read(path) : PropertiesFile.Read(path), IsJson(path));
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or FormatException or JsonException)
         {
             AddFileProblem(path, e);
         }
+    }
+
+    private void PutFile(string path, IReadOnlyList<Setting> settings, bool plain)
+    {
+        if (settings.Any(s => s.Value.Length > 0 && KeyCatalogue.IsSecret(s.NormalizedKey)))
+        {
+            SecretFiles.Add(path);
+        }
+
+        Put(settings, plain);
     }
 
     private void AddFileProblem(string path, Exception e)
@@ -163,7 +176,7 @@ internal sealed class SettingSet : IEnumerable<Setting>
     {
         try
         {
-            Put(PropertiesFile.Read(setting.Value), plain: false);
+            PutFile(setting.Value, PropertiesFile.Read(setting.Value), plain: false);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or FormatException)
         {
@@ -185,6 +198,7 @@ internal sealed class SettingSet : IEnumerable<Setting>
 
     private void Override(SettingSet stronger)
     {
+        SecretFiles.AddRange(stronger.SecretFiles);
         foreach (var (key, setting) in stronger._byKey)
         {
             _byKey[key] = setting;

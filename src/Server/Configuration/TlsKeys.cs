@@ -156,6 +156,12 @@ internal sealed class CertificateKeys(string store, bool isOwn, string meaning)
     {
         var file = neededWith is null && !values.Has(Location) ? null : FindFile(values, neededWith);
         var password = ReadPassword(values, file);
+        if (isOwn && file is not null)
+        {
+            var key = Path.ChangeExtension(file, ".key");
+            values.Settings.SecretFiles.Add(Path.GetExtension(file) == ".crt" && File.Exists(key) ? key : file);
+        }
+
         return (file is not null && CanBeLoaded(values, file, password) ? file : null, password);
     }
 
@@ -226,6 +232,7 @@ internal sealed class CertificateKeys(string store, bool isOwn, string meaning)
         try
         {
             using var reader = new StreamReader(path);
+            values.Settings.SecretFiles.Add(path);
             var text = new char[MaxPasswordLength + 1];
             var length = reader.ReadBlock(text);
             if (Array.IndexOf(text, TextFileReader.Damaged, 0, Math.Min(length, MaxPasswordLength)) >= 0)

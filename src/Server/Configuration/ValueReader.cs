@@ -50,6 +50,7 @@ internal sealed class ValueReader(SettingSet settings, List<ConfigurationProblem
     /// </summary>
     public void WarnIfReadableByOthers(Setting setting, string path)
     {
+        settings.SecretFiles.Add(path);
         if (OperatingSystem.IsWindows())
         {
             return;
