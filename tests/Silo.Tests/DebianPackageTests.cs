@@ -50,6 +50,16 @@ public sealed class DebianPackageTests : IDisposable
     }
 
     [Fact]
+    public async Task New_configuration_mentions_explicit_founding_and_an_upgrade_keeps_it()
+    {
+        await InstallAsync("1");
+        var first = File.ReadAllText(InRoot("etc/grainkeeper/zoo.cfg"));
+        Assert.EndsWith("\n#explicitFounding=true\n", first, StringComparison.Ordinal);
+        await InstallAsync("2");
+        Assert.Equal(first, File.ReadAllText(InRoot("etc/grainkeeper/zoo.cfg")));
+    }
+
+    [Fact]
     public async Task Upgrade_leaves_stopped_server_stopped_and_deleted_configuration_deleted()
     {
         await InstallAsync("1");
