@@ -3,10 +3,8 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Bulk;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Console.Inspection;
 using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Standby;
@@ -78,13 +76,8 @@ internal static class BackupRestore
             var isClosed = await IsClosedAsync(root, token);
             var mark = new RestoreMark(root, backup, overwrites || isPart);
             var isDue = !await mark.IsWrittenAsync(isClosed, token);
-            if (isDue && mark.HasJustFounded && await HasClientsAsync(context, parsed, root, token))
-            {
-                throw new IOException($"nothing was changed: clients are connected, and {RestoreMark.Repeated}");
-            }
-
             await context.Terminal.WarnAsync(
-                isDue && mark.HasJustFounded ? ["this backup was restored already; later writes are overwritten"] : []);
+                isDue && mark.HasFounded ? ["this backup was restored already; later writes are overwritten"] : []);
             await (isDue ? CheckAsync(context, parsed, backup, stream, skipped, token) : Task.CompletedTask);
             long? nodes = null;
             if (isPart || (isDue && await mark.BeginAsync(isClosed, token)))
@@ -160,24 +153,6 @@ internal static class BackupRestore
         await root.SyncAsync(cancellationToken: token);
         return await root.ReadManyAsync([new TreeRead.Data(Lineage.StoredPath)], cancellationToken: token)
             is [{ Node: { } node }] && node.Data.Span.IndexOf(" restoring"u8) >= 0;
-    }
-
-    /// <summary>Whether another program than a restore is connected to a tree, as far as the caller may see.</summary>
-    private static async Task<bool> HasClientsAsync(
-        CommandContext context, ParseResult parsed, GrainKeeperClient root, CancellationToken token)
-    {
-        var servers = InspectionCommands.ClientOf(context, parsed);
-        foreach (var tree in await new TreeDirectory(root).ListAsync(token))
-        {
-            var report = await servers.AskAsync(new(InspectionTopic.Sessions, Limit: 1_000), token, tree);
-            if (report.Sessions!.Any(s => s is { Server: not null, IsEnding: false } && s.Id != root.SessionId
-                && s.Client?.Claimed.Application != RestoreSession.Application))
-            {
-                return true;
-            }
-        }
-
-        return false;
     }
 
     /// <summary>Waits for starting servers as long as a session would. Some answer only within a session.</summary>

@@ -49,8 +49,8 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
     /// <summary>Whether an earlier run has raised the fencing tokens for this backup.</summary>
     internal bool HasRaisedTokens { get; private set; }
 
-    /// <summary>Whether this backup has just founded the ensemble, and that run has ended.</summary>
-    internal bool HasJustFounded { get; private set; }
+    /// <summary>Whether this backup has founded the ensemble, and that run has ended.</summary>
+    internal bool HasFounded { get; private set; }
 
     /// <summary>Returns whether the restore that this run continues has written all nodes.</summary>
     /// <param name="continues">Whether a restore was unfinished when this run began.</param>
@@ -67,7 +67,7 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
         _hasSeenBegun |= isSame && stage == Begun;
         continues |= _hasSeenBegun;
         HasRaisedTokens = isSame && tokens == Raised;
-        HasJustFounded = isSame && stage == Founded && isRecent && !overwrites;
+        HasFounded = isSame && stage == Founded && !overwrites;
         if (overwrites || (stage is Begun or Finished && await IsEmptyAsync(token)))
         {
             return false;

@@ -44,30 +44,27 @@ public sealed class RepeatedRestoreTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Founding_restore_that_is_interrupted_or_has_just_ended_undoes_no_write_of_its_clients()
+    public async Task Founding_restore_undoes_writes_of_its_clients_only_after_it_has_ended()
     {
         await RunAsync(_from, "create /invoice 100");
         var backup = await RunAsync(_from, "backup -");
         await RunAsync(_to, "restore - --yes", backup);
         string[] restore = ["restore", "-", "--yes", "--timeout", "60"];
-        await using (var client = await GrainKeeperClient.ConnectAsync(
-            _to.ClientOptions with { Credentials = [ClientCredentials.Parse(TestSilo.Administrator)] }))
-        {
-            var finished = Encoding.UTF8.GetString((await client.GetDataAsync(Mark)).Data.Span);
-            await client.SetDataAsync(Mark, finished.Replace("finished", "written", StringComparison.Ordinal));
-            await client.SetDataAsync("/invoice", "101");
+        await using var client = await GrainKeeperClient.ConnectAsync(
+            _to.ClientOptions with { Credentials = [ClientCredentials.Parse(TestSilo.Administrator)] });
+        var finished = Encoding.UTF8.GetString((await client.GetDataAsync(Mark)).Data.Span);
+        await client.SetDataAsync(Mark, finished.Replace("finished", "written", StringComparison.Ordinal));
+        await client.SetDataAsync("/invoice", "101");
+        Assert.Equal("2 nodes of 1 tree restored\n", await RunAsync(_to, "restore - --yes --overwrite", backup));
+        await client.SetDataAsync(Mark, finished.Replace("finished", "written", StringComparison.Ordinal));
+        await client.SetDataAsync("/invoice", "102");
 
-            Assert.Equal("0 nodes of 1 tree restored\n", await RunAsync(_to, "restore - --yes", backup));
-            var (code, _, error) = await Gk.RunAsync(_to, restore, backup);
+        Assert.Equal("0 nodes of 1 tree restored\n", await RunAsync(_to, "restore - --yes", backup));
+        Assert.Equal("102\n", await RunAsync(_to, "get /invoice"));
+        var (code, _, error) = await Gk.RunAsync(_to, restore, backup);
 
-            Assert.Contains("clients are connected", error, StringComparison.Ordinal);
-            Assert.Equal((1, "101\n"), (code, await RunAsync(_to, "get /invoice")));
-            Assert.Equal("2 nodes of 1 tree restored\n", await RunAsync(_to, "restore - --yes --overwrite", backup));
-            await client.SetDataAsync("/invoice", "102");
-        }
-
-        await Eventually.Is(async () => (await Gk.RunAsync(_to, restore, backup)).Code == 0, "the reset");
-        Assert.Equal("100\n", await RunAsync(_to, "get /invoice"));
+        Assert.Contains("later writes are overwritten", error, StringComparison.Ordinal);
+        Assert.Equal((0, "100\n"), (code, await RunAsync(_to, "get /invoice")));
     }
 
     [Theory]
