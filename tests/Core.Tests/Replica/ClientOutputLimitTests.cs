@@ -38,6 +38,25 @@ public sealed class ClientOutputLimitTests
         Assert.Null(client.CloseReason);
     }
 
+    [Theory]
+    [InlineData(0)]
+    [InlineData(8)]
+    public void MultiRead_above_the_limit_disconnects_only_a_ZooKeeper_client(int keptResults)
+    {
+        var ensemble = new TestEnsemble(1);
+        new TestClient(ensemble[1]).Connect().Create("/n", new string('x', 500_000));
+        var client = new TestClient(ensemble[1], keptResults: keptResults).Connect();
+        var read = (OpCode.GetData, Frames.PathWatch("/n"));
+
+        var xid = client.Send(OpCode.MultiRead, Frames.Multi([.. Enumerable.Repeat(read, 40)]));
+        ensemble.Run();
+
+        string[] replies = keptResults == 0 ? [] : [$"{xid}:MarshallingError"];
+        Assert.Equal(replies, client.TakeReceived());
+        Assert.Equal(keptResults == 0, client.CloseReason is not null);
+        Assert.True(ensemble[1].State.Sessions.Contains(client.SessionId));
+    }
+
     [Fact]
     public void Reads_behind_a_write_are_answered_only_up_to_the_output_limit()
     {

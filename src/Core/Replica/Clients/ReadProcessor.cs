@@ -102,6 +102,14 @@ internal sealed class ReadProcessor(
             // FilteredList returns only names, so its reply has no size limit, like the reply to getChildren.
             var end = type == OpCode.FilteredList ? int.MaxValue : start + connections.ReplyLimit.GetBytes(client);
             var error = Read(client, type, ref reader, writer, output, end);
+            if (type == OpCode.MultiRead && error != ErrorCode.Ok && output.Length > end
+                && client is { UsesKeeperDialect: false, IsNative: false, ReplyCacheSize: 0 })
+            {
+                // ZooKeeper sends such a reply, and its client disconnects. Programs split a batch only after that.
+                connections.Close(client, $"the reply to its multiRead exceeds {end - start} bytes: read fewer nodes");
+                return;
+            }
+
             if (error != ErrorCode.Ok)
             {
                 output.TruncateTo(start + sizeof(int));
