@@ -119,6 +119,7 @@ public sealed class BackupTests : IAsyncLifetime, IDisposable
         await using var reader = await GrainKeeperClient.ConnectAsync(_to.ClientOptions);
         var count = await CountAsync(reader);
         Assert.InRange(count, 500, written);
+        Assert.Equal(count, (await reader.GetDataAsync("/count")).Stat.Version);
 
         // Each transaction creates a node, deletes the node created ten transactions earlier, and increments the counter.
         var there = (await reader.GetChildrenAsync("/n")).Names.Select(n => int.Parse(n, CultureInfo.InvariantCulture)).Order();

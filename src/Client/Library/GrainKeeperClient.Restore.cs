@@ -13,8 +13,6 @@ namespace GrainKeeper.Client;
 /// <content>The operations with which bulk loads and <c>gk</c> copy nodes exactly.</content>
 public sealed partial class GrainKeeperClient
 {
-    private const int MaxWholeNode = 2 * 1024 * 1024;
-
     /// <summary>The maximum size of all operations of a multi, as <see cref="SizeOf"/> counts it.</summary>
     internal int MaxMultiBytes => _session.MaxFrame - RestoreRequests.MultiOverhead;
 
@@ -111,6 +109,10 @@ public sealed partial class GrainKeeperClient
             token);
     }
 
+    /// <summary>Sends a <see cref="RaiseVersionRequest"/>. All writes of the session must be restores.</summary>
+    internal Task RaiseVersionAsync(OpCode type, string path, int version, CancellationToken token) => SendAsync(
+        type, RaiseVersionRequest.Encode(_session.Chroot.ToServer(path), version), path, ReplyBodies.Nothing, token);
+
     private async Task<MultiResult> ApplyAloneAsync(TreeOperation operation, CancellationToken token)
     {
         var (path, steps) = StepsOf(operation);
@@ -139,7 +141,8 @@ public sealed partial class GrainKeeperClient
                 var node = new CopiedNode(chroot.ToServer(c.Path), c.Data, c.DataIsNull, acl, c.Mode, ttl);
 
                 // One request is better than steps, because the node's ACL may forbid the later ones.
-                var limit = Math.Max(_session.MaxFrame, _session.RestoresAbove < int.MaxValue ? MaxWholeNode : 0);
+                var limit = Math.Max(
+                    _session.MaxFrame, _session.RestoresAbove < int.MaxValue ? RestoreRequests.MaxWholeNode : 0);
                 return (c.Path, RestoreRequests.CreateInSteps(node with { IsAclStored = c.IsCopy }, limit));
             case TreeOperation.SetData s:
                 var body = RestoreRequests.SetData(chroot.ToServer(s.Path), s.Data.Span, s.DataIsNull, s.Version);

@@ -34,6 +34,9 @@ public sealed record NodeChange(long Zxid, DateTimeOffset Time, long Session, No
     /// <inheritdoc cref="NodeDetails.IsAclStored"/>
     internal bool IsAclStored { get; init; }
 
+    /// <summary>Whether it creates a node for a lock. Servers before 0.8.0 do not report that.</summary>
+    internal bool CreatesPlaceholder { get; init; }
+
     /// <summary>Whether ACLs may hide other changes of this node.</summary>
     internal bool MayHaveGaps { get; init; }
 }

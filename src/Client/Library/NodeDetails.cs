@@ -24,6 +24,9 @@ public sealed record NodeDetails(ReadOnlyMemory<byte> Data, AclList Acl, NodeKin
     /// <summary>Whether the server has stated that it masked nothing in the ACL.</summary>
     internal bool IsAclStored { get; init; }
 
+    /// <summary>Whether the servers delete it when no lock uses it. Servers before 0.8.0 do not report that.</summary>
+    internal bool IsOnlyForLocks { get; init; }
+
     /// <summary>What a restore compares.</summary>
     internal NodeContent Content => new(Data, DataIsNull, Acl, Kind, TimeToLive);
 }

@@ -97,7 +97,7 @@ internal static class BackupCommand
                 token);
             await context.Terminal.WarnAsync(backups.SelectMany(b => b.Warnings));
             var (records, quotas) = (backups.Exists(b => b.LacksRecords), backups.Exists(b => b.LacksQuotas));
-            return (trees, nodes, Exporter.NotKept(backups.Sum(b => b.Ephemerals), records, quotas));
+            return (trees, nodes, Exporter.NotKept(backups.Sum(b => b.Ephemerals), records, quotas, versions: false));
         }
         finally
         {

@@ -8,7 +8,7 @@ namespace GrainKeeper.Console.Backups;
 /// <summary>The file format of a backup (docs/use/backup.md): a line that lists the trees, an export of each tree, and a line with the checksum of everything before it.</summary>
 internal static class BackupFile
 {
-    internal const int Version = 2;
+    internal const int Version = 3;
     private const string Begin = "backup";
     private const string NoBackup = "this file was not written by 'gk backup', or is compressed";
     private const string EndBefore = "{\"gk\":\"backup-end\",\"sha256\":\"";

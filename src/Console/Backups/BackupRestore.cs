@@ -346,7 +346,10 @@ internal static class BackupRestore
             await client.BeginRestoreAsync(exceedsQuotas: true, token);
             var reader = new ExportReader(lines);
             await reader.BeginAsync(token);
-            var importer = new Importer(client, reader, "/", ExistingNodes.Replace, persistent: false);
+            var importer = new Importer(client, reader, "/", ExistingNodes.Replace, persistent: false)
+            {
+                Versions = new(),
+            };
             nodes += await ConsoleProgressBar.ShowAsync(context.Terminal, $"restore of tree {tree}", async progress =>
             {
                 await importer.RunAsync(() => progress.Report(lines.Bytes, file.Length), token);

@@ -20,6 +20,8 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
     private const string TreeList = "/zookeeper/trees";
     private readonly Dictionary<string, HistoricalNode> _changed = new(StringComparer.Ordinal);
     private readonly SequenceNumbers _sequences = new();
+    private readonly LockNodeFilter _filter = new();
+    private HashSet<string> _lockNodes = [];
     private long _begun;
     private long _nodes;
 
@@ -48,10 +50,10 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
         await client.SyncAsync(cancellationToken: token);
         _begun = client.LastZxid;
         var output = new BufferedStream(copy, 256 * 1024);
-        var exporter = new Exporter(client, "/", ServerList, output) { ToleratesSystemNodes = true };
+        var exporter = new Exporter(client, "/", ServerList, output) { IsForBackup = true };
         var end = await exporter.RunAsync(tree, progress, token);
         (Ephemerals, LacksRecords) = (end.Ephemerals, exporter.HasOmittedRecords);
-        LacksQuotas = exporter.HasSkippedSystemNodes;
+        (LacksQuotas, _lockNodes) = (exporter.HasSkippedSystemNodes, exporter.LockNodes);
         (HasGrainStorage, Warnings) = (exporter.HasGrainStorage, exporter.Warnings);
         if (end.Unreadable > 0)
         {
@@ -72,18 +74,18 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
         {
             if (!_changed.Remove(node.Path, out var change))
             {
-                await WriteNodeAsync(output, node, token);
+                await WriteNodeAsync(output, node, _lockNodes.Contains(node.Path), token);
             }
             else if (change is { Exists: not false, Kind: not NodeKind.Ephemeral })
             {
-                await WriteNodeAsync(output, Merge(node, change), token);
+                await WriteNodeAsync(output, Merge(node, change), change.IsOnlyForLocks, token);
             }
         }
 
         // Write the nodes that were created during the copy. A node without a recorded kind was created earlier, so it can be missing from the copy only if it is ephemeral.
         foreach (var created in _changed.Values.Where(c => c is { Exists: true, Kind: not (null or NodeKind.Ephemeral) }).OrderBy(c => c.Path, StringComparer.Ordinal))
         {
-            await WriteNodeAsync(output, ExportNode.Of(created.Path, DetailsOf(created)), token);
+            await WriteNodeAsync(output, LineOf(created), created.IsOnlyForLocks, token);
         }
 
         await WriteLineAsync(output, new ExportFooter(ExportFormat.End, _nodes, Ephemerals, 0), token);
@@ -98,7 +100,7 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
 
     private static ExportNode Merge(ExportNode node, HistoricalNode change)
     {
-        var changed = ExportNode.Of(node.Path, DetailsOf(change));
+        var changed = LineOf(change);
         return new ExportNode(
             node.Path,
             change.Data is null ? node.Data : changed.Data,
@@ -109,8 +111,16 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
             Sequence = change.Kind is null ? node.Sequence : 0,
             DataIsNull = change.Data is null ? node.DataIsNull : changed.DataIsNull,
             AclIsStored = change.Acl is null ? node.AclIsStored : changed.AclIsStored,
+            DataVersion = change.DataVersion ?? node.DataVersion,
+            AclVersion = change.AclVersion ?? node.AclVersion,
         };
     }
+
+    private static ExportNode LineOf(HistoricalNode node) => ExportNode.Of(node.Path, DetailsOf(node)) with
+    {
+        DataVersion = node.DataVersion ?? 0,
+        AclVersion = node.AclVersion ?? 0,
+    };
 
     private static bool IsOfEnsemble(string path) => path is ServerList or TreeList
         || path.StartsWith(ServerList + "/", StringComparison.Ordinal)
@@ -159,10 +169,11 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
         }
     }
 
-    private async Task WriteNodeAsync(Stream output, ExportNode node, CancellationToken token)
+    private async Task WriteNodeAsync(Stream output, ExportNode node, bool isOnlyForLocks, CancellationToken token)
     {
         // Every tree has these two nodes, so only changed ones are written.
-        var isInitial = node is { Path: ExportCommand.Reserved or "/zookeeper/quota", Data: null, Acl: null };
+        var isInitial = node is { Path: ExportCommand.Reserved or "/zookeeper/quota", Data: null, Acl: null }
+            and { DataVersion: 0, AclVersion: 0 };
         if (isInitial || (LacksQuotas && ExportCommand.IsReserved(node.Path)))
         {
             return;
@@ -175,12 +186,15 @@ internal sealed class TreeBackup(GrainKeeperClient client, string tree, FileStre
                 return;
             }
 
-            node = node with { Data = null };
+            node = node with { Data = null, DataVersion = 0, AclVersion = 0 };
         }
 
         ExportAclEntry.RequireDigests(node.Path, node.AclIsStored ? null : node.Acl);
-        await WriteLineAsync(output, node with { Sequence = _sequences.NextOf(node.Path, node.Sequence) }, token);
-        _nodes++;
+        foreach (var due in _filter.Pass(node, isOnlyForLocks))
+        {
+            await WriteLineAsync(output, due with { Sequence = _sequences.NextOf(due.Path, due.Sequence) }, token);
+            _nodes++;
+        }
     }
 
     private static async Task WriteLineAsync<T>(Stream output, T line, CancellationToken token)

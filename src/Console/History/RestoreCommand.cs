@@ -236,7 +236,7 @@ internal static class RestoreCommand
                 + "give the administrator's credentials in the variable GK_AUTH");
         }
 
-        var plan = new RestorePlan();
+        var plan = new RestorePlan { Needed = { node } };
         plan.Skipped.AddRange(records);
 
         // Children are planned before their parents, because the ancestors of an ephemeral node cannot be deleted.

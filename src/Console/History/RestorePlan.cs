@@ -13,6 +13,9 @@ internal sealed class RestorePlan
     private readonly List<TreeOperation.Delete> _deleted = [];
     private readonly Dictionary<string, int> _deletedChildren = new(StringComparer.Ordinal);
 
+    /// <summary>The nodes that are created even if they existed only for locks: the named one, and parents.</summary>
+    internal HashSet<string> Needed { get; } = new(StringComparer.Ordinal);
+
     internal int Created => _created.Count;
 
     internal int Changed => _changed.Count;
@@ -98,6 +101,12 @@ internal sealed class RestorePlan
             return;
         }
 
+        if (past.IsOnlyForLocks && !Needed.Contains(past.Path))
+        {
+            return;
+        }
+
+        Needed.Add(SequenceNumbers.ParentOf(past.Path));
         var mode = RestoreRequests.ModeOf(kind);
         _created.Add(new TreeOperation.Create(past.Path, data, mode, WithoutHiddenDigests(past, acl), past.TimeToLive)
         {
@@ -154,6 +163,13 @@ internal sealed class HistoricalNode(string path, long at)
 
     internal TimeSpan? TimeToLive { get; private set; }
 
+    internal int? DataVersion { get; private set; }
+
+    internal int? AclVersion { get; private set; }
+
+    /// <summary>Whether it was created for a lock, and not written afterwards.</summary>
+    internal bool IsOnlyForLocks { get; private set; }
+
     internal NodeContent Content => new(Data, DataIsNull, Acl, Kind, TimeToLive);
 
     /// <summary>Whether the data may have changed since.</summary>
@@ -185,16 +201,18 @@ internal sealed class HistoricalNode(string path, long at)
         DataIsNull = change.Type == NodeChangeType.AclChanged ? DataIsNull : change.DataIsNull;
         DataZxid = change.Type == NodeChangeType.AclChanged ? DataZxid : change.Zxid;
         IsAclStored = change.IsAclStored;
+        IsOnlyForLocks = change.CreatesPlaceholder;
         switch (change.Type)
         {
             case NodeChangeType.Created:
                 (Data, Acl, Kind, TimeToLive) = (change.Data, change.Acl, change.Kind, change.TimeToLive);
+                (DataVersion, AclVersion) = (0, 0);
                 break;
             case NodeChangeType.DataChanged:
-                Data = change.Data;
+                (Data, DataVersion) = (change.Data, change.Version);
                 break;
             case NodeChangeType.AclChanged:
-                Acl = change.Acl;
+                (Acl, AclVersion) = (change.Acl, change.Version);
                 break;
             default:
                 (Data, Acl, Kind, TimeToLive) = (null, null, null, null);

@@ -54,6 +54,14 @@ internal sealed record ExportNode([property: JsonRequired] string Path, ReadOnly
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public int Sequence { get; init; }
 
+    /// <summary>Only in a backup: the version of the data; omitted when 0.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public int DataVersion { get; init; }
+
+    /// <summary>Only in a backup: the version of the ACL; omitted when 0.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
+    public int AclVersion { get; init; }
+
     /// <summary>Whether the data is null instead of empty; omitted when false.</summary>
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public bool DataIsNull { get; init; }

@@ -87,7 +87,7 @@ internal sealed class ExportReader(BoundedLineReader lines)
     {
         "gk" or "tree" or "from" or "time" or "zxid" or "path" or "kind" or "perms" or "scheme" or "id" => "a text",
         "version" or "nodes" or "ephemerals" or "unreadable" or "ttlMs" => "a whole number",
-        "sequence" => "a whole number of 32 bits",
+        "sequence" or "dataVersion" or "aclVersion" => "a whole number of 32 bits",
         "dataIsNull" or "aclIsStored" => "true or false",
         "data" => "a text in base64",
         "acl" => "a list of objects with the members 'perms', 'scheme' and 'id'",

@@ -19,6 +19,7 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
 
     private static readonly byte[] _lineFeed = "\n"u8.ToArray();
     private readonly Stack<string> _parents = new();
+    private readonly LockNodeFilter _filter = new();
     private long _nodes;
     private long _ephemerals;
     private long _unreadable;
@@ -26,13 +27,19 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
     /// <summary>The path of the first node that could not be read; null when all could be read.</summary>
     internal string? FirstUnreadable { get; private set; }
 
-    /// <summary>Whether nodes below <c>/zookeeper</c> that the credentials cannot read exactly are skipped.</summary>
-    internal bool ToleratesSystemNodes { get; init; }
+    /// <summary>
+    /// Whether this is the first copy of a backup. It has versions and the <see cref="LockNodes"/>, and skips nodes
+    /// below <c>/zookeeper</c> that the credentials cannot read exactly.
+    /// </summary>
+    internal bool IsForBackup { get; init; }
+
+    /// <summary>For a backup: the nodes that existed only for locks when they were read.</summary>
+    internal HashSet<string> LockNodes { get; } = new(StringComparer.Ordinal);
 
     /// <summary>Whether the output is a screen. Its lines then have more escapes, and the same values.</summary>
     internal bool IsOnScreen { get; init; }
 
-    /// <summary>Whether such a node was skipped.</summary>
+    /// <summary>Whether a node below <c>/zookeeper</c> was skipped.</summary>
     internal bool HasSkippedSystemNodes { get; private set; }
 
     /// <summary>Whether records of transactions were omitted.</summary>
@@ -45,9 +52,10 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
     internal bool HasGrainStorage { get; private set; }
 
     /// <summary>Returns what exports lack, other than unreadable nodes.</summary>
-    internal static List<string> NotKept(long ephemerals, bool records, bool quotas) =>
+    internal static List<string> NotKept(long ephemerals, bool records, bool quotas, bool versions = true) =>
     [
-        "versions", "times", "zxids",
+        .. versions ? ["versions"] : Array.Empty<string>(),
+        "times", "zxids",
         .. ephemerals > 0 ? [$"{ephemerals} ephemeral nodes"] : Array.Empty<string>(),
         .. records ? ["records of transactions"] : Array.Empty<string>(),
         .. quotas ? ["quotas"] : Array.Empty<string>(),
@@ -110,7 +118,7 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
             return true;
         }
 
-        var isSkipped = ToleratesSystemNodes && ExportCommand.IsReserved(path);
+        var isSkipped = IsForBackup && ExportCommand.IsReserved(path);
         if (isSkipped)
         {
             HasSkippedSystemNodes = true;
@@ -150,8 +158,7 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
 
             line = isOnlyAcl ? line with { Data = null, Sequence = 0 } : line;
             ExportAclEntry.RequireDigests(path, line.AclIsStored ? null : line.Acl);
-            await WriteAsync(line, token);
-            _nodes++;
+            await WriteNodeAsync(line, node, token);
             if (node.Stat.NumChildren > 0 && !isOnlyAcl)
             {
                 parents.Add(path);
@@ -160,6 +167,21 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
 
         parents.Reverse();
         parents.ForEach(_parents.Push);
+    }
+
+    private async Task WriteNodeAsync(ExportNode line, NodeDetails node, CancellationToken token)
+    {
+        if (IsForBackup && node.IsOnlyForLocks)
+        {
+            LockNodes.Add(line.Path);
+        }
+
+        line = IsForBackup ? line with { DataVersion = node.Stat.Version, AclVersion = node.Stat.AVersion } : line;
+        foreach (var due in _filter.Pass(line, node.IsOnlyForLocks && !IsForBackup))
+        {
+            await WriteAsync(due, token);
+            _nodes++;
+        }
     }
 
     /// <returns>Null when the node no longer exists, or cannot be read with these credentials.</returns>

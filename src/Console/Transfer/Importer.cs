@@ -27,6 +27,9 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
     /// <summary>The ACL of nodes that have none in the file; null for an open one.</summary>
     internal AclList? DefaultAcl { get; set; }
 
+    /// <summary>Restores the versions of a backup; null for an import, which does not keep them.</summary>
+    internal NodeVersions? Versions { get; init; }
+
     /// <summary>The last node that had neither an ACL nor a default.</summary>
     internal string? OpenNode { get; private set; }
 
@@ -74,6 +77,8 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
             RaiseSequences = async () =>
                 Warnings.AddRange(await _sequences.RaiseAsync(client, token) is { } warning ? [warning] : []),
             WriteQuotas = () => LoadAsync(_quotaLimits.ToAsyncEnumerable(), existing, token),
+            RaiseVersions = Versions is not { } versions ? null : async () =>
+                Warnings.AddRange(await versions.RaiseAsync(client, token) is { } warning ? [warning] : []),
         }.RunAsync();
         if (!_different.IsEmpty)
         {
@@ -140,6 +145,7 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
         {
             var path = node.Path == "/" ? to : to == "/" ? node.Path : to + node.Path;
             var copy = CopyOf(reader, node, path, persistent);
+            Versions?.Require(path, node);
             if (RestoreRequests.IsQuotaLimit(path))
             {
                 _quotaLimits.Add(copy);

@@ -33,10 +33,15 @@ internal sealed partial class RequestPreparer
             case OpCode.SetData:
                 var setData = SetDataRequest.Read(ref reader);
                 var changed = PathAt(request.Body, start, setData.Path.Length);
-                return SetData(changed, setData, request, writer, zxid, wall);
+                return RaisesVersion(request, reader)
+                    ? RaiseVersion(changed, reader.ReadInt(), request, writer, zxid, wall)
+                    : SetData(changed, setData, request, writer, zxid, wall);
             case OpCode.SetAcl:
                 var setAcl = SetAclRequest.Read(ref reader);
-                return SetAcl(PathAt(request.Body, start, setAcl.Path.Length), setAcl, request.Who, writer, zxid);
+                var guarded = PathAt(request.Body, start, setAcl.Path.Length);
+                return RaisesVersion(request, reader)
+                    ? RaiseVersion(guarded, reader.ReadInt(), request, writer, zxid, wall)
+                    : SetAcl(guarded, setAcl, request.Who, writer, zxid);
             case OpCode.Check:
                 var check = PathVersionRequest.Read(ref reader);
                 return Check(check.Path, check.Version, request.Who, writer);
@@ -101,7 +106,8 @@ internal sealed partial class RequestPreparer
 
         if (isTemporary)
         {
-            if (!MayRaiseSequence(parentPath, parent, record.Data, request.Who))
+            var number = BinaryPrimitives.ReadInt32BigEndian(record.Data);
+            if (!MayRaise(parentPath, parent, Permissions.Create, number, request.Who))
             {
                 return ErrorCode.NoAuth;
             }

@@ -1,4 +1,3 @@
-using System.Buffers.Binary;
 using System.Text;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
@@ -10,8 +9,11 @@ namespace GrainKeeper.Core.Requests;
 /// <content>What a client may do to restore a copy without being the administrator.</content>
 internal sealed partial class RequestPreparer
 {
-    /// <summary>Creates also raise a sequence number. This limit keeps it far from its overflow.</summary>
-    private const uint MaxSequenceOfCreator = 1 << 30;
+    /// <summary>Ordinary writes also raise sequence numbers and versions. This limit is far from an overflow.</summary>
+    private const uint MaxNumberOfWriter = 1 << 30;
+
+    /// <summary>An upper bound of the bytes of a transaction besides one path, and its data or ACL.</summary>
+    private const int FieldsOfTxn = 128;
 
     /// <summary>The minimum time in ms between two elections that a client causes by the epoch floor.</summary>
     private const int FloorInterval = 60_000;
@@ -39,13 +41,66 @@ internal sealed partial class RequestPreparer
         && request is { Type: OpCode.Multi, SessionId: not 0 }
         && RestoreFrames.IsTemporary(record, ref rest);
 
-    /// <summary>Whether a client may raise the sequence number of a node by a temporary child.</summary>
-    private bool MayRaiseSequence(
-        ReadOnlyMemory<byte> path, in OutstandingNode node, ReadOnlySpan<byte> number, Credentials caller)
+    /// <summary>Whether the rest of a setData or setACL makes it a <see cref="RaiseVersionRequest"/>.</summary>
+    private static bool RaisesVersion(in WriteRequest request, JuteReader rest) =>
+        rest.Remaining == sizeof(int) && request is { Type: not OpCode.Multi, Who.IsRestoring: true };
+
+    private ErrorCode RaiseVersion(
+        ReadOnlyMemory<byte> path, int version, in WriteRequest request, TxnWriter writer, Zxid zxid, long wall)
     {
-        if (Allows(node.Acl, Permissions.Create, caller)
-            && (BinaryPrimitives.ReadUInt32BigEndian(number) <= MaxSequenceOfCreator
-                || Allows(node.Acl, Permissions.Admin, caller)))
+        var isOfData = request.Type == OpCode.SetData;
+        if (Find(path.Span, Permissions.Read, Credentials.Server, out var node) is not ErrorCode.Ok and var missing)
+        {
+            return missing;
+        }
+
+        if (!MayRaise(path, node, isOfData ? Permissions.Write : Permissions.Admin, version, request.Who))
+        {
+            return ErrorCode.NoAuth;
+        }
+
+        var size = FieldsOfTxn + path.Length + (isOfData ? node.DataLength : node.Acl.Encoded.Length);
+        if (version == -1 || size > rules.MaxTxnBytes)
+        {
+            return ErrorCode.BadArguments;
+        }
+
+        // Only the applied tree has the data.
+        if (unchecked((uint)version <= (uint)(isOfData ? node.Version : node.AVersion))
+            || !changes.AppliedTree.TryFind(path.Span, out var applied)
+            || (isOfData && applied.Mzxid.Value != node.Mzxid))
+        {
+            return ErrorCode.BadVersion;
+        }
+
+        if (CheckMayStay(path.Span, node, request.Who) != ErrorCode.Ok
+            || !dataCapacityTracker.TryReserve(0, passes: true, size))
+        {
+            return ErrorCode.SystemError;
+        }
+
+        if (isOfData)
+        {
+            (node.Version, node.Mzxid, node.Mtime) = (version, zxid.Value, wall);
+            writer.SetData(OpCode.SetData, path.Span, applied.Data, applied.DataIsNull, version);
+        }
+        else
+        {
+            node.AVersion = version;
+            writer.SetAcl(path.Span, node.Acl, version);
+        }
+
+        node.Zxid = zxid;
+        changes.Put(path, node);
+        return ErrorCode.Ok;
+    }
+
+    /// <summary>Whether a client may raise a number of a node, which writes with this permission increment.</summary>
+    private bool MayRaise(
+        ReadOnlyMemory<byte> path, in OutstandingNode node, Permissions permission, int number, Credentials caller)
+    {
+        if (Allows(node.Acl, permission, caller)
+            && (unchecked((uint)number) <= MaxNumberOfWriter || Allows(node.Acl, Permissions.Admin, caller)))
         {
             return true;
         }

@@ -58,6 +58,23 @@ internal static class Placeholder
         IsUnwritten(kind, lifetime, node) && node.NumChildren == 0
         && (node.Pzxid != node.Czxid || wall - node.Ctime > TimeForFirstChild);
 
+    /// <summary>Whether the leader will delete a node after its present children, so that a copy may omit it.</summary>
+    public static bool IsOnlyForLocks(NodeRef node)
+    {
+        var (lifetime, stat) = (node.StoredKind == NodeKind.Ttl ? node.StoredLifetime : 0, node.Stat);
+        if (!Is(node.StoredKind, lifetime) || !IsUnwritten(node.StoredKind, lifetime, stat)
+            || (HasParentChanged(lifetime, node.Parent.Stat.AVersion) && !node.Parent.Acl.Equals(node.Acl)))
+        {
+            return false;
+        }
+
+        // An ancestor is deleted only together with a lock.
+        var children = node.Children.GetEnumerator();
+        return (lifetime & AncestorBit) == 0 || stat.Pzxid == stat.Czxid
+            || (children.MoveNext() && children.Current is { StoredKind: NodeKind.Ttl } child
+                && Is(child.StoredKind, child.StoredLifetime));
+    }
+
     /// <summary>Whether the parent's ACL may have been set since the creation of an unwritten node.</summary>
     public static bool HasParentChanged(long lifetime, int parentAclVersion) =>
         ((lifetime ^ parentAclVersion) & AclVersionMask) != 0;

@@ -13,12 +13,14 @@ using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 namespace GrainKeeper.Grains.Trees;
 
 /// <summary>
-/// Restores a tree from a snapshot in ZooKeeper's format, with requests like those of clients: all servers apply them, and nodes that are already equal do not change. Versions and timestamps start again.
+/// Restores a tree from a snapshot in ZooKeeper's format, with requests like those of clients: all servers apply them,
+/// and nodes that are already equal do not change. Versions are raised, never lowered. Timestamps start again.
 /// </summary>
 /// <param name="trees">The trees of this server.</param>
 public sealed class SnapshotRestore(ITreeTransfer trees)
 {
     private const int MaxInFlight = 8;
+    private const int MaxVersionsInFlight = 250;
     private static readonly TimeSpan _electionTimeout = TimeSpan.FromSeconds(30);
 
     /// <summary>The limits of the servers.</summary>
@@ -36,7 +38,7 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
         var present = await trees.CopyAsync(tree, cancellationToken) ?? throw new IOException($"tree {tree} is not served here at present: try again, or use another server");
         var plan = new TreeRestorePlan(wanted, present.Tree, Options.MaxFrame);
         var ephemerals = wanted.Nodes.Count(n => n.Value.Owner.Kind == NodeKind.Ephemeral);
-        plan.Warnings.Add($"not restored: versions, times, zxids, transaction records, {ephemerals} ephemeral nodes");
+        plan.Warnings.Add($"not restored: times, zxids, transaction records, {ephemerals} ephemeral nodes");
         await using var session = new InternalSession();
         await new RestorePipeline
         {
@@ -52,6 +54,7 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
             },
             RaiseSequences = () => RaiseSequencesAsync(session, plan, cancellationToken),
             WriteQuotas = async () => Check(await SendAsync(session, plan.Quotas(), cancellationToken)),
+            RaiseVersions = () => RaiseVersionsAsync(session, plan, cancellationToken),
         }.RunAsync();
         var last = session.LastSeen > present.LastApplied ? session.LastSeen : present.LastApplied;
         return new RestoreReport(last, plan.Created, plan.Changed, plan.Deleted, plan.Warnings);
@@ -112,16 +115,35 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
         }
     }
 
-    /// <summary>Sends changes until one fails.</summary>
+    private async Task RaiseVersionsAsync(InternalSession session, TreeRestorePlan plan, CancellationToken token)
+    {
+        // The servers may have deleted an empty container already.
+        var versions = await SendAsync(session, plan.Versions(), MaxVersionsInFlight, ErrorCode.NoNode, token);
+        if (versions.Error is ErrorCode.BadVersion or ErrorCode.InvalidAcl)
+        {
+            plan.Warnings.Add($"versions may be lower than in the snapshot, for example that of {versions.First}: stop "
+                + "the clients, upgrade all servers to 0.8.0 or later, and restore again");
+        }
+        else
+        {
+            Check(versions);
+        }
+    }
+
+    private Task<(ErrorCode Error, string First)> SendAsync(
+        InternalSession session, IEnumerable<RestoreBatch> changes, CancellationToken token) =>
+        SendAsync(session, RestoreBatch.Combine(changes, Options.MaxFrame), MaxInFlight, ErrorCode.Ok, token);
+
+    /// <summary>Sends requests until one fails with another error than the accepted one.</summary>
     /// <returns>The error, with the first path of the failed request.</returns>
     private async Task<(ErrorCode Error, string First)> SendAsync(
-        InternalSession session, IEnumerable<RestoreBatch> changes, CancellationToken token)
+        InternalSession session, IEnumerable<RestoreBatch> all, int width, ErrorCode accepted, CancellationToken token)
     {
         var inFlight = new Queue<(Task<ErrorCode> Outcome, string First)>();
-        using var requests = RestoreBatch.Combine(changes, Options.MaxFrame).GetEnumerator();
+        using var requests = all.GetEnumerator();
         while (true)
         {
-            while (inFlight.Count < MaxInFlight && requests.MoveNext())
+            while (inFlight.Count < width && requests.MoveNext())
             {
                 var (type, body, first) = requests.Current;
                 if (RequestHeader.Size + body.Length > Math.Max(Options.MaxFrame, RestoreFrames.MaxLength))
@@ -138,7 +160,7 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
                 return (ErrorCode.Ok, string.Empty);
             }
 
-            if (await oldest.Outcome.WaitAsync(token) is not ErrorCode.Ok and var error)
+            if (await oldest.Outcome.WaitAsync(token) is not ErrorCode.Ok and var error && error != accepted)
             {
                 return (error, oldest.First);
             }

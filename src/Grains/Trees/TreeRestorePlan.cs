@@ -39,6 +39,7 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present, int
     private readonly HashSet<string> _above = new(StringComparer.Ordinal);
     private readonly HashSet<string> _deleted = new(StringComparer.Ordinal);
     private readonly Dictionary<string, int> _children = new(StringComparer.Ordinal);
+    private readonly HashSet<(OpCode Type, string Path)> _incremented = [];
 
     public int Created { get; private set; }
 
@@ -71,8 +72,32 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present, int
         }
     }
 
-    /// <summary>The last phase: restores the limits of quotas.</summary>
+    /// <summary>The third phase: restores the limits of quotas.</summary>
     public IEnumerable<RestoreBatch> Quotas() => Puts(_kept.Where(n => RestoreRequests.IsQuotaLimit(n.Key)));
+
+    /// <summary>The last phase: raises the lower versions. These requests must not be combined.</summary>
+    public IEnumerable<RestoreBatch> Versions()
+    {
+        foreach (var (path, node) in _kept.Where(n => IsThere(n.Key)))
+        {
+            // A node that was deleted and created again must not get lower versions than it had.
+            var former = present.TryFind(Utf8(path), out var there) ? there.Stat : default;
+            (OpCode, int, int)[] versions =
+            [
+                (OpCode.SetData, RestoreRequests.IsQuotaUsage(path) ? 0 : node.Stat.Version, former.Version),
+                (OpCode.SetAcl, node.Stat.AVersion, former.AVersion),
+            ];
+            foreach (var (type, saved, before) in versions)
+            {
+                var version = RestoreRequests.IsAfter(saved, before) ? saved : before;
+                var now = (_deleted.Contains(path) ? 0 : before) + (_incremented.Contains((type, path)) ? 1 : 0);
+                if (version != -1 && RestoreRequests.IsAfter(version, now))
+                {
+                    yield return new RestoreBatch(type, RaiseVersionRequest.Encode(Utf8(path), version), path);
+                }
+            }
+        }
+    }
 
     private static byte[] Utf8(string path) => Encoding.UTF8.GetBytes(path);
 
@@ -172,6 +197,11 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present, int
             otherKinds += exists && Compare(node, there).Kind ? 1 : 0;
             foreach (var change in exists ? Change(path, node, there) : Create(path, node))
             {
+                if (change.Type is OpCode.SetData or OpCode.SetAcl)
+                {
+                    _incremented.Add((change.Type, path));
+                }
+
                 yield return change;
             }
         }
@@ -198,15 +228,15 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present, int
         Created++;
         var mode = RestoreRequests.ModeOf(node.Owner.Kind);
         var copy = new CopiedNode(Utf8(path), node.Data, node.Data is null, node.Acl!, mode, node.Owner.Value);
-        return RestoreRequests.CreateInSteps(copy with { IsAclStored = true }, maxFrame)
+        var limit = Math.Max(maxFrame, RestoreRequests.MaxWholeNode);
+        return RestoreRequests.CreateInSteps(copy with { IsAclStored = true }, limit)
             .Select(step => new RestoreBatch(step.Type, step.Body, path));
     }
 
     private List<RestoreBatch> Change(string path, ImportedNode node, NodeRef there)
     {
         var (changes, difference) = (new List<RestoreBatch>(), Compare(node, there));
-        var isUsage = RestoreRequests.IsQuota(path) && path.EndsWith("/zookeeper_stats", StringComparison.Ordinal);
-        if (!isUsage && difference.Data && !EnlistedTransactionRecord.IsParent(path))
+        if (!RestoreRequests.IsQuotaUsage(path) && difference.Data && !EnlistedTransactionRecord.IsParent(path))
         {
             var body = RestoreRequests.SetData(Utf8(path), node.Data, node.Data is null);
             changes.Add(new RestoreBatch(OpCode.SetData, body, path));

@@ -28,6 +28,9 @@ internal sealed class RestorePipeline
     /// <summary>Writes the limits of quotas, which the nodes may exceed.</summary>
     public Func<Task>? WriteQuotas { get; init; }
 
+    /// <summary>Raises the versions of data and ACLs. It comes last, because other writes increment them.</summary>
+    public Func<Task>? RaiseVersions { get; init; }
+
     /// <summary>Writes the <see cref="EpochFloor"/> of a tree, and waits for a leader that has reached it.</summary>
     /// <returns>Ok, NoAuth or OperationTimeout.</returns>
     public static async Task<ErrorCode> RaiseEpochAsync(
@@ -61,7 +64,7 @@ internal sealed class RestorePipeline
     /// <summary>Runs the phases until one throws.</summary>
     public async Task RunAsync()
     {
-        foreach (var phase in new[] { Check, RaiseTokens, WriteNodes, RaiseSequences, WriteQuotas })
+        foreach (var phase in new[] { Check, RaiseTokens, WriteNodes, RaiseSequences, WriteQuotas, RaiseVersions })
         {
             await (phase?.Invoke() ?? Task.CompletedTask).ConfigureAwait(false);
         }

@@ -28,6 +28,9 @@ internal static class RestoreRequests
     /// <summary>The bytes of a multi request besides its operations.</summary>
     public const int MultiOverhead = RequestHeader.Size + MultiHeader.Size;
 
+    /// <summary>The bytes up to which a restore creates a node by one request, even above jute.maxbuffer.</summary>
+    public const int MaxWholeNode = 2 * 1024 * 1024;
+
     private static readonly string[] _schemes = ["world", "auth", "digest", "ip", "x509", "sasl"];
     private static readonly byte[] _temporaryName =
         Encoding.ASCII.GetBytes("/.restore-" + RandomNumberGenerator.GetHexString(8, lowercase: true));
@@ -113,11 +116,15 @@ internal static class RestoreRequests
         new PathVersionRequest(child, -1).Write(writer);
     }
 
-    /// <summary>Whether a sequence number comes after another. Negative numbers follow the positive ones.</summary>
+    /// <summary>Whether a sequence number or version comes after another. Negative ones come last.</summary>
     public static bool IsAfter(int sequence, int other) => unchecked((uint)sequence > (uint)other);
 
     /// <summary>Whether a node is below <c>/zookeeper/quota</c>.</summary>
     public static bool IsQuota(string path) => path.StartsWith("/zookeeper/quota/", StringComparison.Ordinal);
+
+    /// <summary>Whether a node holds a quota's usage, which the servers write.</summary>
+    public static bool IsQuotaUsage(string path) =>
+        IsQuota(path) && path.EndsWith("/zookeeper_stats", StringComparison.Ordinal);
 
     /// <summary>Whether a node holds a quota's limits. They are restored last: the nodes may exceed them.</summary>
     public static bool IsQuotaLimit(string path) =>

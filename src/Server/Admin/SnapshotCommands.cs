@@ -97,7 +97,7 @@ internal sealed partial class SnapshotCommands(ServerConfiguration configuration
 
     private static async Task SendAsync(HttpContext context, ReplicaState state)
     {
-        var file = new ZooKeeperSnapshotWriter(state);
+        var file = new ZooKeeperSnapshotWriter(state) { OmitsUnusedLocks = true };
         var size = file.Chunks().Sum(c => (long)c.Length);
         WriteHeaders(context, state.LastApplied.Value, size);
         if (state.Tree.TryFind("/zookeeper/trees"u8, out var list) && list.NumChildren > 0)

@@ -17,6 +17,9 @@ public sealed class ZooKeeperSnapshotWriter(ReplicaState state)
     /// <summary>The length in bytes of the largest data of any node. Valid after all chunks have been returned.</summary>
     public int LargestData { get; private set; }
 
+    /// <summary>Whether the nodes of unused locks are omitted. The format would make them persistent.</summary>
+    internal bool OmitsUnusedLocks { get; init; }
+
     /// <summary>Returns the file in chunks, each valid until the next one is requested.</summary>
     public IEnumerable<ReadOnlyMemory<byte>> Chunks()
     {
@@ -121,10 +124,28 @@ public sealed class ZooKeeperSnapshotWriter(ReplicaState state)
     private IEnumerable<NodeRef> Nodes()
     {
         var waiting = new Stack<NodeRef>();
+
+        // The present node, after those of its ancestors that are not returned yet.
+        var due = new List<NodeRef>();
         waiting.Push(state.Tree.Root);
         while (waiting.TryPop(out var node))
         {
-            yield return node;
+            while (due.Count > 0 && !due[^1].Path.SequenceEqual(node.Parent.Path))
+            {
+                due.RemoveAt(due.Count - 1);
+            }
+
+            due.Add(node);
+            if (!OmitsUnusedLocks || !Placeholder.IsOnlyForLocks(node))
+            {
+                foreach (var needed in due)
+                {
+                    yield return needed;
+                }
+
+                due.Clear();
+            }
+
             foreach (var child in node.Children)
             {
                 if (!child.Path.SequenceEqual("/zookeeper/trees"u8))

@@ -16,7 +16,7 @@ namespace GrainKeeper.Console.Tests.Copies;
 [Trait("Tier", "Full")]
 public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
 {
-    private const string NotKept = "not kept: versions, times, zxids, 1 ephemeral nodes";
+    private const string NotKept = "times, zxids, 1 ephemeral nodes";
     private readonly TemporaryDirectory _directory = new();
     private readonly List<TestSilo> _silos = [];
     private readonly Dictionary<TestSilo, int> _adminPorts = [];
@@ -60,10 +60,10 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
     private async Task<TestSilo> BackUpAndRestoreAsync(TestSilo source, DataTree original)
     {
         var (backup, summary) = await GkAsync(source, ["backup", "-"]);
-        Assert.EndsWith($"; {NotKept}\n", summary, StringComparison.Ordinal);
+        Assert.EndsWith($"; not kept: {NotKept}\n", summary, StringComparison.Ordinal);
         var target = await StartAsync();
         Assert.Equal(RepeatedRestoreTests.Notice, (await GkAsync(target, ["restore", "-", "--yes"], backup)).Error);
-        Assert.Equal(Describe(original), Describe(await TreeAsync(target)));
+        Assert.Equal(Describe(original, withVersions: true), Describe(await TreeAsync(target), withVersions: true));
         await AssertTokensIncreaseAsync(target, original, 200_000_000);
 
         // A restore can be repeated, although the quotas exist and are exceeded now.
@@ -94,7 +94,7 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
     private static async Task ExportAndImportAsync(TestSilo source, TestSilo target, DataTree original)
     {
         var (export, summary) = await GkAsync(source, ["export", "/", "-"]);
-        Assert.Equal($"gk: {NotKept}, quotas, /zookeeper\n", summary);
+        Assert.Equal($"gk: not kept: versions, {NotKept}, quotas, /zookeeper\n", summary);
         await GkAsync(target, ["trees", "create", "second"]);
         Assert.Empty((await GkAsync(target, ["--tree", "second", "import", "-"], export)).Error);
         Assert.Equal(WithoutQuotas(Describe(original)), WithoutQuotas(Describe(await TreeAsync(target, "second"))));
@@ -115,9 +115,9 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
         using var answer = JsonDocument.Parse(await response.Content.ReadAsStringAsync());
         Assert.Null(answer.RootElement.GetProperty("error").GetString());
         Assert.Equal(
-            ["not restored: versions, times, zxids, transaction records, 1 ephemeral nodes"],
+            ["not restored: times, zxids, transaction records, 1 ephemeral nodes"],
             answer.RootElement.GetProperty("warnings").EnumerateArray().Select(w => w.GetString()));
-        Assert.Equal(Describe(original), Describe(await TreeAsync(target)));
+        Assert.Equal(Describe(original, withVersions: true), Describe(await TreeAsync(target), withVersions: true));
         await AssertTokensIncreaseAsync(target, original, 200_000_000);
 
         Uri UriOf(TestSilo silo, string command) => new($"http://127.0.0.1:{_adminPorts[silo]}/commands/{command}");
@@ -151,7 +151,8 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
         nodes.FindAll(n => n.StartsWith(top, StringComparison.Ordinal));
 
     /// <summary>Returns a line for each node that is neither ephemeral nor the ensemble's own, sorted.</summary>
-    private static List<string> Describe(DataTree tree, bool withStats = false, bool withKinds = true)
+    private static List<string> Describe(
+        DataTree tree, bool withStats = false, bool withKinds = true, bool withVersions = false)
     {
         var lines = new List<string>();
         var pending = new Stack<NodeRef>([tree.Root]);
@@ -167,6 +168,7 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
             lines.Add($"{path[..Math.Min(path.Length, 60)]} data {(node.DataIsNull ? "null" : Hash(node.Data))}"
                 + $" acl {Hash(node.Acl.Encoded)} next {(isSystem ? 0 : node.InternalCVersion)}"
                 + (withKinds ? $" {node.Kind} {node.Ttl}" : string.Empty)
+                + (withVersions && !isSystem ? $" {node.Stat.Version} {node.Stat.AVersion}" : string.Empty)
                 + (withStats ? $" {node.Stat with { CVersion = 0, NumChildren = 0 }}" : string.Empty));
             foreach (var child in node.Children)
             {

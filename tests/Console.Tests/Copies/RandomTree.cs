@@ -115,6 +115,10 @@ internal sealed class RandomTree(int seed, int maxFrame)
     {
         var (zxid, time) = (Last.Value - _random.Next(900), DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
         var stat = new PersistedStat(zxid, zxid, zxid, time, time, Pick([0, 7, int.MinValue]), counter, Pick([0, 3]));
+
+        // These nodes exist before a restore, or are too large for one request. So a restore has to change them.
+        var isChanged = path == Top || path.Length + data?.Length + acl.Encoded.Length > 2_000_000;
+        stat = isChanged ? stat with { Version = 7, AVersion = 3 } : stat;
         var ttl = kind == NodeKind.Ttl ? Pick([86_400_000, (1L << 40) - 1]) : 0;
         _builder.Add(Encoding.UTF8.GetBytes(path), data, acl, kind, ttl, stat);
     }

@@ -96,6 +96,27 @@ public sealed class RepeatedRestoreTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Restore_into_a_tree_in_use_raises_versions_and_lowers_none()
+    {
+        await using var from = await GrainKeeperClient.ConnectAsync(_from.ClientOptions);
+        await using var to = await GrainKeeperClient.ConnectAsync(_to.ClientOptions);
+        foreach (var (client, path, count) in new[] { (from, "/a", 5), (from, "/b", 2), (to, "/a", 1), (to, "/b", 4) })
+        {
+            await client.CreateAsync(path);
+            for (var i = 0; i < count; i++)
+            {
+                await client.SetDataAsync(path, "same");
+                await client.SetAclAsync(path, AclList.Open);
+            }
+        }
+
+        await RunAsync(_to, "restore - --yes --keep-epoch", await RunAsync(_from, "backup -"));
+
+        var (a, b) = ((await to.GetDataAsync("/a")).Stat, (await to.GetDataAsync("/b")).Stat);
+        Assert.Equal((5, 5, 4, 4), (a.Version, a.AVersion, b.Version, b.AVersion));
+    }
+
+    [Fact]
     public async Task Other_commands_are_not_mistaken_for_a_repetition()
     {
         await RunAsync(_from, "trees create t");

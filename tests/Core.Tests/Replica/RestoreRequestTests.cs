@@ -26,6 +26,54 @@ public class RestoreRequestTests
             Assert.Equal(int.MinValue, s.State.Tree.TryFind("/q"u8, out var node) ? node.InternalCVersion : 0));
     }
 
+    [Theory]
+    [InlineData(OpCode.SetData, 70, 0, ErrorCode.BadVersion)]
+    [InlineData(OpCode.SetAcl, 0, 70, ErrorCode.InvalidAcl)]
+    public void Version_is_raised_on_all_servers_and_never_lowered(OpCode type, int data, int acl, ErrorCode ordinary)
+    {
+        var client = new TestClient(_ensemble.Follower).Connect();
+        client.Create("/n", "kept");
+
+        Assert.Equal(ErrorCode.Ok, Write(_ensemble, client, type, VersionBody(70), isRestore: true));
+        Assert.Equal(ErrorCode.BadVersion, Write(_ensemble, client, type, VersionBody(69), isRestore: true));
+        Assert.Equal(ErrorCode.BadArguments, Write(_ensemble, client, type, VersionBody(-1), isRestore: true));
+        Assert.Equal(ordinary, Write(_ensemble, client, type, VersionBody(71), isRestore: false));
+
+        Assert.All(_ensemble.Servers, s =>
+        {
+            Assert.True(s.State.Tree.TryFind("/n"u8, out var node) && node.Data.SequenceEqual("kept"u8));
+            Assert.Equal((data, acl, AclList.Open), (node.Stat.Version, node.Stat.AVersion, node.Acl));
+        });
+    }
+
+    [Theory]
+    [InlineData(OpCode.SetData, Permissions.Write, 70, ErrorCode.Ok)]
+    [InlineData(OpCode.SetData, Permissions.Write, -2, ErrorCode.NoAuth)]
+    [InlineData(OpCode.SetData, Permissions.Read, 70, ErrorCode.NoAuth)]
+    [InlineData(OpCode.SetAcl, Permissions.Write, 70, ErrorCode.NoAuth)]
+    [InlineData(OpCode.SetAcl, Permissions.Admin, -2, ErrorCode.Ok)]
+    public void Raising_a_version_needs_a_permission(OpCode type, Permissions granted, int version, ErrorCode error)
+    {
+        var client = new TestClient(_ensemble.Follower).Connect();
+        client.Ask(OpCode.Create, Frames.Create("/n", acl: Frames.Acl(granted, "world", "anyone")));
+        client.Ask(OpCode.SetAcl, Frames.SetAcl("/", AclList.ReadOnly));
+
+        Assert.Equal(error, Write(_ensemble, client, type, VersionBody(version), isRestore: true));
+    }
+
+    [Fact]
+    public void Raising_a_version_does_not_undo_an_outstanding_write()
+    {
+        var client = new TestClient(_ensemble.Leader).Connect();
+        client.Create("/n", "old");
+        client.Send(OpCode.SetData, Frames.SetData("/n", "new"));
+
+        Write(_ensemble, client, OpCode.SetData, VersionBody(70), isRestore: true);
+
+        Assert.Equal([ErrorCode.Ok, ErrorCode.BadVersion], client.Received.Select(r => r.Error));
+        Assert.True(_ensemble.Leader.State.Tree.TryFind("/n"u8, out var node) && node.Data.SequenceEqual("new"u8));
+    }
+
     [Fact]
     public void Restore_flags_need_permissions()
     {
@@ -218,6 +266,8 @@ public class RestoreRequestTests
         ensemble.Run();
         return client.Received is [var reply] ? reply.Error : null;
     }
+
+    private static byte[] VersionBody(int version) => RaiseVersionRequest.Encode("/n"u8, version).ToArray();
 
     private static ErrorCode Raise(TestClient client, string child, int sequence) =>
         client.Error(OpCode.Create, RaiseBody(child, sequence));

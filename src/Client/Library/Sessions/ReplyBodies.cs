@@ -36,6 +36,7 @@ internal static class ReplyBodies
             ? new NodeDetails(data, acl, kind, kind == NodeKind.Ttl ? TimeSpan.FromMilliseconds(ttl) : null, stat)
             {
                 DataIsNull = isNull, Sequence = sequence, IsAclStored = isAclStored,
+                IsOnlyForLocks = reader.Remaining > 0 && reader.ReadBool(),
             }
             : throw new JuteFormatException($"a node has the unknown kind {(int)kind}, with {ttl} ms to live");
     }
@@ -129,9 +130,15 @@ internal static class ReplyBodies
 
         // Servers up to 0.6.0 end here.
         var marksGaps = reader.Remaining > 0 && reader.ReadBool();
-        for (var i = 0; marksGaps && i < changes.Count; i++)
+        for (var i = 0; reader.Remaining > 0 && i < changes.Count; i++)
         {
-            changes[i] = reader.ReadBool() ? changes[i] with { MayHaveGaps = true } : changes[i];
+            changes[i] = reader.ReadBool() && marksGaps ? changes[i] with { MayHaveGaps = true } : changes[i];
+        }
+
+        // Servers up to 0.7.0 end here.
+        for (var i = 0; reader.Remaining > 0 && i < changes.Count; i++)
+        {
+            changes[i] = reader.ReadBool() ? changes[i] with { CreatesPlaceholder = true } : changes[i];
         }
 
         return new HistoryPage(since, position, last, changes)

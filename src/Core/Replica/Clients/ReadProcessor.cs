@@ -327,6 +327,7 @@ internal sealed class ReadProcessor(
         writer.WriteLong(node.Ttl);
         writer.WriteInt(node.InternalCVersion);
         writer.WriteBool(Allows(client, node.Acl, Permissions.Admin));
+        writer.WriteBool(Placeholder.IsOnlyForLocks(node));
         return ErrorCode.Ok;
     }
 

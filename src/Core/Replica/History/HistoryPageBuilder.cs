@@ -109,6 +109,7 @@ public sealed class HistoryPageBuilder(HistoryQuery query, Zxid oldest)
         {
             DataIsNull = operation.DataIsNull,
             ParentSequence = operation.ParentCVersion,
+            CreatesPlaceholder = Placeholder.Is(operation.Kind, operation.Lifetime),
         });
     }
 
@@ -150,4 +151,7 @@ public sealed record LoggedChange(
 
     /// <summary>For a create: the next sequence number of the parent.</summary>
     internal int ParentSequence { get; init; }
+
+    /// <summary>Whether it creates a <see cref="Placeholder"/>.</summary>
+    internal bool CreatesPlaceholder { get; init; }
 }

@@ -135,6 +135,11 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
             writer.WriteBool(past.MayHaveGaps(change.Path, page.Top.Length));
         }
 
+        foreach (var change in visible)
+        {
+            writer.WriteBool(change.CreatesPlaceholder);
+        }
+
         ConnectedClients.EndFrame(output, start);
     }
 
