@@ -77,77 +77,8 @@ internal sealed partial class RequestPreparer
             && LockQueue.IsEntry(name, kind == NodeKind.Ephemeral, out var sequence) && unchecked(sequence - next) < 0;
     }
 
-    /// <summary>
-    /// Whether GrainKeeper's client needs a node only for a short time, in order to process data or to delete it. Such
-    /// a node may use the reserves of quotas and of the capacity. Requests of ZooKeeper's clients never qualify.
-    /// </summary>
-    private static bool Coordinates(in WriteRequest request, ReadOnlySpan<byte> path, CreateMode mode)
-    {
-        if (request is { CachesReply: false, IsConditional: false, SessionId: not 0 })
-        {
-            return Placeholder.IsMode(mode);
-        }
-
-        var slash = path.LastIndexOf((byte)'/');
-        var name = path[(slash + 1)..];
-        return mode switch
-        {
-            Placeholder.Mode or Placeholder.AncestorMode => true,
-            CreateMode.EphemeralSequential => name.StartsWith("_c_"u8),
-
-            // The owner of a transaction's record.
-            CreateMode.Ephemeral when path.IndexOf("/grainkeeper/transactions/"u8) >= 0 => true,
-
-            // An instance in the default directory of services. It must be able to replace another one.
-            CreateMode.Ephemeral => path[..Math.Max(path[..slash].LastIndexOf((byte)'/'), 0)].EndsWith("/services"u8),
-
-            // Clients before 0.7.0 create containers instead of placeholders.
-            CreateMode.Container => IsListOfConsumers(path),
-
-            // A silo must be able to join, and to declare a failed one dead.
-            CreateMode.Persistent when path.IndexOf("/orleans/clusters/"u8) >= 0
-                && (path[..slash].EndsWith("/silos"u8) || path[..slash].EndsWith("/alive"u8)) => true,
-
-            // The barriers and records of transactions, and an item that a cancelled consumer puts back.
-            CreateMode.Persistent => NodeStore.IsBarrierName(name) || path.EndsWith("/grainkeeper"u8)
-                || path.IndexOf("/grainkeeper/transactions"u8) >= 0
-                || (path[..slash].EndsWith("/items"u8) && LockQueue.TrySplit(name, out var prefix, out _)
-                    && prefix.SequenceEqual("item-"u8)),
-            _ => false,
-        };
-    }
-
-    /// <summary>Whether a change exceeds a hard quota. Only GrainKeeper's client gets a reserve.</summary>
+    /// <summary>Whether a change exceeds a hard quota, with the reserve of <see cref="ReservePolicy"/>.</summary>
     private bool ExceedsQuota(in WriteRequest request, ReadOnlySpan<byte> path, CreateMode mode, int count, int bytes)
-        => ExceedsQuota(path, count, bytes, request.Who) && ExceedsQuota(
-            path, count, bytes, request.Who, Coordinates(request, path, mode) ? ReserveUse.Always
-                : !request.CachesReply ? ReserveUse.Never
-                : IsOfGrains(path) ? ReserveUse.Half : ReserveUse.WithoutGrowth);
-
-    /// <summary>
-    /// Whether a node is below the default root of the Orleans providers. A consumer that calls grains can remove its
-    /// item only after they are registered, and have stored their states.
-    /// </summary>
-    private static bool IsOfGrains(ReadOnlySpan<byte> path) =>
-        path.IndexOf("/orleans/clusters/"u8) >= 0 || path.IndexOf("/orleans/services/"u8) >= 0
-        || path.EndsWith("/orleans/services"u8);
-
-    private static bool IsListOfConsumers(ReadOnlySpan<byte> path) =>
-        path.EndsWith("/takers"u8) || path.EndsWith("/claims"u8);
-
-    /// <summary>
-    /// Whether the only consumer of a queue with items needs this node. No quota refuses these four nodes of a queue,
-    /// so it can also be drained if other locks have used up the reserve, or if the quota was lowered.
-    /// </summary>
-    private bool DrainsQueue(ReadOnlySpan<byte> path, NodeKind kind, in OutstandingNode parent)
-    {
-        var list = kind == NodeKind.Ephemeral && parent.Children == 0 ? path[..path.LastIndexOf((byte)'/')] : path;
-        if (kind == NodeKind.Persistent || !IsListOfConsumers(list))
-        {
-            return false;
-        }
-
-        byte[] items = [.. list[..list.LastIndexOf((byte)'/')], .. "/items"u8];
-        return changes.TryGet(items, out var node) && node.Children > 0;
-    }
+        => ExceedsQuota(path, count, bytes, request.Who)
+            && ExceedsQuota(path, count, bytes, request.Who, ReservePolicy.UseOf(request, path, mode));
 }
