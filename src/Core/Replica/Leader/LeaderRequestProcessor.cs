@@ -384,18 +384,12 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
 
     private void RetryWaiters()
     {
-        if (_resourceManager.TakeLocksReleased())
-        {
-            _waiters.RetryAll();
-            _resourceManager.Retry();
-        }
-
         if (_logSpace.TakeEnded())
         {
             _waiters.RetryAll();
         }
 
-        if (!_waiters.MustRetry || !_proposals.CanPrepare)
+        if (!_resourceManager.TakeLocksReleased() && !(_waiters.MustRetry && _proposals.CanPrepare))
         {
             return;
         }

@@ -54,8 +54,10 @@ internal sealed class LeaderRequestQueue(ReplicaOptions options, int servers, Pr
 /// <param name="Since">Monotonic ms since which it waits in the queue.</param>
 /// <param name="Until">Monotonic ms until which it waits for a locked path; null when it has not waited for one.</param>
 /// <param name="IsEnding">Whether it ends a session that accepts no further requests.</param>
+/// <param name="Arrival">Its position among the writes and transactions that wait for locks.</param>
 internal readonly record struct QueuedRequest(
-    ServerId? Origin, WriteRequest Request, ErrorCode Refusal = ErrorCode.Ok, int Number = 0, long Since = 0, long? Until = null, bool IsEnding = false);
+    ServerId? Origin, WriteRequest Request, ErrorCode Refusal = ErrorCode.Ok, int Number = 0, long Since = 0,
+    long? Until = null, bool IsEnding = false, long Arrival = 0);
 
 /// <summary>
 /// Checks whether a session may carry out a request now: it must be alive and attached to the server that sends the request. Some clients number their writes without gaps, and resend a write if they get

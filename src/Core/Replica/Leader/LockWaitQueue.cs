@@ -13,11 +13,15 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// Holds requests that wait for paths which atomic commit transactions have locked. Requests of other sessions may overtake a waiting request, but
 /// requests of the same session wait behind it. A closeSession request waits until the locks are released; every other request waits for a limited time.
 /// Requests also wait here for space in the log, and between the transactions that end a large session.
+/// Requests and the transactions of <see cref="TreeResourceManager"/> get released locks in one order of arrival.
 /// </summary>
 internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, TreeResourceManager part, OutstandingChanges changes, ForwardedRequestHandler servers, ProposalFlowControl proposals)
 {
     private const int MaxWaiting = 10_000;
-    private readonly Dictionary<long, int> _ofSession = [];
+    private const long NoReservation = long.MinValue;
+
+    // The sessions with waiting requests, and until when these reserve their locks. The first request determines that.
+    private readonly Dictionary<long, long> _ofSession = [];
     private readonly List<LockRequest> _needs = [];
     private readonly List<ReadOnlyMemory<byte>> _ephemerals = [];
     private List<QueuedRequest> _waiting = [];
@@ -64,23 +68,23 @@ internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, 
         }
         else
         {
-            Postpone(held);
+            Postpone(held, part.StallsAt(conflict.Holder));
         }
 
         return true;
     }
 
     /// <summary>Lets a request wait, or continue to wait, until <see cref="RetryAll"/> or its time limit.</summary>
-    public void Postpone(in QueuedRequest held)
+    public void Postpone(in QueuedRequest held, long reservesUntil = NoReservation)
     {
         var ends = held.Request.Type == OpCode.CloseSession;
         if (held.Until is null)
         {
-            Enqueue(held, isEnding: ends);
+            Enqueue(held, isEnding: ends, reservesUntil);
         }
         else
         {
-            Keep(held with { IsEnding = ends });
+            Keep(held with { IsEnding = ends }, reservesUntil);
         }
     }
 
@@ -89,12 +93,13 @@ internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, 
         held.Until is { } until ? proposals.Now.Monotonic >= until : _waiting.Count >= MaxWaiting;
 
     /// <summary>Lets a request wait while those of other sessions pass it.</summary>
-    public void Enqueue(QueuedRequest held, bool isEnding)
+    public void Enqueue(QueuedRequest held, bool isEnding, long reservesUntil = NoReservation)
     {
         var (unnumbered, isNew) = (held, held is { Origin: not null, Number: 0 });
         held = isNew ? held with { Number = servers.AssignNumber(held.Origin!.Value) } : held;
         var wait = state.Sessions.TryGetTimeout(held.Request.SessionId, out var timeout) ? Math.Min(options.MaxLockWait, timeout / 3) : options.MaxLockWait;
-        Keep(held with { Until = held.Request.Type == OpCode.CloseSession ? long.MaxValue : proposals.Now.Monotonic + wait, IsEnding = isEnding });
+        var until = held.Request.Type == OpCode.CloseSession ? long.MaxValue : proposals.Now.Monotonic + wait;
+        Keep(held with { Until = until, IsEnding = isEnding, Arrival = part.NextArrival() }, reservesUntil);
         if (isNew)
         {
             // This comes last, because the leader's own clients may submit further requests within the call. These must
@@ -123,9 +128,11 @@ internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, 
         NextDeadline = long.MaxValue;
         (_waiting, _retried) = (_retried, _waiting);
         _ofSession.Clear();
+        part.BeginRetry();
     }
 
     /// <summary>Removes the next request that may continue. <see cref="MustWait"/> adds it again if it still needs a locked path.</summary>
+    /// <remarks>The waiting transactions that arrived before it are tried first.</remarks>
     /// <param name="canPropose">Whether anything may be proposed. If not, the remaining requests wait for the next retry.</param>
     /// <param name="request">The request.</param>
     public bool TryResume(bool canPropose, out QueuedRequest request)
@@ -133,15 +140,22 @@ internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, 
         while (_next < _retried.Count)
         {
             request = _retried[_next++];
-            if (canPropose && (request.Origin is null || !_ofSession.ContainsKey(request.Request.SessionId)))
+            part.RetryBefore(request.Arrival);
+            var isFirst = request.Origin is null || !_ofSession.ContainsKey(request.Request.SessionId);
+            if (canPropose && isFirst)
             {
                 return true;
             }
 
+            // A request that only lacks capacity keeps its turn.
             MustRetry |= !canPropose;
-            Keep(request);
+            var reservesUntil = isFirst && TryFindConflict(request.Request, out var conflict)
+                ? part.StallsAt(conflict.Holder)
+                : long.MaxValue;
+            Keep(request, reservesUntil);
         }
 
+        part.RetryBefore(long.MaxValue);
         _retried.Clear();
         _next = 0;
         request = default;
@@ -151,6 +165,8 @@ internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, 
     /// <summary>Removes the requests of a lost learner, except for the ends of sessions.</summary>
     public void Drop(ServerId learner)
     {
+        // The retry renews the reservations of those that remain.
+        MustRetry |= _waiting.Count > 0;
         var all = _waiting;
         _waiting = [];
         _ofSession.Clear();
@@ -167,7 +183,10 @@ internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, 
         }
     }
 
-    private bool TryFindConflict(in WriteRequest request, out LockConflict<TransactionId> conflict)
+    private bool TryFindConflict(in WriteRequest request, out LockConflict<TransactionId> conflict) =>
+        part.TryFindConflict(NeedsOf(request), out conflict);
+
+    private List<LockRequest> NeedsOf(in WriteRequest request)
     {
         _needs.Clear();
         if (request.Type == OpCode.CloseSession)
@@ -185,10 +204,10 @@ internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, 
             LockRequestCollector.Collect(request, _needs);
         }
 
-        return part.TryFindConflict(_needs, out conflict);
+        return _needs;
     }
 
-    private void Keep(in QueuedRequest held)
+    private void Keep(in QueuedRequest held, long reservesUntil = NoReservation)
     {
         _waiting.Add(held);
         if (held.Until > proposals.Now.Monotonic)
@@ -196,10 +215,14 @@ internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, 
             NextDeadline = Math.Min(NextDeadline, held.Until.Value);
         }
 
-        if (held.Origin is not null)
+        if (held.Origin is not null && !_ofSession.TryAdd(held.Request.SessionId, reservesUntil))
         {
-            var session = held.Request.SessionId;
-            _ofSession[session] = _ofSession.GetValueOrDefault(session) + 1;
+            reservesUntil = _ofSession[held.Request.SessionId];
+        }
+
+        if (held.Refusal == ErrorCode.Ok && proposals.Now.Monotonic < reservesUntil)
+        {
+            part.Reserve(NeedsOf(held.Request), reservesUntil);
         }
     }
 }

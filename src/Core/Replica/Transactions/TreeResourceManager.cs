@@ -29,7 +29,8 @@ internal sealed class TreeResourceManager
     private readonly RequestPreparer _replayingPreparer;
     private readonly PathLockTable<TransactionId> _locks;
 
-    // The locks that waiting transactions need, under one holder. Later transactions wait behind them, so none starves.
+    // The locks that waiting transactions and writes need, under one holder. Later transactions wait behind them, so
+    // none starves. Later writes may pass, because a write keeps no lock.
     private readonly PathLockTable<bool> _wanted;
     private readonly Dictionary<TransactionId, PreparedOperations> _parts = [];
 
@@ -37,7 +38,9 @@ internal sealed class TreeResourceManager
     // finish long before their deadline, and a reference would keep their possibly large operations in memory.
     private readonly Queue<(long Until, TransactionId Id, long Number)> _tentative = new();
     private readonly List<Effect> _effects;
+    private readonly Queue<WaitingPrepare> _retried = [];
     private List<WaitingPrepare> _waiting = [];
+    private long _arrivals;
     private long _numbers;
     private long _stallsAt = long.MaxValue;
     private readonly Queue<AclList> _inherited = [];
@@ -114,7 +117,7 @@ internal sealed class TreeResourceManager
         return null;
     }
 
-    /// <summary>Whether locks were released since the last call.</summary>
+    /// <summary>Whether locks or reservations were released, or a wait has ended, since the last call.</summary>
     public bool TakeLocksReleased()
     {
         var freed = _freed;
@@ -124,6 +127,22 @@ internal sealed class TreeResourceManager
 
     /// <summary>Whether lock requests conflict with the locks of transactions.</summary>
     public bool TryFindConflict(List<LockRequest> needs, out LockConflict<TransactionId> conflict) => _locks.TryFindConflict(needs, null, out conflict);
+
+    /// <summary>Returns the next position in the order of arrival, which transactions and writes share.</summary>
+    public long NextArrival() => ++_arrivals;
+
+    /// <summary>The monotonic ms from which those that wait for this holder reserve no locks.</summary>
+    public long StallsAt(TransactionId holder) => _parts[holder].StallsAt;
+
+    /// <summary>Keeps later transactions from the locks that a waiter needs, until a time or the next retry.</summary>
+    public void Reserve(List<LockRequest> needs, long until)
+    {
+        if (_leader.Now.Monotonic < until)
+        {
+            _wanted.Lock(true, needs);
+            _stallsAt = Math.Min(_stallsAt, until);
+        }
+    }
 
     /// <summary>Validates operations and locks their paths. Without a conflict the vote follows at once. Otherwise it follows when the conflicting locks are released, or after the maximum waiting time.</summary>
     public void Prepare(TransactionLogRequest.Prepare request)
@@ -154,7 +173,17 @@ internal sealed class TreeResourceManager
         {
             var preparedOperations = new PreparedOperations(operations, needs, request.Payload);
             var until = _leader.Now.Monotonic + Math.Clamp(request.LockWait, 0, 3_600_000);
-            Try(new WaitingPrepare(request.Ticket, request.Id, preparedOperations, until, request.LockWait == 0));
+            var waiting = new WaitingPrepare(
+                request.Ticket, request.Id, preparedOperations, until, request.LockWait == 0, NextArrival());
+            if (_freed && _waiting.Count < MaxWaiting)
+            {
+                // A retry follows, and offers the released locks to earlier waiters first.
+                _waiting.Add(waiting);
+            }
+            else
+            {
+                Try(waiting);
+            }
         }
     }
 
@@ -267,20 +296,29 @@ internal sealed class TreeResourceManager
             .Select(r => new PausedTransaction(r.Key.Id, IsOpen: true, IsCommitted: true, null)),
     ];
 
-    /// <summary>Tries the waiting transactions again, because locks were released.</summary>
-    public void Retry()
+    /// <summary>Drops all reservations. <see cref="RetryBefore"/> must then try all waiting transactions.</summary>
+    public void BeginRetry()
     {
         _wanted.Clear();
         _stallsAt = long.MaxValue;
-        var all = _waiting;
-        _waiting = [];
-        foreach (var waitingPrepare in all)
+        foreach (var waitingPrepare in _waiting)
         {
-            Try(waitingPrepare);
+            _retried.Enqueue(waitingPrepare);
+        }
+
+        _waiting.Clear();
+    }
+
+    /// <summary>Continues a retry with the transactions before a position in the order of arrival.</summary>
+    public void RetryBefore(long arrival)
+    {
+        while (_retried.TryPeek(out var first) && first.Arrival < arrival)
+        {
+            Try(_retried.Dequeue());
         }
     }
 
-    /// <summary>Releases the locks of transactions that were not recorded in time, and votes on those that have waited for too long.</summary>
+    /// <summary>Releases the locks of transactions that were not recorded in time, and notes ended waits.</summary>
     public void Tick()
     {
         var now = _leader.Now.Monotonic;
@@ -294,10 +332,7 @@ internal sealed class TreeResourceManager
             }
         }
 
-        if (!_leader.IsPaused && (now >= _stallsAt || _waiting.Exists(w => w.Until <= now)))
-        {
-            Retry();
-        }
+        _freed |= !_leader.IsPaused && (now >= _stallsAt || _waiting.Exists(w => w.Until <= now));
     }
 
     /// <summary>Ends the leadership: waiting transactions are refused.</summary>
@@ -395,11 +430,11 @@ internal sealed class TreeResourceManager
                 return;
             }
 
-            Wait(waitingPrepare, _parts[conflict.Holder].StallsAt);
+            Wait(waitingPrepare, StallsAt(conflict.Holder));
             return;
         }
 
-        if (_waiting.Count > 0 && _wanted.TryFindConflict(waitingPrepare.PreparedOperations.Needs, null, out var first))
+        if (!_wanted.IsEmpty && _wanted.TryFindConflict(waitingPrepare.PreparedOperations.Needs, null, out var first))
         {
             if (waitingPrepare.IsTry)
             {
@@ -466,11 +501,7 @@ internal sealed class TreeResourceManager
     private void Wait(in WaitingPrepare waiting, long stallsAt = long.MaxValue)
     {
         _waiting.Add(waiting);
-        if (_leader.Now.Monotonic < stallsAt)
-        {
-            _wanted.Lock(true, waiting.PreparedOperations.Needs);
-            _stallsAt = Math.Min(_stallsAt, stallsAt);
-        }
+        Reserve(waiting.PreparedOperations.Needs, stallsAt);
     }
 
     private string? GiveUpWaiting(TransactionId id)
@@ -526,5 +557,5 @@ internal sealed class TreeResourceManager
     }
 
     private readonly record struct WaitingPrepare(
-        long Ticket, TransactionId Id, PreparedOperations PreparedOperations, long Until, bool IsTry);
+        long Ticket, TransactionId Id, PreparedOperations PreparedOperations, long Until, bool IsTry, long Arrival);
 }

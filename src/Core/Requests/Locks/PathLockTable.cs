@@ -9,6 +9,9 @@ internal sealed class PathLockTable<T>(ulong seed)
     private readonly Dictionary<ReadOnlyMemory<byte>, List<(T Holder, LockMode Mode)>> _held = new(new ByteKeyComparer(seed));
     private readonly Dictionary<ReadOnlyMemory<byte>, LockRequest> _subtrees = new(new ByteKeyComparer(seed));
 
+    // The lengths of the paths that were locked with their descendants. Only such ancestors are looked up.
+    private readonly HashSet<int> _subtreeLengths = [];
+
     /// <summary>Whether no path is locked. Then no lookup is needed.</summary>
     public bool IsEmpty => _held.Count == 0;
 
@@ -22,6 +25,11 @@ internal sealed class PathLockTable<T>(ulong seed)
         foreach (var need in needs)
         {
             if (_held.TryGetValue(need.Path, out var holds) && TryFindConflict(holds, need.Path, need, self, out conflict))
+            {
+                return true;
+            }
+
+            if (_subtreeLengths.Count > 0 && TryFindConflictAbove(need, self, out conflict))
             {
                 return true;
             }
@@ -46,6 +54,11 @@ internal sealed class PathLockTable<T>(ulong seed)
                 _held.Add(need.Path.ToArray(), holds = []);
             }
 
+            if ((need.Mode & LockMode.WithDescendants) != 0)
+            {
+                _subtreeLengths.Add(need.Path.Length);
+            }
+
             var at = holds.FindIndex(h => h.Holder.Equals(holder));
             if (at < 0)
             {
@@ -59,7 +72,11 @@ internal sealed class PathLockTable<T>(ulong seed)
     }
 
     /// <summary>Releases all locks.</summary>
-    public void Clear() => _held.Clear();
+    public void Clear()
+    {
+        _held.Clear();
+        _subtreeLengths.Clear();
+    }
 
     /// <summary>Releases the locks of a holder.</summary>
     public void Release(T holder, List<LockRequest> needs)
@@ -75,6 +92,23 @@ internal sealed class PathLockTable<T>(ulong seed)
                 }
             }
         }
+    }
+
+    private bool TryFindConflictAbove(in LockRequest need, T? self, out LockConflict<T> conflict)
+    {
+        for (var above = need.Path; above.Span.LastIndexOf((byte)'/') is > 0 and var slash;)
+        {
+            above = above[..slash];
+            if (_subtreeLengths.Contains(slash) && _held.TryGetValue(above, out var holds)
+                && holds.FindAll(h => (h.Mode & LockMode.WithDescendants) != 0) is var subtrees
+                && TryFindConflict(subtrees, above, need, self, out conflict))
+            {
+                return true;
+            }
+        }
+
+        conflict = default;
+        return false;
     }
 
     /// <summary>
@@ -118,6 +152,7 @@ internal sealed class PathLockTable<T>(ulong seed)
     {
         const LockMode shared = LockMode.NodeShared | LockMode.ChildrenShared | LockMode.AclShared
             | LockMode.BarriersShared;
+        held &= ~LockMode.WithDescendants;
 
         // An exclusive mode conflicts with itself, and with the shared mode, which is one bit below it.
         var against = (LockMode)((int)(held & ~shared) | ((int)(held & ~shared) >> 1) | ((int)(held & shared) << 1));
@@ -156,7 +191,7 @@ internal enum LockMode
     /// <summary>The ACL changes.</summary>
     AclExclusive = 32,
 
-    /// <summary>The other modes apply to all descendants too. Only for requests that need locks, not for holders.</summary>
+    /// <summary>The other modes apply to all descendants too.</summary>
     WithDescendants = 64,
 
     /// <summary>The node remains, and gets a commit barrier. Contenders may still enter the lock's queue.</summary>
