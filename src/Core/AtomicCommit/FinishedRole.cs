@@ -45,6 +45,9 @@ public sealed record FinishedRole(
     /// <summary>The cause of a participant's own No.</summary>
     internal NoCause Cause { get; init; }
 
+    /// <summary>Whether a participant has aborted because it restarted with a deferred vote.</summary>
+    internal bool WasDeferred { get; init; }
+
     /// <summary>For the host: whether the role began before <see cref="Since"/>.</summary>
     internal bool IsOlder { get; init; }
 
@@ -81,6 +84,7 @@ public sealed record FinishedRole(
             IsByHand = r.Bool("by hand"),
             IsReported = r.Bool("reported"),
             IsOlder = r.Bool("older"),
+            WasDeferred = r.Bool("deferred"),
             Cause = (NoCause)r.Byte("cause"),
             Redo = r.Payload("redo"),
             Undo = r.Payload("undo"),
@@ -120,6 +124,7 @@ public sealed record FinishedRole(
         w.Bool(IsByHand);
         w.Bool(IsReported);
         w.Bool(IsOlder);
+        w.Bool(WasDeferred);
         w.Byte((int)Cause);
         w.Bytes(Redo.Span);
         w.Bytes(Undo.Span);

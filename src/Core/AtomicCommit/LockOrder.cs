@@ -13,9 +13,6 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// <param name="plan">How the transaction begins.</param>
 internal sealed class LockOrder(TransactionDescriptor descriptor, LockPlan plan)
 {
-    /// <summary>The reason in the abort record of a participant that may still vote, unless it restarts.</summary>
-    public const string Deferred = "the participant was interrupted while it waited for its turn: try again";
-
     private const int None = -1;
 
     private readonly int _last = descriptor.Participants.Count - 1;
@@ -27,9 +24,9 @@ internal sealed class LockOrder(TransactionDescriptor descriptor, LockPlan plan)
     /// <summary>The participant that is asked after it has waited for earlier ones, or null.</summary>
     public int? Delayed => _current > 0 && _current <= _last ? _current : null;
 
-    /// <summary>Whether a record is an abort with the reason <see cref="Deferred"/>, and not its completion.</summary>
+    /// <summary>Whether a record defers a vote, and is not the completion of that abort.</summary>
     public static bool IsDeferral(TransactionRecord record) =>
-        record is TransactionRecord.Decided { Reason: Deferred, Descriptor: not null };
+        record is TransactionRecord.Decided { IsDeferred: true, Descriptor: not null };
 
     /// <summary>Returns how a participant is asked; null before its turn.</summary>
     public LockTurn? TurnOf(int index) =>

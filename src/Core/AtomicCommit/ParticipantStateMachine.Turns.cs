@@ -41,7 +41,7 @@ public abstract partial class ParticipantStateMachine
     internal bool Contends => !HasReceivedCommit && !AwaitsTurn && (IsInDoubt || State == ParticipantState.Preparing);
 
     /// <summary>Whether its abort may have been followed by a vote that a promotion or restore has lost.</summary>
-    internal bool MayHaveVotedAgain => MayHaveLostRecords && _reason == LockOrder.Deferred;
+    internal bool MayHaveVotedAgain => MayHaveLostRecords && _wasDeferred;
 
     /// <summary>Called when it is no longer in doubt, because it withdraws its vote.</summary>
     private protected virtual void OnWithdrawing()
@@ -196,7 +196,8 @@ public abstract partial class ParticipantStateMachine
     private void ForceDeferral()
     {
         _hasDeferral = true;
-        Force(new TransactionRecord.Decided(AtomicCommit.Decision.Abort, Descriptor, LockOrder.Deferred));
+        const string Reason = "the participant was interrupted before its turn: try again";
+        Force(new TransactionRecord.Decided(AtomicCommit.Decision.Abort, Descriptor, Reason) { IsDeferred = true });
     }
 
     private void OnDeferralLogged()

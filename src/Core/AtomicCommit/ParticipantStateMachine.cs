@@ -11,6 +11,7 @@ public abstract partial class ParticipantStateMachine : TransactionStateMachine
     private IReadOnlyList<TransactionRecord> _records;
     private string _reason = string.Empty; // The reason for this participant's own abort, kept to repeat the No vote. Empty if another role decided the abort.
     private NoCause _cause;
+    private bool _wasDeferred; // Whether it aborts because it has restarted with a deferred vote.
     private bool _holds;
     private bool _votesNo;
     private bool _isConfirmed;
@@ -93,7 +94,7 @@ public abstract partial class ParticipantStateMachine : TransactionStateMachine
         base.Recall(state);
         (Descriptor, Redo, Undo, _reason) = (state.Descriptor, state.Redo, state.Undo, state.Reason);
         IsByHand = _isConfirmed = state.IsByHand;
-        _cause = state.Cause;
+        (_cause, _wasDeferred) = (state.Cause, state.WasDeferred);
         State = Decision switch
         {
             AtomicCommit.Decision.Commit => ParticipantState.Committed,
@@ -104,7 +105,7 @@ public abstract partial class ParticipantStateMachine : TransactionStateMachine
 
     private protected override FinishedRole Summarize(long deadline) => new(Protocol, Decision, Descriptor, deadline)
     {
-        Reason = _reason, IsByHand = IsByHand, Redo = Redo, Undo = Undo, Cause = _cause,
+        Reason = _reason, IsByHand = IsByHand, Redo = Redo, Undo = Undo, Cause = _cause, WasDeferred = _wasDeferred,
     };
 
     private protected override void OnStart()
@@ -302,7 +303,11 @@ public abstract partial class ParticipantStateMachine : TransactionStateMachine
         {
             // The completion is logged as a second Decided record, without the descriptor. Older versions read it as a repeated
             // decision, and carry the decision out again.
-            Append(new TransactionRecord.Decided(Decision!.Value, null, _reason) { ByHand = IsByHand });
+            Append(new TransactionRecord.Decided(Decision!.Value, null, _reason)
+            {
+                ByHand = IsByHand,
+                IsDeferred = _wasDeferred,
+            });
         }
     }
 
@@ -356,7 +361,7 @@ public abstract partial class ParticipantStateMachine : TransactionStateMachine
             case TransactionRecord.Decided r:
                 Descriptor ??= r.Descriptor;
                 _reason = r.ByHand ? string.Empty : r.Reason;
-                IsByHand = r.ByHand;
+                (IsByHand, _wasDeferred) = (r.ByHand, r.IsDeferred);
                 _holds |= _announced && r.Decision == AtomicCommit.Decision.Abort;
                 State = ParticipantState.Finishing;
                 _recalled = r.Decision;
@@ -389,6 +394,7 @@ public abstract partial class ParticipantStateMachine : TransactionStateMachine
         _holds = holds;
         _votesNo = State == ParticipantState.Preparing;
         _reason = reason.Length > 0 ? TransactionVote.Truncate(reason) : "no reason given";
+        _wasDeferred = false;
         Force(new TransactionRecord.Decided(AtomicCommit.Decision.Abort, Descriptor, _reason));
     }
 

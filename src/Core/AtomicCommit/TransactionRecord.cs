@@ -38,6 +38,9 @@ public abstract record TransactionRecord
     {
         /// <summary>Whether an administrator, and not the protocol, has decided for a participant in doubt.</summary>
         public bool ByHand { get; init; }
+
+        /// <summary>Whether the participant may still vote: this abort counts only if it restarts.</summary>
+        internal bool IsDeferred { get; init; }
     }
 
     /// <summary>All participants have carried out the decision. For a participant with a decision by hand: the protocol's decision is known. Not forced.</summary>
@@ -57,7 +60,7 @@ public abstract record TransactionRecord
     public string Describe() => this switch
     {
         Prepared r => $"prepared (redo {r.Redo.Length} bytes, undo {r.Undo.Length} bytes)",
-        Decided { Reason: LockOrder.Deferred } => "deferred",
+        Decided { IsDeferred: true } => "deferred",
         Decided r => (r.Decision == Decision.Commit ? "commit" : $"abort{(r.Reason.Length > 0 ? $" ({r.Reason})" : "")}") + (r.ByHand ? " (by hand)" : ""),
         Announced r => $"announced (mark {r.Mark.Length} bytes)",
         Promised r => $"promised {r.Ballot}",
@@ -68,7 +71,7 @@ public abstract record TransactionRecord
 
     /// <summary>The same without the reason of an abort, which contains names of nodes, keys and values.</summary>
     internal string DescribeForOthers() =>
-        (this is Decided { Reason: not LockOrder.Deferred } r ? r with { Reason = string.Empty } : this).Describe();
+        (this is Decided r ? r with { Reason = string.Empty } : this).Describe();
 }
 
 /// <summary>A record with its owner, so that several roles can share a log.</summary>

@@ -15,6 +15,9 @@ public static class TransactionRecordCodec
 
     private const byte Format = 1;
 
+    // The stored form of Decided.IsDeferred, in place of the reason. Version 0.6.0 reads an ordinary abort.
+    private const string DeferredMark = "the participant was interrupted while it waited for its turn: try again";
+
     private enum Tag
     {
         Prepared = 1,
@@ -52,7 +55,8 @@ public static class TransactionRecordCodec
                 break;
             case TransactionRecord.Decided r:
                 w.Byte((int)r.Decision);
-                w.Text(r.Reason);
+                // A grain's own reason can be any text, but must not be read as the mark.
+                w.Text(r.IsDeferred ? DeferredMark : r.Reason == DeferredMark ? r.Reason + "." : r.Reason);
                 w.Bool(r.Descriptor is not null);
                 if (r.Descriptor is not null)
                 {
@@ -104,7 +108,7 @@ public static class TransactionRecordCodec
                 r.Decision();
 
                 // After a loss of records, a database with a deferral is in doubt.
-                var isDeferred = r.Reason() == LockOrder.Deferred && owner.Participant.IsDatabase;
+                var isDeferred = r.Reason() == DeferredMark && owner.Participant.IsDatabase;
                 return r.Bool("terms") && (isDeferred || owner.Kind == TransactionRoleKind.Coordinator);
             case Tag.End:
                 return false;
@@ -206,7 +210,11 @@ public static class TransactionRecordCodec
             case Tag.Decided or Tag.DecidedByHand:
                 var decision = r.Decision();
                 var reason = r.Reason();
-                record = new TransactionRecord.Decided(decision, r.Bool("terms") ? r.Descriptor() : null, reason) { ByHand = tag == Tag.DecidedByHand };
+                record = new TransactionRecord.Decided(decision, r.Bool("terms") ? r.Descriptor() : null, reason)
+                {
+                    ByHand = tag == Tag.DecidedByHand,
+                    IsDeferred = reason == DeferredMark,
+                };
                 break;
             case Tag.End:
                 record = new TransactionRecord.End();

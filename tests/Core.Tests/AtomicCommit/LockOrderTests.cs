@@ -10,6 +10,7 @@ public sealed class LockOrderTests
     private const CommitProtocol TwoPhase = CommitProtocol.TwoPhase;
     private const CommitProtocol Paxos = CommitProtocol.PaxosCommit;
     private const string Prepare = "prepare 1 bytes, locks 5000 ms";
+    private const string Interrupted = "the participant was interrupted before its turn: try again";
     private const string ForceVote = "force prepared (redo 2 bytes, undo 1 bytes)";
 
     private static readonly TransactionMessage Yes = new TransactionMessage.Voted(TransactionVote.Yes);
@@ -18,7 +19,7 @@ public sealed class LockOrderTests
     private static readonly TransactionMessage Final = new TransactionMessage.LockReport(LockStatus.Final);
     private static readonly TransactionMessage Withdraw = new TransactionMessage.Withdraw();
     private static readonly TransactionRecord Deferral =
-        new TransactionRecord.Decided(Decision.Abort, CreateDescriptor(TwoPhase), LockOrder.Deferred);
+        new TransactionRecord.Decided(Decision.Abort, CreateDescriptor(TwoPhase), Interrupted) { IsDeferred = true };
 
     [Fact]
     public void Transaction_without_a_conflict_has_one_round_of_votes()
@@ -101,7 +102,7 @@ public sealed class LockOrderTests
 
         b = Create("b", TwoPhase, [vote, b.LastForcedRecord!]);
         Assert.Equal(["decided Abort", "undo 1 bytes"], b.StartEffects);
-        Assert.Equal([$"coordinator ← Vote No ({LockOrder.Deferred})"], Ask(b, LockTurn.InOrder));
+        Assert.Equal([$"coordinator ← Vote No ({Interrupted})"], Ask(b, LockTurn.InOrder));
     }
 
     [Theory]
@@ -154,7 +155,7 @@ public sealed class LockOrderTests
     public void Database_with_a_deferral_is_listed_and_in_doubt_until_it_has_completed_the_abort(bool done, string step)
     {
         var announced = new TransactionRecord.Announced(CreateDescriptor(TwoPhase), new byte[1]);
-        var completion = new TransactionRecord.Decided(Decision.Abort, null, LockOrder.Deferred);
+        var completion = new TransactionRecord.Decided(Decision.Abort, null, Interrupted) { IsDeferred = true };
         TransactionRecord[] records = done ? [announced, Deferral, completion] : [announced, Deferral];
         var last = new ArrayBufferWriter<byte>();
         TransactionRecordCodec.Encode(last, new(new("root", 1, 1), ParseRole("postgres.b"), records[^1]));

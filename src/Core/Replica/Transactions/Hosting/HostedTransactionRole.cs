@@ -144,7 +144,7 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
     /// <summary>Continues from the state of a remembered role, without scheduling its deadline.</summary>
     public HostedTransactionRole Recall(FinishedRole state)
     {
-        var mayHaveLost = state.Reason == LockOrder.Deferred && incarnation.Lineage.MayHaveLost(key.Id.Incarnation);
+        var mayHaveLost = state.WasDeferred && incarnation.Lineage.MayHaveLost(key.Id.Incarnation);
         Machine = TransactionStateMachineFactory.Restore(key, state with { MayHaveLostRecords = mayHaveLost }, Options);
         (Since, IsOlder, WasDecided) = (state.Since, state.IsOlder, true);
         OnDecided = state.IsReported ? static _ => { } : null;
