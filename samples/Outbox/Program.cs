@@ -47,20 +47,18 @@ return 0;
 async Task<string> PayAsync(int payment, int amount)
 {
     await using var connection = database.CreateConnection();
-    await using var transaction = await keeper.Transactions.BeginAsync();
-    await transaction.EnlistAsync(connection);
-    await using var insert = new NpgsqlCommand("insert into outbox values ($1, $2)", connection);
-    insert.Parameters.AddWithValue(payment);
-    insert.Parameters.AddWithValue(amount);
-    await insert.ExecuteNonQueryAsync();
+    var grains = host.Services.GetRequiredService<GrainTransactions>();
     try
     {
-        await transaction.EnlistAsync(host.Services.GetRequiredService<GrainTransactions>(), async () =>
+        await keeper.Transactions.RunAsync(grains, connection, async (_, token) =>
         {
             await alice.Add(-amount);
             await bob.Add(amount);
+            await using var insert = new NpgsqlCommand("insert into outbox values ($1, $2)", connection);
+            insert.Parameters.AddWithValue(payment);
+            insert.Parameters.AddWithValue(amount);
+            await insert.ExecuteNonQueryAsync(token);
         });
-        await transaction.CommitOrThrowAsync();
         return "committed";
     }
     catch (InvalidOperationException e)

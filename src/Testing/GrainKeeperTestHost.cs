@@ -20,8 +20,9 @@ public abstract class GrainKeeperTestHost : IAsyncDisposable, IDisposable
     /// <summary>The addresses for clients of any kind, GrainKeeper's, ZooKeeper's and Orleans': <c>127.0.0.1:PORT</c>, separated by commas.</summary>
     public string ConnectString => string.Join(',', Servers.Entries.Select(s => string.Create(CultureInfo.InvariantCulture, $"{s.Host}:{s.GatewayPort}")));
 
-    /// <summary>The default options of a client of these servers.</summary>
-    public GrainKeeperClientOptions ClientOptions => new() { Servers = Client.ConnectString.Parse(ConnectString) };
+    /// <summary>The default options of a client of these servers. It detects rollbacks, as grains require.</summary>
+    public GrainKeeperClientOptions ClientOptions =>
+        new() { Servers = Client.ConnectString.Parse(ConnectString), DetectRollbacks = true };
 
     private protected TestServers Servers { get; }
 

@@ -1,5 +1,6 @@
 using System.Text;
 using GrainKeeper.Client;
+using GrainKeeper.Client.Hosting;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
@@ -11,6 +12,7 @@ using GrainKeeper.Grains.Placement;
 using GrainKeeper.Testing.Members;
 using GrainKeeper.Testing.Silos;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.DependencyInjection.Extensions;
 using Orleans.Configuration;
 
 namespace GrainKeeper.Testing;
@@ -32,8 +34,12 @@ namespace GrainKeeper.Testing;
 public sealed class GrainKeeperTestSilos : IDisposable
 {
     private const int MaxSilos = 25;
+    private const string OwnCluster = "cluster";
     private const int DirectoryCache = 10_000;
     private static readonly byte[] _secret = Encoding.ASCII.GetBytes("the secret of a test");
+    private static readonly GrainKeeperClientOptions _client =
+        new() { Servers = ConnectString.Parse(OwnCluster), DetectRollbacks = true };
+
     private readonly TestFolder _data = new();
     private readonly Lock _lock = new();
     private readonly HashSet<ServerId> _running = [];
@@ -55,6 +61,7 @@ public sealed class GrainKeeperTestSilos : IDisposable
     internal Func<GrainKeeperServerOptions, GrainKeeperServerOptions>? Change { get; init; }
 
     /// <summary>Makes a silo a server of the ensemble. The silo takes the lowest server id that is not in use, and continues with that server's data.</summary>
+    /// <remarks>Its <see cref="IGrainKeeperClient"/> uses this ensemble, unless it names other servers.</remarks>
     /// <param name="silo">The silo.</param>
     public void AddTo(ISiloBuilder silo)
     {
@@ -81,6 +88,7 @@ public sealed class GrainKeeperTestSilos : IDisposable
         silo.Services.PostConfigure<GrainDirectoryOptions>(o => o.CacheSize = o.CacheSize == GrainDirectoryOptions.DEFAULT_CACHE_SIZE ? DirectoryCache : o.CacheSize);
         silo.AddServerPinning(self);
         silo.AddGrainKeeperGrains(Change?.Invoke(options) ?? options);
+        AddClient(silo);
     }
 
     /// <summary>Connects a client through the test cluster's client, as soon as a leader exists.</summary>
@@ -94,12 +102,30 @@ public sealed class GrainKeeperTestSilos : IDisposable
             throw new InvalidOperationException(failure);
         }
 
-        var options = new GrainKeeperClientOptions { Servers = ConnectString.Parse("cluster") };
-        return cluster.ConnectGrainKeeperAsync(change?.Invoke(options) ?? options, cancellationToken);
+        return cluster.ConnectGrainKeeperAsync(change?.Invoke(_client) ?? _client, cancellationToken);
     }
 
     /// <summary>Deletes the data.</summary>
     public void Dispose() => _data.Dispose();
+
+    // These servers have no client port, and a silo must finish its start before they can elect a leader.
+    private static void AddClient(ISiloBuilder silo)
+    {
+        silo.Services.PostConfigure<GrainKeeperClientSettings>(settings =>
+        {
+            if (settings.Servers.Length == 0)
+            {
+                (settings.Servers, settings.ConnectAtStart) = (OwnCluster, false);
+            }
+        });
+        silo.Services.AddKeyedSingleton<Func<GrainKeeperClientOptions, GrainKeeperClient>>(
+            OwnCluster, (s, _) => s.GetRequiredService<Orleans.IGrainFactory>().StartGrainKeeper);
+        if (silo.Configuration[$"{GrainKeeperClientHosting.DefaultSection}:Servers"] is null)
+        {
+            silo.Services.TryAddSingleton<IGrainKeeperClient>(
+                s => s.GetRequiredService<Orleans.IGrainFactory>().StartGrainKeeper(_client));
+        }
+    }
 
     private ServerId Take()
     {

@@ -5,6 +5,7 @@ using GrainKeeper.Orleans.Connections;
 using GrainKeeper.Orleans.Enlistment;
 using Microsoft.Extensions.DependencyInjection;
 using Orleans.Serialization.Serializers;
+using Orleans.Transactions.Abstractions;
 
 namespace GrainKeeper.Orleans;
 
@@ -33,7 +34,9 @@ public static class GrainTransactionHosting
         if (TryAddCaller(silo.Services))
         {
             silo.UseTransactions().AddIncomingGrainCallFilter<EnlistmentFilter>();
-            ObservedStorageFactory.Decorate(silo.Services);
+            Decorate<INamedTransactionalStateStorageFactory, ObservedStorageFactory>(silo.Services);
+            Decorate<ITransactionalStateFactory, OrderedStateFactory>(silo.Services);
+            WorkerCalls.Add(silo.Services);
             silo.Services.AddSingleton(CreateInquiry).AddSingleton<SiloEnlistment>();
             silo.Services.AddGrainKeeperTransactions(Recover);
         }
@@ -50,6 +53,20 @@ public static class GrainTransactionHosting
     {
         ArgumentNullException.ThrowIfNull(client);
         return TryAddCaller(client.Services) ? client.UseTransactions() : client;
+    }
+
+    internal static object Create(this ServiceDescriptor service, IServiceProvider provider) =>
+        service.ImplementationInstance
+        ?? service.ImplementationFactory?.Invoke(provider)
+        ?? ActivatorUtilities.CreateInstance(provider, service.ImplementationType!);
+
+    /// <summary>Wraps the service that was registered last.</summary>
+    private static void Decorate<TService, TWrapper>(IServiceCollection services)
+        where TWrapper : class, TService
+    {
+        var last = services.Last(s => s.ServiceType == typeof(TService) && !s.IsKeyedService);
+        var wrap = ActivatorUtilities.CreateFactory<TWrapper>([typeof(TService)]);
+        services.Add(new(typeof(TService), provider => wrap(provider, [last.Create(provider)]), last.Lifetime));
     }
 
     private static bool TryAddCaller(IServiceCollection services)
@@ -78,7 +95,7 @@ public static class GrainTransactionHosting
         var grains = services.GetRequiredService<SiloEnlistment>().Grains;
         options.Recover(new InquiringDatabase(
             grains.Name,
-            (xid, token) => WrittenStates.Parse(xid).CommitAsync(grains.Factory).WaitAsync(DeliveryTimeout, token)));
+            (xid, token) => WorkerCalls.CommitAsync(xid, grains.Factory).WaitAsync(DeliveryTimeout, token)));
         foreach (var recover in services.GetServices<Action<TransactionRecoveryOptions>>())
         {
             recover(options);

@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Options;
 using Orleans.Configuration;
@@ -8,9 +9,9 @@ namespace GrainKeeper.Orleans;
 
 /// <summary>
 /// The transactional grains of an Orleans service. <c>UseGrainKeeperTransactions</c> registers it: inject it, and pass
-/// it to <c>EnlistAsync</c> of a transaction. Thread-safe.
+/// it to <c>Transactions.RunAsync</c>, or to <c>EnlistAsync</c> of a transaction. Thread-safe.
 /// </summary>
-public sealed class GrainTransactions
+public sealed class GrainTransactions : IEnlistableGrains
 {
     private const int MaxServiceId = 200;
 
@@ -34,4 +35,8 @@ public sealed class GrainTransactions
     internal Serializer<OrleansTransactionAbortedException> Exceptions { get; }
 
     internal IGrainFactory Factory => field ??= Services.GetRequiredService<IGrainFactory>();
+
+    Task IEnlistableGrains.EnlistAsync(
+        TransactionBuilder transaction, Func<Task> calls, CancellationToken cancellationToken) =>
+        transaction.EnlistAsync(this, calls, cancellationToken);
 }

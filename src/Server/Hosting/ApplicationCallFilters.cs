@@ -36,24 +36,32 @@ internal sealed class ApplicationCallFilters(IServiceProvider provider) : IDispo
     }
 
     private static void AddList<T>(IServiceCollection services, Func<ApplicationCallFilters, T, T> wrap)
-        where T : class => services.AddSingleton<IEnumerable<T>>(provider =>
+        where T : class
     {
-        var owner = provider.GetRequiredService<ApplicationCallFilters>();
-        var filters = new List<T>();
-        foreach (var service in services.Where(s => s.ServiceType == typeof(T) && !s.IsKeyedService))
+        // UseGrainKeeperTransactions replaces a list too.
+        var earlier = services.LastOrDefault(s => s.ServiceType == typeof(IEnumerable<T>));
+        services.AddSingleton<IEnumerable<T>>(provider =>
         {
-            var filter = (T)service.Create(provider);
-            if (service.ImplementationInstance is null)
-            {
-                owner._created.Add(filter);
-            }
+            var owner = provider.GetRequiredService<ApplicationCallFilters>();
+            var filters = (IEnumerable<T>?)earlier?.Create(provider)
+                ?? services.Where(s => s.ServiceType == typeof(T) && !s.IsKeyedService).Select(owner.Create).Cast<T>();
+            return [.. filters.Select(f => f is ServerGrainFilter || IsTracing(f) ? f : wrap(owner, f))];
+        });
+    }
 
-            var isTracing = filter.GetType().Name.StartsWith("ActivityPropagation", StringComparison.Ordinal);
-            filters.Add(filter is ServerGrainFilter || isTracing ? filter : wrap(owner, filter));
+    private static bool IsTracing(object filter) =>
+        filter.GetType().Name.StartsWith("ActivityPropagation", StringComparison.Ordinal);
+
+    private object Create(ServiceDescriptor service)
+    {
+        var filter = service.Create(provider);
+        if (service.ImplementationInstance is null)
+        {
+            _created.Add(filter);
         }
 
-        return filters;
-    });
+        return filter;
+    }
 
     private sealed class Incoming(IIncomingGrainCallFilter filter) : IIncomingGrainCallFilter
     {

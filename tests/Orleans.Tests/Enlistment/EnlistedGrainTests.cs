@@ -43,6 +43,27 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
     }
 
     [Fact]
+    public async Task Deactivating_grain_commits_its_own_state()
+    {
+        await _alice.LeaveAndPay(_bob, 5);
+        await AssertBalancesAsync(-5, 5);
+    }
+
+    [Fact]
+    public async Task No_of_the_storage_carries_its_exception()
+    {
+        _bank.Storage.BeforeWrite(_bob, _ => throw new Npgsql.NpgsqlException("no connection", new TimeoutException()));
+        await using var transaction = await _bank.AddAsync(30, [_bob]);
+
+        var aborted = await Assert.ThrowsAsync<CommitAbortedException>(() => transaction.CommitOrThrowAsync());
+
+        Assert.EndsWith("could not write its storage: no connection", aborted.Message, StringComparison.Ordinal);
+        Assert.Equal("NpgsqlException: no connection", aborted.InnerException?.InnerException?.Message);
+        Assert.IsType<TimeoutException>(aborted.GetBaseException());
+        Assert.True(aborted is { IsTransient: true, IsNotApplied: true });
+    }
+
+    [Fact]
     public async Task Several_states_of_a_grain_commit_beside_a_grain_that_is_only_read()
     {
         var notary = _bank.Client.GetGrain<INotary>(Guid.NewGuid());
@@ -166,9 +187,9 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
         await Task.WhenAny(reached.Task, read);
         await using var first = await _bank.AddAsync(1, [_alice]);
         _ = first.CommitAsync();
-        await using var second = await _bank.AddAsync(2, [_alice]);
+        await using var second = await _bank.AddAtOnceAsync(2, _alice);
         var cascade = second.CommitAsync();
-        await (await _bank.AddAsync(4, [_alice])).DisposeAsync();
+        await (await _bank.AddAtOnceAsync(4, _alice)).DisposeAsync();
         await first.DisposeAsync();
         Assert.IsType<TransactionOutcome.Aborted>(await cascade);
         resumed.SetResult();
@@ -202,7 +223,7 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
             versions.Add(pending);
             return reached.TrySetResult() ? resumed.Task : Task.CompletedTask;
         });
-        await using var dependent = await _bank.AddAsync(2, [_alice]);
+        await using var dependent = await _bank.AddAtOnceAsync(2, _alice);
         var cascade = dependent.CommitAsync();
         await reached.Task;
         await aborted.DisposeAsync();
@@ -211,7 +232,7 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
         var plain = Plain.RunTransaction(
             TransactionOption.Create, async () => _ = (await _bob.Add(4), await _alice.Add(4), locked.TrySetResult()));
         await Task.WhenAny(locked.Task, plain);
-        await (await _bank.AddAsync(8, [_alice])).DisposeAsync();
+        await (await _bank.AddAtOnceAsync(8, _alice)).DisposeAsync();
         resumed.SetResult();
 
         await plain;
@@ -229,7 +250,7 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
         _bank.Storage.BeforeWrite(
             _alice, _ => reached.TrySetResult() ? resumed.Task : Task.FromResult(written.TrySetResult()));
         _bank.Storage.BeforeWrite(_bob, _ => written.Task);
-        await using var dependent = await _bank.AddAsync(2, [_alice]);
+        await using var dependent = await _bank.AddAtOnceAsync(2, _alice);
         var cascade = dependent.CommitAsync();
         await reached.Task;
         await aborted.DisposeAsync();
@@ -238,9 +259,9 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
         var plain = Plain.RunTransaction(
             TransactionOption.Create, async () => _ = (await _alice.Add(4), await _bob.Add(4), locked.TrySetResult()));
         await Task.WhenAny(locked.Task, plain);
-        await using var next = await _bank.AddAsync(8, [_alice]);
+        await using var next = await _bank.AddAtOnceAsync(8, _alice);
         var commit = next.CommitOrThrowAsync();
-        await (await _bank.AddAsync(16, [_alice])).DisposeAsync();
+        await (await _bank.AddAtOnceAsync(16, _alice)).DisposeAsync();
         resumed.SetResult();
 
         await Task.WhenAll(plain, commit);
@@ -311,7 +332,7 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
     {
         await using var first = await _bank.AddAsync(1, [_alice]);
         await _bank.PrepareAsync(first, _alice);
-        await using var second = await _bank.AddAsync(2, [_alice]);
+        await using var second = await _bank.AddAtOnceAsync(2, _alice);
         var commit = second.CommitOrThrowAsync();
         await Eventually.Is(() => _bank.Storage.Of(_alice).Pending == 2, "the second version");
         await _alice.Leave();

@@ -80,6 +80,33 @@ public sealed class GrainRecoveryTests(GrainKeeperFixture keeper) : IAsyncLifeti
     }
 
     [Fact]
+    public async Task Only_the_worker_passes_call_filters_that_demand_a_user()
+    {
+        await using var old = await StartAsync();
+        var purse = await old.CommitHalfAsync();
+        await old.DisposeAsync();
+        _storage.Repair(purse);
+
+        await using var bank = await StartAsync(silo => Filter(Filter(silo).UseGrainKeeperTransactions()));
+
+        await bank.SettlesAsync(purse, 30);
+        var records = await bank.Keeper.GetChildrenPageAsync(PurseCluster.Records, null, 100);
+        var record = $"{PurseCluster.Records}/{records.Names.Single()}";
+        await Eventually.Is(
+            async () => (await bank.Keeper.GetTextAsync(record)).Contains("finished", StringComparison.Ordinal), "end");
+        RequestContext.Set("grainkeeper.worker", true);
+        await Assert.ThrowsAsync<UnauthorizedAccessException>(bank.Find(purse).Activate);
+
+        static ISiloBuilder Filter(ISiloBuilder silo) =>
+            silo.AddIncomingGrainCallFilter(call => Demand(call)).AddOutgoingGrainCallFilter(call => Demand(call));
+
+        static Task Demand(IGrainCallContext call) =>
+            call.InterfaceMethod.DeclaringType!.FullName!.StartsWith("Orleans.", StringComparison.Ordinal)
+                ? call.Invoke()
+                : throw new UnauthorizedAccessException("the call has no user");
+    }
+
+    [Fact]
     public async Task Outdated_activation_does_not_finish_a_commit_although_Orleans_acknowledges_it()
     {
         await using var first = await StartAsync();

@@ -83,6 +83,18 @@ internal sealed class PurseCluster(string servers, PurseStorage storage) : IAsyn
         return transaction;
     }
 
+    /// <summary>Like a transaction in a silo of 0.7.0, this one does not wait for earlier writers.</summary>
+    public async Task<TransactionBuilder> AddAtOnceAsync(int amount, IPurse purse)
+    {
+        var transaction = await Keeper.Transactions.BeginAsync();
+        await transaction.EnlistAsync(Grains, () =>
+        {
+            RequestContext.Clear();
+            return purse.Add(amount);
+        });
+        return transaction;
+    }
+
     /// <summary>Commits 30 for two purses. The second stays prepared until its storage is repaired.</summary>
     /// <returns>The second purse.</returns>
     public async Task<IPurse> CommitHalfAsync(Func<TransactionBuilder, Task>? beforeCommit = null)

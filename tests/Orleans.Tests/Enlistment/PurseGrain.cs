@@ -1,5 +1,7 @@
 using GrainKeeper.Client;
+using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
+using Npgsql;
 using Orleans.Concurrency;
 using Orleans.Transactions.Abstractions;
 
@@ -22,6 +24,11 @@ public interface IPurse : IGrainWithStringKey
 
     /// <summary>Begins and commits a transaction in the grain.</summary>
     Task Pay(IPurse payee, int amount);
+
+    Task LeaveAndPay(IPurse payee, int amount);
+
+    /// <summary>Adds 1 to its own state, and then reads and increases the row of the table <c>total</c>.</summary>
+    Task Deposit();
 
     /// <summary>Returns the id of the activation.</summary>
     Task<string> Activate();
@@ -71,6 +78,22 @@ public sealed class PurseGrain([TransactionalState(PurseGrain.State)] ITransacti
             await payee.Add(amount);
         });
         await transaction.CommitOrThrowAsync();
+    }
+
+    public Task LeaveAndPay(IPurse payee, int amount) => Task.WhenAll(Leave(), Pay(payee, amount));
+
+    public async Task Deposit()
+    {
+        var (keeper, scheduler) = (ServiceProvider.GetRequiredService<IGrainKeeperClient>(), TaskScheduler.Current);
+        var grains = ServiceProvider.GetRequiredService<GrainTransactions>();
+        await using var connection = ServiceProvider.GetRequiredService<NpgsqlDataSource>().CreateConnection();
+        await keeper.Transactions.RunAsync(grains, connection, async (_, token) =>
+        {
+            Assert.Same(scheduler, TaskScheduler.Current);
+            await Add(1);
+            var n = await new NpgsqlCommand("select n from total", connection).ExecuteScalarAsync(token);
+            await new NpgsqlCommand($"update total set n = {n} + 1", connection).ExecuteNonQueryAsync(token);
+        });
     }
 
     public Task<string> Activate() => Task.FromResult(GrainContext.ActivationId.ToString());

@@ -19,6 +19,12 @@ internal sealed class ModelGrain(RecordReference record, SimRandom random, Actio
 
     public bool IsPrepared => _stored.IsPending(Id);
 
+    /// <summary>Whether the next writer gets the state of this transaction.</summary>
+    public bool HasVersion => IsPrepared || _stored.Committed > 0;
+
+    /// <summary>Whether a next writer has got its turn.</summary>
+    public bool HasAdmitted { get; set; }
+
     /// <summary>Stores the prepared version, and returns the vote.</summary>
     public bool Prepare()
     {
@@ -32,10 +38,10 @@ internal sealed class ModelGrain(RecordReference record, SimRandom random, Actio
     }
 
     /// <summary>Delivers a commit, and throws unless it is proven. Returns why it is impossible, or null.</summary>
-    public string? Commit()
+    public string? Commit(bool isApplied = false)
     {
         var activation = Route();
-        if (!Confirm(activation) && IsPrepared)
+        if (!Confirm(activation, isApplied) && IsPrepared)
         {
             _activations.Remove(activation);
             throw new IOException("the activation is outdated");
@@ -67,6 +73,19 @@ internal sealed class ModelGrain(RecordReference record, SimRandom random, Actio
         }
     }
 
+    /// <summary>Returns whether the next writer may read its rows now, and could commit afterwards.</summary>
+    public async Task<bool> AdmitsNextAsync(OutcomeInquiry inquiry)
+    {
+        // The write of an outdated activation would fail.
+        var activation = Route() is var any && ReferenceEquals(any.Seen, _stored) ? any : new Activation(_stored);
+        if (activation.Core.Unapplied.FirstOrDefault() is { } id && await inquiry.IsAppliedAsync(id, default))
+        {
+            activation.Core.Applied(id);
+        }
+
+        return activation.Core.FindPredecessor() is null && ReferenceEquals(activation.Seen, _stored);
+    }
+
     private Activation Route()
     {
         _activations.RemoveAll(_ => random.Chance(0.2));
@@ -78,9 +97,9 @@ internal sealed class ModelGrain(RecordReference record, SimRandom random, Actio
         return random.Pick(_activations);
     }
 
-    private bool Confirm(Activation activation)
+    private bool Confirm(Activation activation, bool isApplied = false)
     {
-        if (activation.Core.Commit(Id) is not { } branch)
+        if (activation.Core.Commit(Id, isApplied) is not { } branch)
         {
             return false;
         }
@@ -103,7 +122,7 @@ internal sealed class ModelGrain(RecordReference record, SimRandom random, Actio
         var isStored = ReferenceEquals(activation.Seen, _stored) && random.Chance(0.9);
         if (isStored)
         {
-            _stored = new(commit ? 1 : 0, default, []);
+            _stored = new(commit ? 1 : 0, default, []) { Unapplied = activation.Core.UnappliedAfter(commit ? 1 : 0) };
             finish(commit);
         }
 
@@ -114,13 +133,13 @@ internal sealed class ModelGrain(RecordReference record, SimRandom random, Actio
         }
         else
         {
-            activation.Core.Loaded(_stored.Pending, 0);
+            activation.Core.Loaded(_stored.Pending, 0, _stored.Unapplied);
         }
     }
 
     private sealed class Activation
     {
-        public Activation(StoredVersions stored) => Core.Loaded((Seen = stored).Pending, 0);
+        public Activation(StoredVersions stored) => Core.Loaded((Seen = stored).Pending, 0, stored.Unapplied);
 
         public EnlistedState Core { get; } = new();
 

@@ -48,6 +48,9 @@ public sealed class PairPrograms : IDisposable
 
     private EnlistedTransactionStore Records => _operator.Client.EnlistedTransactions;
 
+    private IEnumerable<KeyValuePair<string, ModelGrain>> Followed =>
+        (_grains ?? []).Where(g => g.Value is { HasVersion: true, HasAdmitted: false } && !MayHaveLost);
+
     private bool MayHaveLost => (_world.Used & (Features.Promotion | Features.RestoredDisk | Features.Recovery)) != 0;
 
     /// <summary>Starts the programs and the worker.</summary>
@@ -71,7 +74,8 @@ public sealed class PairPrograms : IDisposable
     /// <remarks>If the parent of all records is lost, workers only report the branches with its prefix.</remarks>
     public string? FindUnfinished() => _transactions.Values
         .Where(t => t.IsPrepared && (!MayHaveLost || _ids?.Contains(t.Name) == true))
-        .Select(t => $"{t.Name} is prepared in a database").FirstOrDefault();
+        .Select(t => $"{t.Name} is prepared in a database").FirstOrDefault()
+        ?? Followed.Select(g => $"the next writer waits for {g.Key}").FirstOrDefault();
 
     /// <summary>Checks the clients of all processes, dead or alive.</summary>
     public void Check() => _processes.ForEach(p => p.Check());
@@ -90,10 +94,24 @@ public sealed class PairPrograms : IDisposable
                 await grain.AskAsync(inquiry, _world.Loop.Now / Millisecond);
             }
         });
+        Repeat(_operator, () => FollowAsync(inquiry));
         return new InquiringDatabase($"{Grains}", (xid, _) => _world.Line.IsPartitioned
             ? throw new IOException("the grain is unreachable")
             : Task.FromResult(_grains![xid].Commit()));
     }
+
+    /// <summary>Lets a further transaction update each grain, and then read the row of the first one.</summary>
+    private Task FollowAsync(OutcomeInquiry inquiry) => Task.WhenAll(Followed.ToList().Select(async each =>
+    {
+        var (id, grain) = each;
+        grain.HasAdmitted = await grain.AdmitsNextAsync(inquiry);
+        if (grain is { HasAdmitted: true, HasVersion: true } && _transactions[id].PreparedAt(0) is not null
+            && !MayHaveLost)
+        {
+            _world.Loop.After(0, () => throw new PropertyViolatedException(
+                "a grain's next writer sees the rows of earlier ones", $"the row of {id} is only prepared"));
+        }
+    }));
 
     /// <summary>Starts a process, and the next one after its death.</summary>
     private void Start(bool isFirst)
@@ -144,7 +162,7 @@ public sealed class PairPrograms : IDisposable
         coordinator.Enlist(new Connection(0, process, this));
         var id = await coordinator.GetIdAsync();
         var transaction = _transactions[id] = new CheckedTransaction(id, _world);
-        coordinator.Enlist(new Connection(1, process, this));
+        coordinator.Enlist(_grains is null ? new Connection(1, process, this) : new GrainCalls(process, this));
         _grains?.Add(id, new ModelGrain(await coordinator.GetReferenceAsync(default), _random, commit =>
         {
             CheckSplit(transaction);
@@ -219,7 +237,7 @@ public sealed class PairPrograms : IDisposable
     }
 
     /// <summary>A program's connection. A command may be slow or fail, and the program may die before it.</summary>
-    private sealed class Connection(int index, ProgramProcess process, PairPrograms programs) : ITransactionResource
+    private class Connection(int index, ProgramProcess process, PairPrograms programs) : ITransactionResource
     {
         public string Name => $"{index}";
 
@@ -234,15 +252,15 @@ public sealed class PairPrograms : IDisposable
         }
 
         public Task CommitAsync(string branch, CancellationToken cancellationToken) =>
-            FinishAsync(branch, commit: true, cancellationToken);
+            FinishAsync(branch, commit: true, isApplied: false, cancellationToken);
 
         public Task RollbackAsync(string? branch, CancellationToken cancellationToken) =>
-            branch is null ? Task.CompletedTask : FinishAsync(branch, commit: false, cancellationToken);
+            branch is null ? Task.CompletedTask : FinishAsync(branch, commit: false, false, cancellationToken);
 
         private ModelGrain? GrainOf(CheckedTransaction transaction) =>
             index == Grains ? programs._grains?[transaction.Name] : null;
 
-        private async Task FinishAsync(string branch, bool commit, CancellationToken token)
+        protected async Task FinishAsync(string branch, bool commit, bool isApplied, CancellationToken token)
         {
             var transaction = await ReachAsync(branch, 0.25, token);
             if (GrainOf(transaction) is not { } grain)
@@ -253,7 +271,7 @@ public sealed class PairPrograms : IDisposable
             {
                 grain.Abort();
             }
-            else if (grain.Commit() is { } contradiction)
+            else if (grain.Commit(isApplied) is { } contradiction)
             {
                 throw new IOException(contradiction);
             }
@@ -277,6 +295,13 @@ public sealed class PairPrograms : IDisposable
             programs.CheckSplit(transaction);
             return random.Chance(0.03) ? throw new IOException("the connection broke") : transaction;
         }
+    }
+
+    private sealed class GrainCalls(ProgramProcess process, PairPrograms programs)
+        : Connection(Grains, process, programs), IOrderingResource
+    {
+        public Task CommitAsync(string branch, bool isApplied, CancellationToken cancellationToken) =>
+            FinishAsync(branch, commit: true, isApplied, cancellationToken);
     }
 
     private sealed class Database(int index, PairPrograms programs) : IRecoverableDatabase

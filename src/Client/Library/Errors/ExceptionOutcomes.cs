@@ -23,8 +23,9 @@ public static class ExceptionOutcomes
         /// Whether the failed call certainly had no effect. False for other libraries' exceptions, even if they wrap
         /// one of GrainKeeper, because their call may have done more.
         /// </summary>
-        public bool IsNotApplied => error is IFailure { IsNotApplied: true } or TransactionAbortedException
-            or OperationCanceledException { InnerException: CommitAbortedException }
+        public bool IsNotApplied => error is IFailure { IsNotApplied: true }
+            or OperationCanceledException { InnerException: CommitAbortedException { IsNotApplied: true } }
+            || (error is TransactionAbortedException && !IsPartlyCommitted(error))
             || error.Data.Contains(NotApplied);
 
         /// <summary>
@@ -41,4 +42,7 @@ public static class ExceptionOutcomes
             _ => error.Data.Contains(Transient) || error.InnerException is { IsTransient: true },
         };
     }
+
+    private static bool IsPartlyCommitted(Exception? error) => error is CommitAbortedException { IsNotApplied: false }
+        || (error is TransactionAbortedException && IsPartlyCommitted(error.InnerException));
 }

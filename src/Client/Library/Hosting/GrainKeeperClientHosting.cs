@@ -181,12 +181,17 @@ public static class GrainKeeperClientHosting
 
     // The host's TimeProvider may be the clock of a test, but the servers measure sessions in real time.
     private static GrainKeeperClient Make(IServiceProvider provider, string name) =>
-        GrainKeeperClient.Start(Of(provider, name).ToOptions() with
+        StarterOf(provider, Of(provider, name).Servers)(Of(provider, name).ToOptions() with
         {
             Logger = provider.GetService<ILoggerFactory>()?.CreateLogger<GrainKeeperClient>(),
             Description = Of(provider, name).Description
                 ?? provider.GetService<IHostEnvironment>()?.ApplicationName ?? "GrainKeeper.Client",
         });
+
+    // GrainKeeperTestSilos registers how to reach its servers.
+    private static Func<GrainKeeperClientOptions, GrainKeeperClient> StarterOf(IServiceProvider provider, string key) =>
+        (provider as IKeyedServiceProvider)?.GetKeyedService<Func<GrainKeeperClientOptions, GrainKeeperClient>>(key)
+        ?? GrainKeeperClient.Start;
 
     private static GrainKeeperClientSettings Of(IServiceProvider provider, string name) => provider.GetRequiredService<IOptionsMonitor<GrainKeeperClientSettings>>().Get(name);
 }

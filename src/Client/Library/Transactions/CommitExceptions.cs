@@ -5,7 +5,10 @@ using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Client.Transactions;
 
-/// <summary>A transaction has aborted. Nothing has changed, so the work can be repeated in a new transaction.</summary>
+/// <summary>
+/// A transaction has aborted. Nothing has changed, so the work can be repeated in a new transaction. But if the program
+/// has ended the transaction of a connection itself, <see cref="GrainKeeperException.IsNotApplied"/> is false.
+/// </summary>
 public sealed partial class CommitAbortedException : GrainKeeperException
 {
     /// <summary>Creates the exception.</summary>

@@ -26,6 +26,9 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     // How long the disposal of a transaction without locks waits for an outcome that is being read.
     private static readonly TimeSpan DisposalWait = TimeSpan.FromSeconds(3);
 
+    // How long the commit of an IOrderingResource waits for the servers' participants.
+    private static readonly TimeSpan OrderingWait = TimeSpan.FromSeconds(1);
+
     // Long enough for several recovery rounds of the workers.
     private static readonly TimeSpan ScopeLifetime = TimeSpan.FromSeconds(15);
     private readonly EnlistedTransactionStore _store = client.EnlistedTransactions;
@@ -80,6 +83,9 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
 
     /// <summary>The exception that has caused an abort, preferably that of a database; null without one.</summary>
     public Exception? Cause { get; private set; }
+
+    /// <inheritdoc cref="IEndableResource.MayHaveCommitted"/>
+    public bool MayHaveCommittedPart => _resources.Exists(r => r is IEndableResource { MayHaveCommitted: true });
 
     /// <summary>Runs when all connections are prepared. Returns the reason for an abort, or null.</summary>
     public Func<CancellationToken, Task<string?>>? CheckPrepared { get; set; }
@@ -187,6 +193,9 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
 
     /// <inheritdoc cref="RequiredHoldings.NoteWaitEnded"/>
     public void NoteIfUnfinished() => Required.NoteWaitEnded();
+
+    /// <inheritdoc cref="OutcomeInquiry.RefreshReads"/>
+    public void RefreshReads() => client.Session.FreshReads.MarkAll();
 
     /// <summary>Rolls back what is not committed.</summary>
     public async ValueTask DisposeAsync()
@@ -567,7 +576,16 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
         ProgramContext.CancelAfter(limit, timeout);
         var isFirst = _committed is null;
         var committed = _committed ??= new bool[_resources.Count];
-        if (await AllAsync(CommitOneAsync, isFirst ? "committed" : null).OnPool())
+        var what = isFirst ? "committed" : null;
+        var isApplied = await AllAsync(CommitOneAsync, what).OnPool();
+        if (_resources.Exists(r => r is IOrderingResource))
+        {
+            // Otherwise the record stays, because the next transactions of these resources wait for it.
+            isApplied = isApplied && await HaveServersAppliedAsync().OnPool();
+            isApplied &= await AllAsync(CommitLastAsync, what).OnPool();
+        }
+
+        if (isApplied)
         {
             if (WaitForServers is null)
             {
@@ -582,12 +600,35 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
 
         async Task CommitOneAsync(ITransactionResource resource, int index)
         {
-            if (!committed[index])
+            if (!committed[index] && resource is not IOrderingResource)
             {
                 await resource.CommitAsync(BranchOf(id, index), limit.Token).OnPool();
                 committed[index] = true;
             }
         }
+
+        async Task CommitLastAsync(ITransactionResource resource, int index)
+        {
+            if (!committed[index] && resource is IOrderingResource ordering)
+            {
+                await ordering.CommitAsync(BranchOf(id, index), isApplied, limit.Token).OnPool();
+                committed[index] = true;
+            }
+        }
+    }
+
+    private async Task<bool> HaveServersAppliedAsync()
+    {
+        if (WaitForServers is null)
+        {
+            return true;
+        }
+
+        using var limit = new CancellationTokenSource();
+        ProgramContext.CancelAfter(limit, OrderingWait);
+        var waiting = WaitForServers(limit.Token);
+        await waiting.EndedOnPool();
+        return waiting is { IsCompletedSuccessfully: true, Result: true };
     }
 
     /// <summary>Rolls back the databases. Called only when the transaction can no longer commit.</summary>
@@ -784,6 +825,23 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
             ? vote with { Cause = NoVoteCause.Refusal }
             : vote;
     }
+}
+
+/// <summary>A resource whose next transaction must see all changes of this one, so that it commits last.</summary>
+internal interface IOrderingResource : ITransactionResource
+{
+    /// <summary>Commits the prepared transaction.</summary>
+    /// <param name="branch">Its name.</param>
+    /// <param name="isApplied">Whether the other participants show the commit. If not, the record reports when.</param>
+    /// <param name="cancellationToken">Cancels the attempt.</param>
+    Task CommitAsync(string branch, bool isApplied, CancellationToken cancellationToken);
+}
+
+/// <summary>A connection whose transaction the program can end by mistake.</summary>
+internal interface IEndableResource : ITransactionResource
+{
+    /// <summary>After an abort: whether statements may have committed, because a transaction had ended early.</summary>
+    bool MayHaveCommitted { get; }
 }
 
 /// <summary>A resource whose conflicts have no SQLSTATE.</summary>

@@ -1,5 +1,6 @@
 using System.Globalization;
 using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Grains;
 using GrainKeeper.Core.Quorum;
 
@@ -10,6 +11,7 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="database">The name and id of the database.</param>
 internal sealed class OutcomeInquiry(IGrainKeeperClient client, string database)
 {
+    private static readonly TimeSpan ServerWait = TimeSpan.FromMilliseconds(500);
     private readonly EnlistedTransactionStore _store = new(client);
     private ulong _lastOrigin;
 
@@ -44,6 +46,17 @@ internal sealed class OutcomeInquiry(IGrainKeeperClient client, string database)
 
         return outcome;
     }
+
+    /// <summary>Whether all other participants have applied a commit. Its record is deleted only after that.</summary>
+    public async Task<bool> IsAppliedAsync(string id, CancellationToken token) =>
+        await _store.ReadAsync(id, token).OnPool() is not { } found
+        || (found.State != EnlistedTransactionState.Unknown && found.Unfinished.All(d => d.Id == database)
+            && (found.Record.Transaction is not { } coordinated || !TransactionId.TryParse(coordinated, out _)
+                || (client.Unwrap() ?? client).Transactions is not TransactionClient servers
+                || await servers.WaitUntilFinishedAsync(coordinated, ServerWait, token).OnPool()));
+
+    /// <summary>Makes the next reads of this process show all that the trees have applied.</summary>
+    public void RefreshReads() => client.Unwrap()?.Session.FreshReads.MarkAll();
 
     private async Task<RecordedOutcome> JudgeMissingAsync(RecordReference record, CancellationToken token)
     {

@@ -238,7 +238,10 @@ public sealed class TransactionBuilder : IAsyncDisposable
         Enlist(resource)._enlisted!.GetLastBranchAsync(cancellationToken);
 
     private CommitAbortedException ErrorOf(TransactionOutcome.Aborted aborted) =>
-        new(aborted, _enlisted?.Cause is DbException error ? error : _required.FindLoss(aborted) ?? _enlisted?.Cause);
+        new(aborted, _enlisted?.Cause is DbException error ? error : _required.FindLoss(aborted) ?? _enlisted?.Cause)
+        {
+            IsNotApplied = _enlisted?.MayHaveCommittedPart != true,
+        };
 
     private async Task<TransactionOutcome> CommitUnderLocksAsync(CancellationToken token)
     {

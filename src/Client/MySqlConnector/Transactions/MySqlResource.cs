@@ -10,7 +10,8 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="settings">Its settings.</param>
 /// <param name="database">Its database.</param>
 internal sealed class MySqlResource(
-    MySqlConnection connection, MySqlConnectionStringBuilder settings, XaDatabase database) : IClaimableResource
+    MySqlConnection connection, MySqlConnectionStringBuilder settings, XaDatabase database)
+    : IClaimableResource, IEndableResource
 {
     private static readonly TimeSpan Limit = TimeSpan.FromSeconds(15);
 
@@ -30,6 +31,9 @@ internal sealed class MySqlResource(
     public string DatabaseId => database.Id;
 
     public string? Server => database.Server;
+
+    /// <summary>The server refuses COMMIT in a branch. But statements after a rollback commit by themselves.</summary>
+    public bool MayHaveCommitted { get; private set; }
 
     /// <summary>Decides which code may open the connection after it was closed.</summary>
     public ReopeningRule Reopening { get; init; } = new(null);
@@ -222,7 +226,7 @@ internal sealed class MySqlResource(
         {
             // The driver treats a lost connection here as it would in its own statement.
             RollbackInSessionAsync(Execute).GetAwaiter().GetResult();
-            _hasSession = false;
+            (_hasSession, MayHaveCommitted) = (false, true);
         }
 
         Task Execute(string statements)

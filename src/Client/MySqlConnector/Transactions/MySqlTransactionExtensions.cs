@@ -76,6 +76,15 @@ public static class MySqlTransactionExtensions
         IReadOnlyCollection<DbConnection> connections,
         CancellationToken cancellationToken = default) => throw new NotSupportedException(NoScopes);
 
+    /// <summary>A <see cref="DriverEnlistment.Enlist"/>, which is found by its name.</summary>
+    internal static async Task<DbTransaction?> EnlistForRunAsync(DriverEnlistment request, CancellationToken token)
+    {
+        var (transaction, connection) = (request.Transaction, (MySqlConnection)request.Connection);
+        return request.NeedsLocal
+            ? await transaction.EnlistWithTransactionAsync(connection, request.Isolation, token).ConfigureAwait(false)
+            : await BeginAsync(transaction, connection, request.Isolation, false, token).ConfigureAwait(false);
+    }
+
     private static async Task<MySqlTransaction?> BeginAsync(
         TransactionBuilder transaction,
         MySqlConnection connection,

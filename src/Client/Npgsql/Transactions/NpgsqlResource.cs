@@ -7,7 +7,7 @@ using Npgsql;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>A PostgreSQL connection in a transaction.</summary>
-internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource
+internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEndableResource
 {
     private const string Mark = "grainkeeper.transaction";
 
@@ -20,9 +20,10 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource
         + $"{PreparedTransactionCommands.HasStandby}, {PreparedTransactionCommands.DurableSettings(isLocal: true)}";
 
     // The subquery is slow, and runs only without the mark.
-    private static readonly string _beforeMarkedPrepare =
-        $"{_beforePrepare}, coalesce(nullif(current_setting('{Mark}', true), ''), "
+    private const string ReadMark = $"coalesce(nullif(current_setting('{Mark}', true), ''), "
         + $"(SELECT source FROM pg_settings WHERE name = '{Kept}'))";
+
+    private static readonly string _beforeMarkedPrepare = $"{_beforePrepare}, {ReadMark}";
 
     private readonly NpgsqlConnection _connection;
     private readonly NpgsqlTransaction _transaction;
@@ -53,6 +54,8 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource
     public string? Server { get; }
 
     public bool HoldsPlace => _holdsPlace;
+
+    public bool MayHaveCommitted { get; private set; }
 
     /// <summary>Decides which code may open the connection after it was closed.</summary>
     public ReopeningRule Reopening { get; set; } = new(null);
@@ -140,6 +143,7 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource
                 cancellationToken).ConfigureAwait(false))[0][0];
             (_xid, _hasStandby) = ((string)row[0], (bool)row[2]);
             isEnlisted = IsEnlisted((string)row[1], row[^1]);
+            MayHaveCommitted = !isEnlisted;
         }
         catch (NpgsqlOperationInProgressException e)
         {
@@ -193,6 +197,7 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource
 
         if (branch is null || !_mayBePrepared)
         {
+            MayHaveCommitted = await HasEndedAsync(cancellationToken).ConfigureAwait(false);
             await _transaction.DisposeAsync().ConfigureAwait(false);
             return;
         }
@@ -224,6 +229,22 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource
     private bool IsEnlisted(string start, object mark) => MarkedBy is null
         ? _begun == start
         : _begun.Equals(mark) || (mark is "session" && SecondsOf(start) <= MarkedBy);
+
+    /// <summary>Whether the program has ended the transaction. False if the connection cannot answer.</summary>
+    private async Task<bool> HasEndedAsync(CancellationToken token)
+    {
+        var query = $"SELECT {PreparedTransactionCommands.TransactionStart}, {(MarkedBy is null ? "''" : ReadMark)}";
+        try
+        {
+            var row = (await PreparedTransactionCommands.QueryAsync(_connection, [query], token)
+                .ConfigureAwait(false))[0][0];
+            return !IsEnlisted((string)row[0], row[1]);
+        }
+        catch (Exception e) when (e is NpgsqlException or InvalidOperationException or OperationCanceledException)
+        {
+            return false;
+        }
+    }
 
     /// <summary>Returns whether the caller's next request must end the transaction that holds the place.</summary>
     private bool TakePlace(CancellationToken token)

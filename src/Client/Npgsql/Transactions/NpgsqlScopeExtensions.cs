@@ -301,7 +301,10 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
                 break;
             case TransactionOutcome.Aborted aborted:
                 var cause = new CommitAbortedException(
-                    aborted, _coordinator.Required.FindLoss(aborted) ?? _coordinator.Cause);
+                    aborted, _coordinator.Required.FindLoss(aborted) ?? _coordinator.Cause)
+                {
+                    IsNotApplied = !_coordinator.MayHaveCommittedPart,
+                };
                 singlePhaseEnlistment.Aborted(new TransactionAbortedException(aborted.Reason, cause));
                 break;
             default:

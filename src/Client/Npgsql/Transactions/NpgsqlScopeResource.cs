@@ -9,7 +9,7 @@ namespace GrainKeeper.Client.Transactions;
 /// A connection in a <see cref="TransactionScope"/>. Npgsql prepares and finishes the connection's transaction itself.
 /// This class observes the transaction through a separate connection, and finishes it if Npgsql does not.
 /// </summary>
-internal sealed class NpgsqlScopeResource : IClaimableResource
+internal sealed class NpgsqlScopeResource : IClaimableResource, IEndableResource
 {
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
 
@@ -32,6 +32,8 @@ internal sealed class NpgsqlScopeResource : IClaimableResource
     public string DatabaseId => _database.Id;
 
     public string? Server => _database.Server;
+
+    public bool MayHaveCommitted { get; private set; }
 
     /// <summary>Observes a connection.</summary>
     /// <param name="connection">The connection.</param>
@@ -73,7 +75,10 @@ internal sealed class NpgsqlScopeResource : IClaimableResource
         var prepared = listing.Of(_database);
         _named.Statements.AddPrepared(_database, prepared.Keys);
         (_xids, _hasStandby) = ([.. prepared.Values], listing.HasStandby);
-        return sessions.All(prepared.ContainsKey)
+
+        // The program's own COMMIT leaves the same traces as a failed statement.
+        MayHaveCommitted = !sessions.All(prepared.ContainsKey);
+        return !MayHaveCommitted
             ? sessions.Select(s => prepared[s]).FirstOrDefault()
             : throw new InvalidOperationException(
                 "a statement on the connection has failed, or it was not opened in the scope, "

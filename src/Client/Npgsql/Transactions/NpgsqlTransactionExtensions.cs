@@ -1,4 +1,5 @@
 using System.Data;
+using System.Data.Common;
 using Npgsql;
 
 namespace GrainKeeper.Client.Transactions;
@@ -59,4 +60,9 @@ public static class NpgsqlTransactionExtensions
             throw;
         }
     }
+
+    /// <summary>A <see cref="DriverEnlistment.Enlist"/>, which is found by its name.</summary>
+    internal static async Task<DbTransaction?> EnlistForRunAsync(DriverEnlistment request, CancellationToken token) =>
+        await request.Transaction.EnlistAsync((NpgsqlConnection)request.Connection, request.Isolation, token)
+            .ConfigureAwait(false);
 }

@@ -12,9 +12,13 @@ internal sealed class EnlistedState
 
     private readonly Dictionary<Guid, GrainBranch> _branches = [];
     private readonly List<PendingVersion> _pending = [];
+    private readonly HashSet<string> _unapplied = [];
 
     /// <summary>Whether no transaction of a program holds the lock or is prepared.</summary>
     public bool IsIdle => _branches.Count == 0;
+
+    /// <summary>The ids of the records that have committed here, and whose rows or nodes may not be visible.</summary>
+    public IReadOnlyCollection<string> Unapplied => _unapplied;
 
     /// <summary>Returns what a missing record proves. It proves an abort only if it cannot have been lost.</summary>
     /// <param name="isOwnOrigin">Whether the transaction began in this ensemble, tree and chroot.</param>
@@ -30,6 +34,22 @@ internal sealed class EnlistedState
     public GrainBranch Lock(Guid id, string record, long since) => _branches.TryGetValue(id, out var known)
         ? known
         : _branches[id] = new GrainBranch(id, record) { AskAt = since + InquiryInterval };
+
+    /// <summary>
+    /// Returns the id of a record for which the holder of the lock must wait before it reads rows or nodes, or null.
+    /// Orleans passes the lock on when a transaction prepares, and so before its other changes are visible.
+    /// </summary>
+    public string? FindPredecessor() => _unapplied.FirstOrDefault()
+        ?? _branches.Values.FirstOrDefault(b => b is { Stage: not GrainBranchStage.Locked, IsApplied: false })
+            ?.RecordId;
+
+    /// <summary>Notes that a record shows no other participant that lacks its commit.</summary>
+    public void Applied(string recordId) => _unapplied.Remove(recordId);
+
+    /// <summary>Returns <see cref="Unapplied"/> as a write must store it for the next activation.</summary>
+    public List<string> UnappliedAfter(long? commitUpTo) => [.. _unapplied.Union(_pending
+        .Where(p => p.Sequence <= commitUpTo && _branches.GetValueOrDefault(p.Id) is { IsApplied: false })
+        .Select(p => _branches[p.Id].RecordId))];
 
     /// <summary>Begins to prepare a write. Returns null for a repeated request, which must change nothing.</summary>
     public GrainBranch? Prepare(Guid id, string record, DateTime time, long now)
@@ -62,7 +82,9 @@ internal sealed class EnlistedState
     }
 
     /// <summary>Notes a commit. Returns the branch to confirm; null if this activation has not prepared it.</summary>
-    public GrainBranch? Commit(Guid id)
+    /// <param name="id">Orleans' id of the transaction.</param>
+    /// <param name="isApplied">Whether its rows and nodes are known to be visible.</param>
+    public GrainBranch? Commit(Guid id, bool isApplied = false)
     {
         if (_branches.GetValueOrDefault(id) is not { IsPrepared: true } branch)
         {
@@ -70,6 +92,7 @@ internal sealed class EnlistedState
         }
 
         branch.Stage = GrainBranchStage.Committing;
+        branch.IsApplied |= isApplied;
         return branch;
     }
 
@@ -98,8 +121,9 @@ internal sealed class EnlistedState
     }
 
     /// <summary>Notes that Orleans has read the storage, and has dropped all that it knew before.</summary>
-    public void Loaded(IEnumerable<PendingVersion> pending, long now)
+    public void Loaded(IEnumerable<PendingVersion> pending, long now, params IEnumerable<string> unapplied)
     {
+        _unapplied.UnionWith(unapplied);
         _branches.Values.ToList().ForEach(b => End(b, GrainBranchStage.Ended));
         _pending.Clear();
         Add(pending.Select(p => p with { IsLoaded = true }), now);
@@ -134,6 +158,7 @@ internal sealed class EnlistedState
         // The branch of a removed version stays, because Orleans may still wait for its cancellation.
         _pending.RemoveAll(p => p.Sequence > abortAfter);
         Add(prepared, now);
+        _unapplied.UnionWith(UnappliedAfter(commitUpTo));
         foreach (var version in _pending)
         {
             if (version.Sequence <= commitUpTo && _branches.TryGetValue(version.Id, out var branch))
@@ -179,6 +204,12 @@ internal sealed class GrainBranch(Guid id, string record)
 
     public string Record => record;
 
+    /// <summary>The id in the name of its record.</summary>
+    public string RecordId => record.Split('@')[0];
+
+    /// <summary>Whether it has committed, and its rows and nodes are visible.</summary>
+    public bool IsApplied { get; set; }
+
     /// <summary>Orleans' timestamp of the transaction, once it prepares.</summary>
     public DateTime Time { get; set; }
 
@@ -221,6 +252,9 @@ internal sealed record PendingVersion(long Sequence, DateTime Time, Guid Id, str
 /// <param name="Pending">The later versions.</param>
 internal sealed record StoredVersions(long Committed, DateTime Time, IReadOnlyList<PendingVersion> Pending)
 {
+    /// <inheritdoc cref="EnlistedState.Unapplied"/>
+    public IReadOnlyList<string> Unapplied { get; init; } = [];
+
     /// <summary>
     /// Returns the sequence numbers of versions that are older than a predecessor, and so were built on an aborted one.
     /// Orleans must not load them: it would cancel them together with that predecessor, which may have committed.

@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
+using Microsoft.Extensions.DependencyInjection;
 using Orleans.Transactions;
 using Orleans.Transactions.Abstractions;
 using TransactionInfo = Orleans.Transactions.TransactionInfo;
@@ -8,7 +9,8 @@ using TransactionInfo = Orleans.Transactions.TransactionInfo;
 namespace GrainKeeper.Orleans.Enlistment;
 
 /// <summary>The caller's side: one transaction of Orleans as a resource of a GrainKeeper transaction.</summary>
-internal sealed class ClusterResource(TransactionBuilder transaction, GrainTransactions grains) : IConflictingResource
+internal sealed class ClusterResource(TransactionBuilder transaction, GrainTransactions grains)
+    : IConflictingResource, IOrderingResource
 {
     // A deactivating grain receives no calls. After this time the coordinator ends the record, which the grain reads.
     private static readonly TimeSpan RollbackTimeout = TimeSpan.FromSeconds(2);
@@ -18,6 +20,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     private volatile KeyValuePair<ParticipantId, AccessCounter>[] _participants = [];
     private volatile Exception? _failure;
     private WrittenStates? _written;
+    private CallingGrain? _caller;
     private int _running;
     private int _size;
 
@@ -59,6 +62,12 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
                     + "a method without [Transaction], and outside of RunTransaction");
             }
 
+            if (grains.Services.GetService<IGrainContextAccessor>()?.GrainContext is { } context
+                && context.GetComponent<StateDrivers>() is { } states && TaskScheduler.Current != TaskScheduler.Default)
+            {
+                _caller ??= new CallingGrain(context, states);
+            }
+
             // Grains watch the record while they are locked, so it must exist first.
             token.ThrowIfCancellationRequested();
             _record = (await transaction.Enlisted!.GetReferenceAsync(token)).ToString();
@@ -96,9 +105,12 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         return _written.ToString();
     }
 
-    public async Task CommitAsync(string branch, CancellationToken cancellationToken)
+    public Task CommitAsync(string branch, CancellationToken cancellationToken) =>
+        CommitAsync(branch, isApplied: false, cancellationToken);
+
+    public async Task CommitAsync(string branch, bool isApplied, CancellationToken cancellationToken)
     {
-        if (await _written!.CommitAsync(grains.Factory).WaitAsync(cancellationToken).ConfigureAwait(false) is { } why)
+        if (await _written!.CommitAsync(Find, isApplied).WaitAsync(cancellationToken).ConfigureAwait(false) is { } why)
         {
             throw new InvalidOperationException(why);
         }
@@ -123,12 +135,15 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         }
     }
 
+    private IEnlistedGrain Find(GrainId grain) =>
+        _caller?.Serves(grain) == true ? _caller : grains.Factory.GetGrain(grain).AsReference<IEnlistedGrain>();
+
     private async Task JoinAsync(TransactionInfo info, Func<Task> calls)
     {
         try
         {
             using var joined = new JoinedCalls(grains, calls);
-            await EnlistmentFilter.RunMarkedAsync(info, _record, () => joined.RunAsync(info));
+            await EnlistmentFilter.RunMarkedAsync(info, _record, transaction.Enlisted!, () => joined.RunAsync(info));
         }
         finally
         {
@@ -172,7 +187,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     {
         try
         {
-            var sequence = await state.Reference.AsReference<IEnlistedGrain>()
+            var sequence = await Find(state.Reference.GrainId)
                 .PrepareAsync(state.Name, info.TransactionId, info.TimeStamp, access, _record, Name)
                 .ConfigureAwait(false);
             return access.Writes > 0 ? new WrittenState(state.Reference.GrainId, state.Name, sequence) : null;
@@ -196,7 +211,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         var (grain, id) = (state.Reference, _info!.TransactionId);
         try
         {
-            await grain.AsReference<IEnlistedGrain>().AbortAsync(state.Name, id).ConfigureAwait(false);
+            await Find(grain.GrainId).AbortAsync(state.Name, id).ConfigureAwait(false);
         }
         catch (GrainExtensionNotInstalledException)
         {

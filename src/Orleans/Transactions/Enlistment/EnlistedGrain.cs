@@ -12,8 +12,9 @@ internal interface IEnlistedGrain : IGrainExtension
     Task<long> PrepareAsync(string state, Guid id, DateTime time, AccessCounter access, string record, string service);
 
     /// <summary>Returns null when the commit is durable, or else why it is impossible. Throws if uncertain.</summary>
+    /// <remarks>Version 0.7.0 neither sends nor reads the last argument.</remarks>
     [AlwaysInterleave, Alias("Commit")]
-    Task<string?> CommitAsync(string state, Guid id, DateTime time, long sequence);
+    Task<string?> CommitAsync(string state, Guid id, DateTime time, long sequence, bool isApplied);
 
     /// <summary>Releases the lock, and cancels a prepared version.</summary>
     [AlwaysInterleave, Alias("Abort")]
@@ -23,6 +24,27 @@ internal interface IEnlistedGrain : IGrainExtension
 /// <summary>The transactional states of an activation, by name. Only its start changes them.</summary>
 internal sealed class StateDrivers : Dictionary<string, EnlistedStateDriver>;
 
+/// <summary>
+/// Calls the states of the activation that runs the transaction, without messages. Once its deactivation has begun, it
+/// receives none, and waits for the call that commits. Create it on the activation's scheduler.
+/// </summary>
+internal sealed class CallingGrain(IGrainContext context, StateDrivers states) : IEnlistedGrain
+{
+    private readonly TaskFactory _turns = new(TaskScheduler.Current);
+    private readonly EnlistedGrain _grain = new(context.GrainId, states);
+
+    public bool Serves(GrainId grain) => grain == context.GrainId && !context.Deactivated.IsCompleted;
+
+    public Task<long> PrepareAsync(
+        string state, Guid id, DateTime time, AccessCounter access, string record, string service) =>
+        _turns.StartNew(() => _grain.PrepareAsync(state, id, time, access, record, service)).Unwrap();
+
+    public Task<string?> CommitAsync(string state, Guid id, DateTime time, long sequence, bool isApplied) =>
+        _turns.StartNew(() => _grain.CommitAsync(state, id, time, sequence, isApplied)).Unwrap();
+
+    public Task AbortAsync(string state, Guid id) => _turns.StartNew(() => _grain.AbortAsync(state, id)).Unwrap();
+}
+
 /// <summary>The extension of an activation that passes calls to its transactional states.</summary>
 internal sealed class EnlistedGrain(GrainId grain, StateDrivers states) : IEnlistedGrain
 {
@@ -30,8 +52,8 @@ internal sealed class EnlistedGrain(GrainId grain, StateDrivers states) : IEnlis
         string state, Guid id, DateTime time, AccessCounter access, string record, string service) =>
         Find(state).PrepareAsync(id, time, access, record, service);
 
-    public Task<string?> CommitAsync(string state, Guid id, DateTime time, long sequence) =>
-        Find(state).CommitAsync(id, time, sequence);
+    public Task<string?> CommitAsync(string state, Guid id, DateTime time, long sequence, bool isApplied) =>
+        Find(state).CommitAsync(id, time, sequence, isApplied);
 
     public Task AbortAsync(string state, Guid id) => Find(state).AbortAsync(id);
 

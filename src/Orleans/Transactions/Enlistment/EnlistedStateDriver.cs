@@ -28,8 +28,13 @@ internal sealed class EnlistedStateDriver(
     private readonly EnlistedState _core = new();
     private readonly ConcurrentDictionary<Guid, TaskCompletionSource<TransactionalStatus>> _votes = new(1, 1);
     private HashSet<(Guid Id, LogLevel Level)>? _logged;
+    private TaskCompletionSource? _changed;
+    private Task _checking = Task.CompletedTask;
+    private Exception? _storageFailure;
     private bool _isLoading;
     private bool _isWatching;
+
+    public SharedLock Readers => field ??= new(grain, name, silo);
 
     private static long Now => Environment.TickCount64;
 
@@ -41,6 +46,40 @@ internal sealed class EnlistedStateDriver(
     public static string? FindRecord(string? manager) =>
         manager?.StartsWith(ManagerPrefix, StringComparison.Ordinal) == true ? manager[ManagerPrefix.Length..] : null;
 
+    /// <summary>Waits, with the lock, until earlier writers have finished. Returns whether it has waited.</summary>
+    public async Task<bool> WaitForPredecessorsAsync(Guid id, string record, long since)
+    {
+        var branch = OnLocked(id, record, since);
+        var limit = Math.Min(silo.Options.Value.LockTimeout.TotalMilliseconds, Timeout.TotalMilliseconds);
+        var (began, hasWaited) = (Now, false);
+        for (; _core.FindPredecessor() is { } earlier; hasWaited = true)
+        {
+            if (branch.Stage != GrainBranchStage.Locked)
+            {
+                throw new OrleansBrokenTransactionLockException(id.ToString(), "while it waited for an earlier one");
+            }
+
+            if (Now - began >= limit)
+            {
+                // The grain may catch the exception, so the transaction must also lose its lock.
+                await AbortAsync(id);
+                throw No(id, $"has waited {limit / 1000:0.#} s for transaction {earlier}: try again. If it stays in "
+                    + "'gk tx list', check that its databases run, and that a worker recovers them");
+            }
+
+            var changed = _changed ??= new(TaskCreationOptions.RunContinuationsAsynchronously);
+            _checking = _checking.IsCompleted ? CheckUnappliedAsync(branch) : _checking;
+
+            // A caller of 0.7.0 never reports a commit as applied, but deletes its record within milliseconds.
+            var pause = TimeSpan.FromMilliseconds(2 + ((Now - began) / 4));
+            await changed.Task.WaitAsync(_core.Unapplied.Count > 0 && pause < Tick ? pause : Tick).ConfigureAwait(
+                ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
+        }
+
+        silo.Inquiry.RefreshReads();
+        return hasWaited;
+    }
+
     /// <inheritdoc cref="IEnlistedGrain.PrepareAsync"/>
     public async Task<long> PrepareAsync(Guid id, DateTime time, AccessCounter access, string record, string service)
     {
@@ -48,6 +87,7 @@ internal sealed class EnlistedStateDriver(
         if (access.Writes == 0)
         {
             _core.Release(id);
+            await Readers.AdmitAsync(time, isEnlisted: true);
             RequireYes(id, await WaitForVoteAsync(Resource.CommitReadOnly(name, id, access, time)));
             return 0;
         }
@@ -75,9 +115,9 @@ internal sealed class EnlistedStateDriver(
     }
 
     /// <inheritdoc cref="IEnlistedGrain.CommitAsync"/>
-    public async Task<string?> CommitAsync(Guid id, DateTime time, long sequence)
+    public async Task<string?> CommitAsync(Guid id, DateTime time, long sequence, bool isApplied)
     {
-        if (await ConfirmAsync(id))
+        if (await ConfirmAsync(id, isApplied))
         {
             return null;
         }
@@ -94,12 +134,13 @@ internal sealed class EnlistedStateDriver(
     }
 
     /// <inheritdoc cref="IEnlistedGrain.AbortAsync"/>
-    public Task AbortAsync(Guid id)
+    public async Task AbortAsync(Guid id)
     {
         OnVote(id, TransactionalStatus.BrokenLock);
-        return _core.Release(id) is { } branch
+        await (_core.Release(id) is { } branch
             ? Resource.Cancel(name, id, branch.Time, TransactionalStatus.CommitFailure)
-            : Resource.Abort(name, id);
+            : Resource.Abort(name, id));
+        Wake();
     }
 
     /// <summary>Receives Orleans' vote. Thread-safe, because other call filters may leave the scheduler.</summary>
@@ -113,12 +154,13 @@ internal sealed class EnlistedStateDriver(
     });
 
     /// <inheritdoc cref="EnlistedState.Lock"/>
-    public void OnLocked(Guid id, string record, long since)
+    public GrainBranch OnLocked(Guid id, string record, long since)
     {
         // Many transactions of a dead caller may wait for one lock, so each must pass it on without a delay.
-        _core.Lock(id, record, since);
+        var branch = _core.Lock(id, record, since);
         AskDue();
         Watch();
+        return branch;
     }
 
     /// <summary>Orleans sends no votes for the transactions that it drops after a failed write.</summary>
@@ -135,13 +177,21 @@ internal sealed class EnlistedStateDriver(
     public void OnLoaded(StoredVersions stored)
     {
         _isLoading = false;
-        _core.Loaded(stored.Pending, Now);
+        _core.Loaded(stored.Pending, Now, stored.Unapplied);
+        Wake();
         Watch();
     }
 
     /// <inheritdoc cref="EnlistedState.FindOmittedAbort"/>
     public long? FindOmittedAbort(List<PendingVersion> prepared, long? commitUpTo, long? abortAfter) =>
         _core.FindOmittedAbort(prepared, commitUpTo, abortAfter);
+
+    /// <inheritdoc cref="EnlistedState.UnappliedAfter"/>
+    public List<string> UnappliedAfter(long? commitUpTo) => _core.UnappliedAfter(commitUpTo);
+
+    /// <summary>Keeps the cause for the votes that fail with this write, without the wrapper of Orleans.</summary>
+    public void OnStoreFailed(Exception failure) =>
+        _storageFailure = failure.GetType() == typeof(OrleansException) ? failure.InnerException ?? failure : failure;
 
     /// <summary>Throws if a write must not run. Orleans then loads the state again.</summary>
     public void OnStoring(List<PendingVersion> prepared, long? commitUpTo, long? abortAfter)
@@ -156,7 +206,33 @@ internal sealed class EnlistedStateDriver(
     public void OnStored(List<PendingVersion> prepared, long? commitUpTo, long? abortAfter)
     {
         _core.Stored(prepared, commitUpTo, abortAfter, Now);
+        _storageFailure = null;
+        Wake();
         Watch();
+    }
+
+    // Orleans cannot send the exceptions of most libraries, and the caller may lack their types.
+    private static Exception ToPortable(Exception e) =>
+        e.InnerException is { } inner ? new OrleansException($"{e.GetType().Name}: {e.Message}", ToPortable(inner))
+        : e.GetType().Assembly == typeof(Exception).Assembly && e.Data.Count == 0 ? e
+        : new OrleansException($"{e.GetType().Name}: {e.Message}");
+
+    private void Wake() => Interlocked.Exchange(ref _changed, null)?.SetResult();
+
+    private async Task CheckUnappliedAsync(GrainBranch waiting)
+    {
+        try
+        {
+            while (_core.Unapplied.FirstOrDefault() is { } id && await silo.Inquiry.IsAppliedAsync(id, default))
+            {
+                _core.Applied(id);
+                Wake();
+            }
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            Log(waiting, LogLevel.Warning, "Retrying: " + e.Message);
+        }
     }
 
     private async Task RequireSameRecordsAsync(Guid id, string record, string service)
@@ -202,15 +278,16 @@ internal sealed class EnlistedStateDriver(
         {
             throw vote.DefinitelyAborted()
                 ? vote.ConvertToUserException(id.ToString(), null)
+                : _storageFailure is { } cause ? No(id, $"could not write its storage: {cause.Message}", cause)
                 : No(id, "could not write its storage: see the log of its silo");
         }
     }
 
-    private OrleansTransactionTransientFailureException No(Guid id, string reason) =>
-        new(id.ToString(), $"{grain.GrainId} {reason}");
+    private OrleansTransactionTransientFailureException No(Guid id, string reason, Exception? cause = null) =>
+        new(id.ToString(), $"{grain.GrainId} {reason}", cause is null ? null : ToPortable(cause));
 
     /// <summary>Returns whether a write of this activation proves the commit. Orleans' answer does not.</summary>
-    private async Task<bool> ConfirmAsync(Guid id)
+    private async Task<bool> ConfirmAsync(Guid id, bool isApplied = false)
     {
         if (_isLoading)
         {
@@ -218,11 +295,12 @@ internal sealed class EnlistedStateDriver(
             await Resource.Abort(name, id).WaitAsync(Timeout);
         }
 
-        if (_core.Commit(id) is not { } branch)
+        if (_core.Commit(id, isApplied) is not { } branch)
         {
             return false;
         }
 
+        Wake();
         await Resource.Confirm(name, id, branch.Time).WaitAsync(Timeout);
         if (branch.Stage == GrainBranchStage.Committing)
         {
@@ -303,7 +381,7 @@ internal sealed class EnlistedStateDriver(
     {
         if ((_logged ??= []).Add((branch.Id, level)))
         {
-            var (id, target) = (branch.Record.Split('@')[0], grain.GrainId.ToString().ReplaceLineEndings(" "));
+            var (id, target) = (branch.RecordId, grain.GrainId.ToString().ReplaceLineEndings(" "));
             silo.Logger.Log(level, "Transaction {Id} blocks the grain {Grain}. {Advice}", id, target, advice);
         }
     }

@@ -1,26 +1,30 @@
 using System.Runtime.CompilerServices;
+using GrainKeeper.Client.Transactions;
+using Microsoft.Extensions.DependencyInjection;
 using Orleans.Serialization.Invocation;
 using Orleans.Transactions;
 using Orleans.Transactions.Abstractions;
+using TransactionInfo = Orleans.Transactions.TransactionInfo;
 
 namespace GrainKeeper.Orleans.Enlistment;
 
 /// <summary>
 /// Observes the grain calls of enlisted transactions: reports their locks and Orleans' votes to the states, and refuses
-/// calls that would commit separately. All other calls pass unchanged.
+/// calls that would commit separately. It also reports the commits of all readers to their <see cref="SharedLock"/>.
 /// </summary>
-internal sealed class EnlistmentFilter : IIncomingGrainCallFilter, IOutgoingGrainCallFilter
+internal sealed class EnlistmentFilter(IServiceProvider services) : IIncomingGrainCallFilter, IOutgoingGrainCallFilter
 {
     private const string Key = "grainkeeper.transaction";
 
     // Unlike the request context, it does not reach the called grains.
-    private static readonly AsyncLocal<StrongBox<Guid?>> Running = new();
+    private static readonly AsyncLocal<StrongBox<Caller?>> Running = new();
 
     /// <summary>Runs an enlisted transaction's calls, and sends the name of its record with them.</summary>
-    public static async Task RunMarkedAsync(TransactionInfo transaction, string record, Func<Task> calls)
+    public static async Task RunMarkedAsync(
+        TransactionInfo transaction, string record, EnlistedTransactionCoordinator coordinator, Func<Task> calls)
     {
         RequestContext.Set(Key, transaction.Id + record);
-        var running = Running.Value = new(transaction.TransactionId);
+        var running = Running.Value = new(new Caller(transaction.TransactionId, coordinator));
         try
         {
             await calls();
@@ -31,11 +35,27 @@ internal sealed class EnlistmentFilter : IIncomingGrainCallFilter, IOutgoingGrai
         }
     }
 
-    public Task Invoke(IIncomingGrainCallContext context) =>
-        context.Request is TransactionRequestBase { TransactionInfo: { } info } && FindRecord(info) is { } record
-            && context.TargetContext.GetComponent<StateDrivers>() is { } states
+    public Task Invoke(IIncomingGrainCallContext context)
+    {
+        if (context.Request is not TransactionRequestBase request
+            || context.TargetContext.GetComponent<StateDrivers>() is not { } states)
+        {
+            return context.Invoke();
+        }
+
+        if (request.GetInterfaceType() == typeof(ITransactionalResourceExtension)
+            && context.MethodName is nameof(ITransactionalResourceExtension.Prepare)
+                or nameof(ITransactionalResourceExtension.CommitReadOnly)
+            && request.GetArgument(2) is AccessCounter { Writes: 0 }
+            && states.TryGetValue((string)request.GetArgument(0)!, out var read))
+        {
+            return AdmitAndInvokeAsync(context, read.Readers, (DateTime)request.GetArgument(3)!);
+        }
+
+        return request.TransactionInfo is { } info && FindRecord(info) is { } record
             ? InvokeAndWatchAsync(context, states, info, record)
             : context.Invoke();
+    }
 
     public Task Invoke(IOutgoingGrainCallContext context)
     {
@@ -53,7 +73,7 @@ internal sealed class EnlistmentFilter : IIncomingGrainCallFilter, IOutgoingGrai
         }
 
         if (request.TransactionOption != TransactionOption.Suppress && Running.Value?.Value is { } enlisted
-            && TransactionContext.GetTransactionInfo() is { } ambient && ambient.TransactionId != enlisted)
+            && TransactionContext.GetTransactionInfo() is { } ambient && ambient.TransactionId != enlisted.Id)
         {
             throw new NotSupportedException(
                 "RunTransaction with TransactionOption.Create would commit separately: use CreateOrJoin, or call it "
@@ -63,7 +83,9 @@ internal sealed class EnlistmentFilter : IIncomingGrainCallFilter, IOutgoingGrai
         if (request.GetInterfaceType() != typeof(ITransactionManagerExtension)
             || EnlistedStateDriver.FindRecord(request.GetArgument(0) as string) is not { } record)
         {
-            return context.Invoke();
+            return FindRecord(TransactionContext.GetTransactionInfo()) is null
+                ? context.Invoke()
+                : InvokeAndRefreshAsync(context);
         }
 
         // The manager exists only as a name, and the state reads its record itself.
@@ -83,11 +105,25 @@ internal sealed class EnlistmentFilter : IIncomingGrainCallFilter, IOutgoingGrai
     }
 
     // The request context also reaches other transactions, which the calls start.
-    private static string? FindRecord(TransactionInfo? transaction) =>
+    public static string? FindRecord(TransactionInfo? transaction) =>
         RequestContext.Get(Key) is string mark && transaction?.Id is { } id
             && mark.StartsWith(id, StringComparison.Ordinal)
             ? mark[id.Length..]
             : null;
+
+    private static async Task AdmitAndInvokeAsync(IIncomingGrainCallContext context, SharedLock readers, DateTime time)
+    {
+        await readers.AdmitAsync(time, isEnlisted: false);
+        await context.Invoke();
+    }
+
+    // The caller's server may still lack the nodes of a transaction for which the grain has waited.
+    private async Task InvokeAndRefreshAsync(IOutgoingGrainCallContext context)
+    {
+        await context.Invoke();
+        Running.Value?.Value?.Coordinator.RefreshReads();
+        services.GetService<OutcomeInquiry>()?.RefreshReads();
+    }
 
     private static async Task InvokeAndWatchAsync(
         IIncomingGrainCallContext context, StateDrivers states, TransactionInfo info, string record)
@@ -108,4 +144,6 @@ internal sealed class EnlistmentFilter : IIncomingGrainCallFilter, IOutgoingGrai
             }
         }
     }
+
+    private sealed record Caller(Guid Id, EnlistedTransactionCoordinator Coordinator);
 }

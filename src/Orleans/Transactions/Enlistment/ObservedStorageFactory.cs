@@ -1,5 +1,4 @@
 using GrainKeeper.Core.AtomicCommit.Grains;
-using Microsoft.Extensions.DependencyInjection;
 using Orleans.Transactions;
 using Orleans.Transactions.Abstractions;
 
@@ -10,21 +9,6 @@ internal sealed class ObservedStorageFactory(
     INamedTransactionalStateStorageFactory inner, IGrainContextAccessor accessor, SiloEnlistment silo)
     : INamedTransactionalStateStorageFactory
 {
-    /// <summary>Wraps the factory that was registered last.</summary>
-    public static void Decorate(IServiceCollection services)
-    {
-        var type = typeof(INamedTransactionalStateStorageFactory);
-        var last = services.Last(s => s.ServiceType == type && !s.IsKeyedService);
-        services.Add(new ServiceDescriptor(type, Wrap, last.Lifetime));
-
-        object Wrap(IServiceProvider provider) => new ObservedStorageFactory(
-            (INamedTransactionalStateStorageFactory)(last.ImplementationInstance
-                ?? last.ImplementationFactory?.Invoke(provider)
-                ?? ActivatorUtilities.CreateInstance(provider, last.ImplementationType!)),
-            provider.GetRequiredService<IGrainContextAccessor>(),
-            provider.GetRequiredService<SiloEnlistment>());
-    }
-
     public ITransactionalStateStorage<TState> Create<TState>(string? storageName, string stateName)
         where TState : class, new()
     {
@@ -49,7 +33,25 @@ internal sealed class ObservedStorageFactory(
         stored.Metadata.TimeStamp,
         [.. stored.PendingStates
             .Where(p => p.SequenceId > stored.CommittedSequenceId && p.TransactionManager.Reference is not null)
-            .Select(Describe)]);
+            .Select(Describe)])
+        {
+            Unapplied = [.. stored.Metadata.CommitRecords.Where(IsUnapplied).Select(c => c.Key.ToString())],
+        };
+
+    // Orleans lists the commits that other participants may still lack. Its own entries name these participants.
+    private static bool IsUnapplied(KeyValuePair<Guid, CommitRecord> commit) =>
+        commit.Value.WriteParticipants is null or [];
+
+    private static TransactionalStateMetaData With(TransactionalStateMetaData metadata, List<string> unapplied)
+    {
+        var commits = metadata.CommitRecords.Where(c => !IsUnapplied(c)).ToDictionary();
+        foreach (var id in unapplied)
+        {
+            commits[Guid.Parse(id)] = new() { Timestamp = metadata.TimeStamp, WriteParticipants = [] };
+        }
+
+        return new() { TimeStamp = metadata.TimeStamp, CommitRecords = commits };
+    }
 
     private static PendingVersion Describe<TState>(PendingTransactionState<TState> version)
         where TState : class, new()
@@ -83,7 +85,8 @@ internal sealed class ObservedStorageFactory(
             }
 
             driver.OnLoaded(Describe(stored));
-            return stored;
+            var own = With(stored.Metadata, []);
+            return new(stored.ETag, stored.CommittedState, stored.CommittedSequenceId, own, stored.PendingStates);
         }
 
         public async Task<string> Store(
@@ -94,17 +97,31 @@ internal sealed class ObservedStorageFactory(
             long? abortAfter)
         {
             var prepared = statesToPrepare?.ConvertAll(Describe) ?? [];
+            metadata = driver.UnappliedAfter(commitUpTo) is [_, ..] unapplied ? With(metadata, unapplied) : metadata;
             if (driver.FindOmittedAbort(prepared, commitUpTo, abortAfter) is { } last)
             {
                 // In a single write, a storage might also abort the new versions. Neither write commits anything.
-                expectedETag = await storage.Store(expectedETag, metadata, [], null, last);
+                expectedETag = await WriteAsync([], null, last);
                 driver.OnStored([], null, last);
             }
 
             driver.OnStoring(prepared, commitUpTo, abortAfter);
-            var tag = await storage.Store(expectedETag, metadata, statesToPrepare, commitUpTo, abortAfter);
+            var tag = await WriteAsync(statesToPrepare, commitUpTo, abortAfter);
             driver.OnStored(prepared, commitUpTo, abortAfter);
             return tag;
+
+            async Task<string> WriteAsync(List<PendingTransactionState<TState>>? versions, long? commit, long? abort)
+            {
+                try
+                {
+                    return await storage.Store(expectedETag, metadata, versions, commit, abort);
+                }
+                catch (Exception e)
+                {
+                    driver.OnStoreFailed(e);
+                    throw;
+                }
+            }
         }
     }
 }

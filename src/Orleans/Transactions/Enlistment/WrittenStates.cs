@@ -25,10 +25,9 @@ internal sealed record WrittenStates(Guid Id, DateTime Time, IReadOnlyList<Writt
     public static int SizeOf(GrainId grain, string name) => Format(new(grain, name, long.MaxValue)).Length;
 
     /// <summary>Commits all states durably. Returns why one can never commit, or null.</summary>
-    public async Task<string?> CommitAsync(IGrainFactory grains)
+    public async Task<string?> CommitAsync(Func<GrainId, IEnlistedGrain> find, bool isApplied)
     {
-        var commits = States.Select(
-            s => grains.GetGrain(s.Grain).AsReference<IEnlistedGrain>().CommitAsync(s.Name, Id, Time, s.Sequence));
+        var commits = States.Select(s => find(s.Grain).CommitAsync(s.Name, Id, Time, s.Sequence, isApplied));
         return (await Task.WhenAll(commits).ConfigureAwait(false)).FirstOrDefault(problem => problem is not null);
     }
 

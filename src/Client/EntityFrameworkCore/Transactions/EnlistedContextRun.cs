@@ -1,0 +1,69 @@
+using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.Storage;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>Enlists a context in each attempt, and saves its changes.</summary>
+internal sealed class EnlistedContextRun(DbContext context, EnlistedWorkOptions options)
+    : EnlistedRun(context.Database.GetDbConnection(), options)
+{
+    private bool _hasOpened;
+
+    // Queries would return the old values of tracked entities. Detaching these would lose the program's changes.
+    internal static EnlistedContextRun Create(DbContext context, EnlistedWorkOptions options) =>
+        context.Database.CurrentTransaction is not null
+            ? throw new InvalidOperationException($"{context.GetType().Name} has a transaction: end it first")
+        : context.ChangeTracker.Entries().Any()
+            ? throw new InvalidOperationException($"{context.GetType().Name} tracks entities that are older than the "
+                + "transaction: use a new context or call ChangeTracker.Clear(), and read them in the work")
+        : new(context, options);
+
+    protected override async Task EnlistAsync(DriverEnlistment enlistment, CancellationToken token)
+    {
+        // The context's interceptors may set up the connection.
+        await new SingleAttempt(context).ExecuteAsync(context.Database.OpenConnectionAsync, token)
+            .ConfigureAwait(false);
+        _hasOpened = true;
+        var local = await (enlistment with { NeedsLocal = true }).RunAsync(token).ConfigureAwait(false);
+        await context.Database.UseTransactionAsync(local, token).ConfigureAwait(false);
+    }
+
+    protected override Task WorkAsync(Func<Task> work, CancellationToken token) =>
+        new SingleAttempt(context).ExecuteAsync(async () =>
+        {
+            context.SavedChanges += AcceptChanges;
+            await work().ConfigureAwait(true);
+            context.ChangeTracker.DetectChanges();
+            await context.SaveChangesAsync(token).ConfigureAwait(false);
+        });
+
+    protected override async Task EndAsync(bool hasCommitted)
+    {
+        context.SavedChanges -= AcceptChanges;
+        if (!hasCommitted)
+        {
+            context.ChangeTracker.Clear();
+        }
+
+        await (context.Database.CurrentTransaction?.DisposeAsync() ?? default).ConfigureAwait(false);
+        if (Interlocked.Exchange(ref _hasOpened, false))
+        {
+            await context.Database.CloseConnectionAsync().ConfigureAwait(false);
+        }
+    }
+
+    // The last save would repeat changes that the work has saved without accepting them.
+    private void AcceptChanges(object? sender, SavedChangesEventArgs e)
+    {
+        if (!e.AcceptAllChangesOnSuccess)
+        {
+            context.ChangeTracker.AcceptAllChanges();
+        }
+    }
+
+    /// <summary>Suspends the context's own strategy, which would refuse the transaction if it retries.</summary>
+    private sealed class SingleAttempt(DbContext context) : ExecutionStrategy(context, 0, TimeSpan.Zero)
+    {
+        protected override bool ShouldRetryOn(Exception exception) => false;
+    }
+}

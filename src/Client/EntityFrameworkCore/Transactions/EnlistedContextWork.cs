@@ -1,0 +1,66 @@
+using System.Runtime.CompilerServices;
+using Microsoft.EntityFrameworkCore;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary><see cref="EnlistedWork"/> for EF Core.</summary>
+public static class EnlistedContextWork
+{
+    /// <summary>
+    /// Enlists a context, runs work with its grain calls on the caller's scheduler, saves the context's changes, and
+    /// commits. It repeats work that has certainly not committed. The entities of a failed attempt are detached.
+    /// </summary>
+    /// <exception cref="InvalidOperationException">The context already tracks entities or a transaction.</exception>
+    /// <exception cref="CommitInDoubtException">The work may have committed.</exception>
+    /// <exception cref="CommitAbortedException">A participant refuses the commit.</exception>
+    /// <exception cref="Errors.GrainKeeperException">A temporary failure persists.</exception>
+    public static Task RunAsync(
+        this ITransactions transactions,
+        IEnlistableGrains grains,
+        DbContext context,
+        Func<TransactionBuilder, CancellationToken, Task> work,
+        CancellationToken cancellationToken = default) =>
+        transactions.RunAsync(grains, context, work, new EnlistedWorkOptions(), cancellationToken);
+
+    /// <summary>Commits work with grains and rows, and returns the result of the committed attempt.</summary>
+    public static Task<T> RunAsync<T>(
+        this ITransactions transactions,
+        IEnlistableGrains grains,
+        DbContext context,
+        Func<TransactionBuilder, CancellationToken, Task<T>> work,
+        CancellationToken cancellationToken = default) =>
+        transactions.RunAsync(grains, context, work, new EnlistedWorkOptions(), cancellationToken);
+
+    /// <summary>Commits work with grains and rows, with options.</summary>
+    [OverloadResolutionPriority(-1)]
+    public static Task RunAsync(
+        this ITransactions transactions,
+        IEnlistableGrains grains,
+        DbContext context,
+        Func<TransactionBuilder, CancellationToken, Task> work,
+        EnlistedWorkOptions options,
+        CancellationToken cancellationToken = default)
+    {
+        ArgumentNullException.ThrowIfNull(context);
+        ArgumentNullException.ThrowIfNull(options);
+        return EnlistedContextRun.Create(context, options).RunAsync(transactions, grains, work, cancellationToken);
+    }
+
+    /// <summary>Commits work with grains and rows, with options, and returns its result.</summary>
+    [OverloadResolutionPriority(-1)]
+    public static async Task<T> RunAsync<T>(
+        this ITransactions transactions,
+        IEnlistableGrains grains,
+        DbContext context,
+        Func<TransactionBuilder, CancellationToken, Task<T>> work,
+        EnlistedWorkOptions options,
+        CancellationToken cancellationToken = default)
+    {
+        ArgumentNullException.ThrowIfNull(work);
+        Task<T> last = null!;
+        await transactions
+            .RunAsync(grains, context, Task (own, end) => last = work(own, end), options, cancellationToken)
+            .ConfigureAwait(false);
+        return await last.ConfigureAwait(false);
+    }
+}

@@ -1,0 +1,109 @@
+using System.Data;
+using System.Data.Common;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Recipes;
+using GrainKeeper.Client.Scheduling;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>
+/// One call of <see cref="EnlistedWork"/>, with all its attempts. It stays in the caller's context, which may be a
+/// grain. A subclass runs it in a context of EF Core.
+/// </summary>
+internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
+{
+    private const int MostAttempts = 100;
+    private readonly bool _wasClosed = connection.State == ConnectionState.Closed;
+
+    internal async Task RunAsync(
+        ITransactions transactions,
+        IEnlistableGrains grains,
+        Func<TransactionBuilder, CancellationToken, Task> work,
+        CancellationToken token)
+    {
+        ArgumentNullException.ThrowIfNull(transactions);
+        ArgumentNullException.ThrowIfNull(grains);
+        ArgumentNullException.ThrowIfNull(work);
+        ArgumentOutOfRangeException.ThrowIfLessThan(options.MaxAttempts, 1);
+        ArgumentOutOfRangeException.ThrowIfGreaterThan(options.MaxAttempts, MostAttempts);
+        for (var attempt = 1; await TryAsync(transactions, grains, work, token).ConfigureAwait(true) is { } failure;)
+        {
+            // A new connection would lack the settings that the program has made in its own.
+            var isUsable = _wasClosed || connection.State == ConnectionState.Open;
+            if (attempt == options.MaxAttempts || !isUsable)
+            {
+                var message = $"the work was rolled back in attempt {attempt} of {options.MaxAttempts} "
+                    + $"({failure.Message}): try again later{(isUsable ? string.Empty : ", with a new connection")}";
+                throw new GrainKeeperException(ErrorCode.OperationTimeout, message, null, failure)
+                {
+                    IsNotApplied = true,
+                };
+            }
+
+            var pause = ProgramContext.Random.Next(25, 75) << Math.Min(attempt++, 6);
+            await ProgramContext.DelayAsync(pause, token).ConfigureAwait(true);
+        }
+    }
+
+    protected virtual Task EnlistAsync(DriverEnlistment enlistment, CancellationToken token) =>
+        enlistment.RunAsync(token);
+
+    protected virtual Task WorkAsync(Func<Task> work, CancellationToken token) => work();
+
+    /// <summary>Follows each attempt. Its exceptions are ignored, because they would hide the outcome.</summary>
+    protected virtual Task EndAsync(bool hasCommitted) => _wasClosed ? connection.CloseAsync() : Task.CompletedTask;
+
+    // The work may have run another transaction. A lost lock stays lost.
+    private static bool CanPass(Exception error) =>
+        error is not (CommitInDoubtException or CommitUnknownException or { InnerException: LockLostException })
+        && (error.IsTransient || DatabaseErrors.CauseOf(error)?.IsTemporary() == true);
+
+    /// <summary>Returns null after a commit, or a temporary failure after which nothing has committed.</summary>
+    private async Task<Exception?> TryAsync(
+        ITransactions transactions,
+        IEnlistableGrains grains,
+        Func<TransactionBuilder, CancellationToken, Task> work,
+        CancellationToken token)
+    {
+        TransactionBuilder? transaction = null;
+        var (isCommitting, hasCommitted) = (false, false);
+        try
+        {
+            transaction = await transactions.BeginAsync(options.Settings, token).ConfigureAwait(true);
+            await using var end = transaction.ConfigureAwait(true);
+            await EnlistAsync(new(transaction, connection, options.IsolationLevel, false), token).ConfigureAwait(true);
+            await grains.EnlistAsync(transaction, () => WorkAsync(() => work(transaction, token), token), token)
+                .ConfigureAwait(true);
+
+            // A cancelled commit would leave the outcome unknown.
+            token.ThrowIfCancellationRequested();
+            isCommitting = true;
+            await transaction.CommitOrThrowAsync(CancellationToken.None).ConfigureAwait(true);
+            hasCommitted = true;
+            return null;
+        }
+        catch (Exception e) when (!isCommitting || e is CommitAbortedException { IsNotApplied: true })
+        {
+            if (transaction?.Enlisted?.MayHaveCommittedPart == true)
+            {
+                var message = $"the work has failed ({e.Message}) after it had ended the transaction of a connection, "
+                    + "so its rows may be committed: leave the commit and the rollback to RunAsync";
+                throw new GrainKeeperException(ErrorCode.RuntimeInconsistency, message, null, e)
+                {
+                    IsNotApplied = false,
+                };
+            }
+
+            if (CanPass(e))
+            {
+                return e;
+            }
+
+            throw;
+        }
+        finally
+        {
+            await EndAsync(hasCommitted).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+}
