@@ -34,16 +34,17 @@ public sealed partial class EverydayCallTests : RecipeTest
     }
 
     [Fact]
-    public async Task Typed_calls_keep_a_tuple_and_do_not_write_a_value_that_would_change()
+    public async Task Typed_calls_keep_a_tuple_and_updates_refuse_a_value_that_would_change()
     {
         var client = await ConnectAsync();
         await client.PutJsonAsync("/a", (1, 2));
         await client.UpdateJsonAsync<(int A, int B)>("/a", pair => (pair.B, pair.A + pair.B));
-        var stack = new Stack<int>([1, 2]);
+        var (stack, cycle) = (new Stack<int>([1, 2]), new object[1]);
+        cycle[0] = cycle;
 
         Exception[] errors =
         [
-            await Assert.ThrowsAsync<JsonException>(() => client.PutJsonAsync("/a", stack)),
+            await Assert.ThrowsAsync<JsonException>(() => client.UpdateJsonAsync<object[]>("/c", _ => cycle)),
             await Assert.ThrowsAsync<JsonException>(() => client.UpdateJsonAsync<Stack<int>>("/b", _ => stack)),
         ];
 

@@ -10,8 +10,9 @@ namespace GrainKeeper.Client;
 
 /// <summary>
 /// The client's operations for nodes that contain JSON. Without a <see cref="JsonTypeInfo{T}"/>, they use reflection
-/// and <see cref="JsonSerializerOptions.Web"/>, and also keep public fields and properties without a public setter.
-/// A write throws <see cref="JsonException"/> if its value would be read back differently.
+/// and <see cref="GrainKeeperClientOptions.JsonOptions"/>. Without that option, they extend
+/// <see cref="JsonSerializerOptions.Web"/> by public fields and properties without a public setter. If a value would
+/// then be read back differently, an update throws <see cref="JsonException"/>, and the first other writes warn.
 /// </summary>
 public static class ClientJson
 {
@@ -45,7 +46,7 @@ public static class ClientJson
         T value,
         JsonTypeInfo<T> typeInfo,
         CancellationToken cancellationToken = default) =>
-        client.PutDataAsync(path, new JsonFormat<T>(typeInfo).Encode(path, value), cancellationToken);
+        client.PutDataAsync(path, JsonCodec.Of(client).Encode(path, value, new(typeInfo)), cancellationToken);
 
     /// <summary>
     /// Replaces a node's value by a function of it, and returns the new value. After a concurrent change the function
@@ -64,19 +65,22 @@ public static class ClientJson
     [RequiresUnreferencedCode(Reflection), RequiresDynamicCode(Reflection)]
     public static Task<T> GetJsonAsync<T>(
         this IGrainKeeperClient client, string path, CancellationToken cancellationToken = default) =>
-        GetAsync(client, path, DefaultJson.Of<T>(), cancellationToken);
+        GetAsync(client, path, JsonCodec.Of(client).FormatOf<T>(), cancellationToken);
 
     /// <summary>Reads a node's value. Returns the type's default if the node is missing or empty.</summary>
     [RequiresUnreferencedCode(Reflection), RequiresDynamicCode(Reflection)]
     public static Task<T?> GetJsonOrDefaultAsync<T>(
         this IGrainKeeperClient client, string path, CancellationToken cancellationToken = default) =>
-        GetOrDefaultAsync(client, path, DefaultJson.Of<T>(), cancellationToken);
+        GetOrDefaultAsync(client, path, JsonCodec.Of(client).FormatOf<T>(), cancellationToken);
 
     /// <summary>Replaces a node's value, or creates the node and its missing parents.</summary>
     [RequiresUnreferencedCode(Reflection), RequiresDynamicCode(Reflection)]
     public static Task<Stat> PutJsonAsync<T>(
-        this IGrainKeeperClient client, string path, T value, CancellationToken cancellationToken = default) =>
-        client.PutDataAsync(path, DefaultJson.Of<T>().Encode(path, value), cancellationToken);
+        this IGrainKeeperClient client, string path, T value, CancellationToken cancellationToken = default)
+    {
+        var codec = JsonCodec.Of(client);
+        return client.PutDataAsync(path, codec.Encode(path, value, codec.FormatOf<T>()), cancellationToken);
+    }
 
     /// <summary>Stores and returns a function of a node's value, or of the default. Repeats on conflicts.</summary>
     [RequiresUnreferencedCode(Reflection), RequiresDynamicCode(Reflection)]
@@ -85,7 +89,7 @@ public static class ClientJson
         string path,
         Func<T?, T> update,
         CancellationToken cancellationToken = default) =>
-        UpdateAsync(client, path, update, DefaultJson.Of<T>(), cancellationToken);
+        UpdateAsync(client, path, update, JsonCodec.Of(client).FormatOf<T>(), cancellationToken);
 
     private static async Task<T> GetAsync<T>(
         IGrainKeeperClient client, string path, JsonFormat<T> format, CancellationToken token) =>
@@ -104,6 +108,7 @@ public static class ClientJson
         CancellationToken cancellationToken)
     {
         var caller = CallerScheduler.Capture();
+        var refusesLoss = !JsonCodec.Of(client).HasOptions;
         for (var attempt = 1; attempt <= MaxAttempts; attempt++)
         {
             var node = await FindAsync(client, path, ReadConsistency.Linearizable, cancellationToken).OnPool();
@@ -113,13 +118,15 @@ public static class ClientJson
                 node = await FindAsync(client, path, ReadConsistency.Linearizable, cancellationToken).OnPool();
             }
 
-            var value = ParseOrDefault(node, path, format);
+            var value = refusesLoss && node is { Data.IsEmpty: false }
+                ? format.DecodeForUpdate(path, node.Data)
+                : ParseOrDefault(node, path, format);
             await caller.RunAsync(() =>
             {
                 value = update(value);
                 return Task.CompletedTask;
             }).OnPool();
-            var data = format.Encode(path, value!);
+            var data = refusesLoss ? format.EncodeForUpdate(path, value!) : format.Encode(value!);
             try
             {
                 Task write = node is null

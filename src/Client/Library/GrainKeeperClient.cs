@@ -2,6 +2,7 @@ using System.Runtime.CompilerServices;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Json;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
@@ -256,7 +257,7 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
 
     /// <inheritdoc/>
     public Task<MultiResult> MultiAsync(IReadOnlyList<TreeOperation> operations, CancellationToken cancellationToken = default) =>
-        _session.SendAsync(MultiRequest(operations), cancellationToken);
+        _session.SendAsync(MultiRequest(Json.Apply(operations)), cancellationToken);
 
     /// <inheritdoc/>
     public async Task<IAsyncDisposable> AddWatchAsync(
@@ -378,6 +379,8 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     internal string Tree => _options.Tree;
 
     internal ILogger? Logger => _options.Logger;
+
+    internal JsonCodec Json => _transactions.Json;
 
     /// <summary>Opens another session with the same options and identities.</summary>
     internal async Task<GrainKeeperClient> ReopenAsync(CancellationToken cancellationToken)

@@ -1,3 +1,4 @@
+using System.Text.Json;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Contracts;
 using GrainKeeper.Core.Tree;
@@ -102,6 +103,13 @@ public sealed record GrainKeeperClientOptions
     /// ones. Otherwise callers and callbacks are delayed. Default true. A server in the same process always does this.
     /// </summary>
     public bool GrowThreadPool { get; init; } = true;
+
+    /// <summary>
+    /// The options of typed JSON calls and tree operations without a <c>JsonTypeInfo</c>. With them, the client reads
+    /// and writes values exactly as <see cref="JsonSerializer"/> does, and looks for no loss. They become read-only at
+    /// their first use. Null (default) selects the rules of <see cref="ClientJson"/>.
+    /// </summary>
+    public JsonSerializerOptions? JsonOptions { get; init; }
 
     /// <summary>The logger of the session's events. Default none.</summary>
     public ILogger? Logger { get; init; }

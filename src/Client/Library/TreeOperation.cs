@@ -14,6 +14,9 @@ public abstract record TreeOperation
     {
     }
 
+    /// <summary>The typed value from which the data comes; null for bytes and text.</summary>
+    internal OperationValue? Json { get; private init; }
+
     internal string NodePath => this switch
     {
         Create create => create.Path,
@@ -29,12 +32,16 @@ public abstract record TreeOperation
     /// <summary>Creates a node that holds JSON.</summary>
     public static Create CreateJson<T>(
         string path, T value, JsonTypeInfo<T> typeInfo, CreateMode mode = CreateMode.Persistent) =>
-        new(path, new JsonFormat<T>(typeInfo).Encode(path, value), mode);
+        new(path, default, mode) { Json = OperationValue.Of(path, value, typeInfo) };
 
     /// <summary>Creates a node that holds JSON.</summary>
+    /// <remarks>
+    /// A client with <see cref="GrainKeeperClientOptions.JsonOptions"/> encodes the value again when it receives the
+    /// operation. Do not change the value until then.
+    /// </remarks>
     [RequiresUnreferencedCode(ClientJson.Reflection), RequiresDynamicCode(ClientJson.Reflection)]
     public static Create CreateJson<T>(string path, T value, CreateMode mode = CreateMode.Persistent) =>
-        new(path, DefaultJson.Of<T>().Encode(path, value), mode);
+        new(path, default, mode) { Json = OperationValue.Of(path, value) };
 
     /// <summary>Replaces a node's data by a text. The version −1 matches any.</summary>
     public static SetData SetText(string path, string text, int version = -1) =>
@@ -42,12 +49,16 @@ public abstract record TreeOperation
 
     /// <summary>Replaces a node's data by JSON. The version −1 matches any.</summary>
     public static SetData SetJson<T>(string path, T value, JsonTypeInfo<T> typeInfo, int version = -1) =>
-        new(path, new JsonFormat<T>(typeInfo).Encode(path, value), version);
+        new(path, default, version) { Json = OperationValue.Of(path, value, typeInfo) };
 
     /// <summary>Replaces a node's data by JSON. The version −1 matches any.</summary>
+    /// <remarks>
+    /// A client with <see cref="GrainKeeperClientOptions.JsonOptions"/> encodes the value again when it receives the
+    /// operation. Do not change the value until then.
+    /// </remarks>
     [RequiresUnreferencedCode(ClientJson.Reflection), RequiresDynamicCode(ClientJson.Reflection)]
     public static SetData SetJson<T>(string path, T value, int version = -1) =>
-        new(path, DefaultJson.Of<T>().Encode(path, value), version);
+        new(path, default, version) { Json = OperationValue.Of(path, value) };
 
     /// <summary>Creates a node.</summary>
     /// <param name="Path">Its path.</param>
@@ -63,6 +74,9 @@ public abstract record TreeOperation
         TimeSpan? TimeToLive = null)
         : TreeOperation
     {
+        /// <summary>The data.</summary>
+        public ReadOnlyMemory<byte> Data { get => Json?.Data ?? field; init => (field, Json) = (value, null); } = Data;
+
         /// <inheritdoc cref="NodeDetails.DataIsNull"/>
         internal bool DataIsNull { get; init; }
 
@@ -81,6 +95,9 @@ public abstract record TreeOperation
     /// <param name="Version">The expected version; −1 for any.</param>
     public sealed record SetData(string Path, ReadOnlyMemory<byte> Data, int Version = -1) : TreeOperation
     {
+        /// <summary>The data.</summary>
+        public ReadOnlyMemory<byte> Data { get => Json?.Data ?? field; init => (field, Json) = (value, null); } = Data;
+
         /// <inheritdoc cref="NodeDetails.DataIsNull"/>
         internal bool DataIsNull { get; init; }
     }

@@ -46,7 +46,7 @@ public sealed class ClientSettingsTests
 
     [Fact]
     public void Every_option_that_is_not_code_has_a_setting() => Assert.Equal(
-        ["Logger", "StateChanged", "CallbackFailed", "TimeProvider"],
+        ["JsonOptions", "Logger", "StateChanged", "CallbackFailed", "TimeProvider"],
         typeof(GrainKeeperClientOptions).GetProperties().Select(p => p.Name)
             .Except(typeof(GrainKeeperClientSettings).GetProperties().Select(p => p.Name)));
 

@@ -188,21 +188,23 @@ public sealed partial class JsonValueTests
         AssertRefused(new IOException("disk"), "IOException.Message is read back with another value");
     }
 
+    private static byte[] Update<T>(T value, JsonTypeInfo<T>? type = null) =>
+        (type is null ? DefaultJson.Of<T>() : new(type)).EncodeForUpdate("/a", value);
+
     private static T Copy<T>(T value) =>
-        DefaultJson.Of<T>().Decode("/a", TreeOperation.SetJson("/a", value).Data.Span)!;
+        DefaultJson.Of<T>().Decode("/a", Update(value))!;
 
     private static void AssertWrittenAsByWebOptions<T>(T value) => Assert.Equal(
         JsonSerializer.Serialize(value, JsonSerializerOptions.Web),
-        Encoding.UTF8.GetString(TreeOperation.CreateJson("/a", value).Data.Span));
+        Encoding.UTF8.GetString(Update(value)));
 
     private static void AssertAccepted<T>(T value, JsonSerializerOptions options) => Assert.Equal(
         JsonSerializer.SerializeToUtf8Bytes(value, options),
-        TreeOperation.SetJson("/a", value, (JsonTypeInfo<T>)options.GetTypeInfo(typeof(T))).Data.ToArray());
+        Update(value, (JsonTypeInfo<T>)options.GetTypeInfo(typeof(T))));
 
     private static void AssertRefused<T>(T value, string loss, JsonTypeInfo<T>? type = null) => Assert.StartsWith(
         $"/a was not written, because JSON would change the value: {loss}. Use ",
-        Assert.ThrowsAny<JsonException>(
-            () => type is null ? TreeOperation.SetJson("/a", value) : TreeOperation.SetJson("/a", value, type)).Message,
+        Assert.ThrowsAny<JsonException>(() => Update(value, type)).Message,
         StringComparison.Ordinal);
 
     private struct Point

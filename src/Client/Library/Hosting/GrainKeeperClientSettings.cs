@@ -1,3 +1,4 @@
+using System.Text.Json;
 using GrainKeeper.Client.Configuration;
 using GrainKeeper.Client.Connections;
 using Microsoft.Extensions.Configuration;
@@ -12,6 +13,9 @@ namespace GrainKeeper.Client.Hosting;
 public sealed class GrainKeeperClientSettings
 {
     private string[] _unknownKeys = [];
+
+    // Not a property, because the generator of configuration binders would try to bind it.
+    private JsonSerializerOptions? _jsonOptions;
 
     /// <summary>Servers and chroot, <c>host:port,host:port/chroot</c>; see <see cref="ConnectString"/>. Required, unless a server of the ensemble runs in the same host.</summary>
     public string Servers { get; set; } = string.Empty;
@@ -158,6 +162,9 @@ public sealed class GrainKeeperClientSettings
         _unknownKeys = [.. values.Unread.Where(s => !s.GetSection(nameof(Servers)).Exists()).Select(s => s.Path)];
     }
 
+    /// <summary>Sets <see cref="GrainKeeperClientOptions.JsonOptions"/>, which configuration cannot express.</summary>
+    public void UseJsonOptions(JsonSerializerOptions? options) => _jsonOptions = options;
+
     /// <summary>Converts the settings to client options.</summary>
     /// <exception cref="FormatException"><see cref="Servers"/> or credentials have a wrong form.</exception>
     /// <exception cref="ArgumentException">A value is out of range.</exception>
@@ -182,6 +189,7 @@ public sealed class GrainKeeperClientSettings
             MaxFrame = MaxFrame,
             ReadConsistency = ReadConsistency,
             GrowThreadPool = GrowThreadPool,
+            JsonOptions = _jsonOptions,
             Credentials = [.. Credentials.Select(c => Read(nameof(Credentials), () => ClientCredentials.Parse(c)))],
             DefaultAcl = DefaultAcl is [_, ..] acl ? Read(nameof(DefaultAcl), () => AclParser.Parse(acl)) : null,
             RenewSession = RenewSession,

@@ -2,104 +2,224 @@ using System.Diagnostics.CodeAnalysis;
 using System.Reflection;
 using System.Reflection.Emit;
 using System.Runtime.CompilerServices;
+using System.Text.Json.Serialization.Metadata;
 using GrainKeeper.Contracts.Values;
+using static GrainKeeper.Client.Json.MethodCode;
 
 namespace GrainKeeper.Client.Json;
 
+/// <summary>Where a field gets its value when JSON is read.</summary>
+internal enum FieldOrigin
+{
+    /// <summary>Only from the stored value.</summary>
+    Stored,
+
+    /// <summary>From a constructor or setter. If it then differs from the written value, that was lost.</summary>
+    Assigned,
+
+    /// <summary>From a formula of the constructor. The written value may be outdated, as after <c>with</c>.</summary>
+    Computed,
+}
+
 /// <summary>
-/// Reads from a type's compiled code how it uses a field, which neither names nor sample values can tell.
+/// Reads from a type's compiled code how it assigns a field. A trial would take the machine's name for a constant.
 /// </summary>
 [RequiresUnreferencedCode(ClientJson.Reflection)]
 internal static class FieldUse
 {
-    private static readonly Dictionary<short, OpCode> Codes =
-        typeof(OpCodes).GetFields().Select(f => (OpCode)f.GetValue(null)!).ToDictionary(code => code.Value);
+    private const int MaxNestedTypes = 100;
 
-    private static readonly OpCode[] OfReturn =
-        [OpCodes.Nop, OpCodes.Stloc_0, OpCodes.Br_S, OpCodes.Ldloc_0, OpCodes.Ret];
-
-    private static readonly Type[] Pure =
-    [
-        typeof(string), typeof(DefaultInterpolatedStringHandler), typeof(Math), typeof(decimal), typeof(TimeSpan),
-        typeof(Uri), typeof(Version), typeof(int), typeof(long),
-    ];
-
-    /// <summary>Returns the field whose value or items a getter returns unchanged; otherwise null.</summary>
-    public static FieldInfo? ShownBy(PropertyInfo property) =>
-        Read(property.GetMethod).Where(step => !OfReturn.Contains(step.Code)).ToArray()
-            is [var owner, { Member: FieldInfo field }, .. var rest]
-        && owner.Code == OpCodes.Ldarg_0 && rest.All(KeepsItems) ? field : null;
+    /// <summary>Returns a field itself, or that of an automatic property; otherwise null.</summary>
+    public static FieldInfo? OwnFieldOf(MemberInfo member) => member as FieldInfo ?? (JsonShapes.IsStored(member)
+        ? member.DeclaringType!.GetField($"<{member.Name}>k__BackingField", ValueShape.Declared)
+        : null);
 
     /// <summary>Whether each owner creates the field's object, and so shares it with no other owner.</summary>
     public static bool IsCreatedByOwner(FieldInfo field) =>
         ConstructorsOf(field).SelectMany(c => Assignments(c, field)).ToList() is [_, ..] all
         && all.TrueForAll(steps => steps is [.., var last] && last.Code == OpCodes.Newobj);
 
-    /// <summary>Whether a field is a constant, or follows from what JSON passes to a constructor or setter.</summary>
-    public static bool IsDerived(FieldInfo field, ICustomAttributeProvider? constructor) => field.IsInitOnly
-        ? ConstructorsOf(field) is [var only] && (only.Equals(constructor) || only.GetParameters() is [])
-            && Assignments(only, field).ToList() is [var value] && value.TrueForAll(IsPure)
-        : field.DeclaringType!.GetProperties().Where(p => p.CanRead)
-            .SelectMany(p => Assignments(p.GetSetMethod(), field))
-            .Any(steps => steps.Exists(step => step.Code == OpCodes.Ldarg_1));
+    /// <summary>Returns the origin of the field behind a member of a type.</summary>
+    public static FieldOrigin OriginOf(FieldInfo field, MemberInfo member, JsonTypeInfo type)
+    {
+        if (!field.IsInitOnly)
+        {
+            return field.DeclaringType!.GetProperties().Where(p => p.CanRead)
+                .SelectMany(p => Assignments(p.GetSetMethod(), field))
+                .Any(steps => steps.Exists(step => step.Is("ldarg") && !step.Is("ldarga") && step.Operand == 1))
+                ? FieldOrigin.Assigned
+                : FieldOrigin.Stored;
+        }
 
-    private static bool KeepsItems(Step step) => step.Member is MethodBase { DeclaringType: { } type } method
-        && ValueShape.IsOfLibrary(type)
-        && (method.Name is "AsReadOnly" or "AsEnumerable" or "ToList" or "ToArray" or "ToImmutableList"
-            or "ToImmutableArray" || (method.IsConstructor && type.Namespace == "System.Collections.ObjectModel"));
+        var all = ConstructorsOf(field).Where(c => !CallsSibling(c)).ToList();
+        var used = all.Find(c => c.Equals(type.ConstructorAttributeProvider)) ?? all.Find(c => c.GetParameters() is []);
+        if (used is null || InputsOf(field, used, type) is not { } inputs)
+        {
+            return FieldOrigin.Stored;
+        }
 
-    private static bool IsPure(Step step) => step.Member is null
-        ? step.Code.Name!.Split('.')[0] is not ("ldloc" or "newarr")
-        : Pure.Contains(step.Member.DeclaringType) && step.Member is not MethodInfo { ReturnType.IsArray: true };
+        var code = CodeIn(used);
+        if (!all.TrueForAll(c => c == used || (inputs.Count == 0 && CodeIn(c).SequenceEqual(code)))
+            || IsEmptyCollection(field, code) || (code.Exists(YieldsMutable) && CanChange(field, member)))
+        {
+            return FieldOrigin.Stored;
+        }
+
+        // A copy of a parameter, or a function of one that changes later, may record the first value on purpose.
+        return inputs.Count == 0 || code.TrueForAll(step => step.Is("ldarg")) || inputs.Any(HasSetter)
+            ? FieldOrigin.Assigned
+            : FieldOrigin.Computed;
+
+        List<Instruction> CodeIn(ConstructorInfo c) => [.. Assignments(c, field).SelectMany(steps => steps)];
+    }
+
+    /// <summary>Returns the parameters that decide a field's value; null if more than they and literals do.</summary>
+    private static HashSet<JsonPropertyInfo>? InputsOf(FieldInfo field, ConstructorInfo constructor, JsonTypeInfo type)
+    {
+        var parameters = type.Properties.Where(p => p is { AssociatedParameter.IsMemberInitializer: false }
+            && p.AttributeProvider is MemberInfo member && !JsonShapes.IsIgnored(member)).ToList();
+        var owned = ValueShape.FieldsOf(type.Type).ToList();
+        Dictionary<long, HashSet<JsonPropertyInfo>?> locals = [];
+        Dictionary<FieldInfo, HashSet<JsonPropertyInfo>?> fields = [];
+        HashSet<JsonPropertyInfo>? result = null;
+        var hasImpureBranch = false;
+        foreach (var (steps, end) in Statements(constructor))
+        {
+            var code = WithCallees(steps);
+            var variables = steps.Where(s => s.Is("ldloc") || s.Is("stloc")).DistinctBy(s => s.Operand).ToList();
+            List<HashSet<JsonPropertyInfo>?> sources =
+            [
+                .. steps.Where(s => s.Is("ldarg") && s.Operand > 0)
+                    .Select(s => Parameter(p => p.AssociatedParameter!.Position == s.Operand - 1)),
+                .. variables.Where(s => s.Is("ldloc") && !IsBuffer(constructor, s))
+                    .Select(s => locals.GetValueOrDefault(s.Operand, [])),
+                .. FieldsIn(code, type.Type).Where(f => !Names(end, f)).Select(f =>
+                    Parameter(p => OwnFieldOf((MemberInfo)p.AttributeProvider!) == f) ?? fields.GetValueOrDefault(f)),
+            ];
+            var inputs = sources.Contains(null) || !code.TrueForAll(s => IsPure(s) && !IsOmitted(s.Member))
+                ? null
+                : sources.SelectMany(source => source!).ToHashSet();
+            hasImpureBranch |= inputs is null && steps.Exists(step => step.IsCondition);
+            if (Names(end, field))
+            {
+                if (inputs is null || (hasImpureBranch && result is not null))
+                {
+                    return null;
+                }
+
+                (result ??= []).UnionWith(inputs);
+            }
+
+            // A mutable object that comes from no parameter is state, and so are its views.
+            if (owned.Find(f => Names(end, f)) is { } target)
+            {
+                var isState = fields.GetValueOrDefault(target, []) is null
+                    || (inputs is { Count: 0 } && !IsImmutable(target.FieldType, []));
+                fields[target] = inputs = isState ? null : inputs;
+            }
+
+            variables.ForEach(variable => locals[variable.Operand] = inputs);
+        }
+
+        return result;
+
+        HashSet<JsonPropertyInfo>? Parameter(Predicate<JsonPropertyInfo> match) =>
+            parameters.Find(match) is { } parameter ? [parameter] : null;
+    }
+
+    // The compiler uses one variable for all interpolated strings of a method.
+    private static bool IsBuffer(MethodBase method, Instruction load) =>
+        method.GetMethodBody()!.LocalVariables[(int)load.Operand].LocalType.Namespace
+            == typeof(DefaultInterpolatedStringHandler).Namespace;
+
+    private static bool IsOmitted(MemberInfo? member) =>
+        member is FieldInfo field && JsonShapes.IsIgnored(ValueShape.PropertyOf(field) ?? member);
+
+    private static bool HasSetter(JsonPropertyInfo input) => input.AttributeProvider is FieldInfo { IsInitOnly: false }
+        || (input.AttributeProvider is PropertyInfo { SetMethod: { } setter }
+            && setter.ReturnParameter.GetRequiredCustomModifiers() is []);
+
+    // An empty collection is no constant: it exists to be filled.
+    private static bool IsEmptyCollection(FieldInfo field, List<Instruction> code) =>
+        CollectionAccess.ItemTypeOf(field.FieldType) is not null && !code.Exists(step => step.IsCondition)
+        && code is [.., { Member: { } last }]
+        && (last.Name is "Empty" or "get_Empty" || (last is ConstructorInfo { DeclaringType.Namespace: not null } create
+            && create.GetParameters().All(p => CollectionAccess.ItemTypeOf(p.ParameterType) is null)));
+
+    private static bool YieldsMutable(Instruction step) => step.Is("newarr") || step.Is("ldloc") || step.Member switch
+    {
+        ConstructorInfo constructor => !IsImmutable(constructor.DeclaringType!, []),
+        MethodInfo method => !IsImmutable(method.ReturnType, []),
+        FieldInfo field => !IsImmutable(field.FieldType, []),
+        _ => false,
+    };
+
+    private static bool CanChange(FieldInfo field, MemberInfo member)
+    {
+        var getter = (member as PropertyInfo)?.GetMethod;
+        var others = MethodsOf(field.DeclaringType!).Where(m => getter?.HasSameMetadataDefinitionAs(m) != true)
+            .Where(m => !m.IsDefined(typeof(CompilerGeneratedAttribute)) || m.Name[0] == '<'
+                || m.Name.StartsWith("get_", StringComparison.Ordinal))
+            .SelectMany(Of);
+        var isCast = CollectionAccess.ItemTypeOf(field.FieldType) is not null && others.Zip(others.Skip(1)).Any(pair =>
+            (Names(pair.First, field) || Names(pair.First, getter))
+            && (pair.Second.Is("castclass") || pair.Second.Is("isinst")));
+        return isCast || !(IsImmutable(field.FieldType, [])
+            || (field.IsPrivate && getter is not null && IsImmutable(getter.ReturnType, [])
+                && !others.Any(step => step.Is("ldfld") && Names(step, field))));
+    }
+
+    private static bool IsImmutable(Type type, HashSet<Type> seen)
+    {
+        if (type.IsEnum || type == typeof(string) || type == typeof(Uri) || type == typeof(Version) || !seen.Add(type))
+        {
+            return true;
+        }
+
+        return seen.Count <= MaxNestedTypes && (ValueShape.IsOfLibrary(type)
+            ? !type.IsArray && type.GenericTypeArguments.All(argument => IsImmutable(argument, seen))
+                && ((type.IsValueType && type.Name is not ("Memory`1" or "ArraySegment`1"))
+                    || type.Name == "IEnumerable`1" || type.Name.Contains("ReadOnly", StringComparison.Ordinal)
+                    || type is { Namespace: "System.Collections.Immutable" or "System.Collections.Frozen" }
+                        and { IsNested: false })
+            : !type.IsAbstract && CollectionAccess.ItemTypeOf(type) is null && ValueShape.FieldsOf(type)
+                .All(f => (f.IsInitOnly || type.IsValueType) && IsImmutable(f.FieldType, seen)));
+    }
+
+    private static IEnumerable<MethodBase> MethodsOf(Type type) =>
+        type.GetMembers(ValueShape.Declared | BindingFlags.Static)
+            .SelectMany(member => member is Type nested ? MethodsOf(nested) : member is MethodBase m ? [m] : []);
 
     // The compiler generates the constructor that copies a record.
     private static ConstructorInfo[] ConstructorsOf(FieldInfo field) => Array.FindAll(
         field.DeclaringType!.GetConstructors(ValueShape.Declared),
         c => !c.IsDefined(typeof(CompilerGeneratedAttribute)));
 
-    /// <summary>Returns the steps before each assignment to a field, back to the previous assignment.</summary>
-    private static IEnumerable<List<Step>> Assignments(MethodBase? method, FieldInfo field)
+    // Such a constructor only chooses the arguments of another one.
+    private static bool CallsSibling(ConstructorInfo constructor) =>
+        Statements(constructor).ToList() is [(_, { Member: ConstructorInfo called })]
+        && called.DeclaringType == constructor.DeclaringType;
+
+    private static IEnumerable<List<Instruction>> Assignments(MethodBase? method, FieldInfo field) =>
+        Statements(method).Where(statement => Names(statement.End, field)).Select(statement => statement.Steps);
+
+    /// <summary>Splits a method at each assignment to its own object, and at the call of a base constructor.</summary>
+    private static IEnumerable<(List<Instruction> Steps, Instruction End)> Statements(MethodBase? method)
     {
-        List<Step> steps = [];
-        foreach (var step in Read(method).Where(step => step.Member?.DeclaringType != typeof(object)))
+        List<Instruction> steps = [];
+        foreach (var step in Of(method))
         {
-            if (step.Code != OpCodes.Stfld)
+            if (step.Member?.DeclaringType?.IsAssignableFrom(method!.DeclaringType) == true && (step.Is("stfld")
+                || (method!.IsConstructor && step.Is("call") && (step.Member is ConstructorInfo
+                    || step.Member.Name.StartsWith("set_", StringComparison.Ordinal)))))
+            {
+                yield return (steps, step);
+                steps = [];
+            }
+            else
             {
                 steps.Add(step);
-                continue;
             }
-
-            if (step.Member!.HasSameMetadataDefinitionAs(field))
-            {
-                yield return steps;
-            }
-
-            steps = [];
         }
     }
-
-    private static IEnumerable<Step> Read(MethodBase? method)
-    {
-        var body = (RuntimeFeature.IsDynamicCodeSupported ? method?.GetMethodBody()?.GetILAsByteArray() : null) ?? [];
-        for (var at = 0; at < body.Length;)
-        {
-            var code = Codes[body[at] == 0xFE ? unchecked((short)(0xFE00 | body[at + 1])) : body[at]];
-            at += code.Size;
-            yield return new(code, code.OperandType is OperandType.InlineField or OperandType.InlineMethod
-                ? method!.Module.ResolveMember(
-                    BitConverter.ToInt32(body, at), method.DeclaringType!.GenericTypeArguments, null)
-                : null);
-            at += code.OperandType switch
-            {
-                OperandType.InlineNone => 0,
-                OperandType.ShortInlineBrTarget or OperandType.ShortInlineI or OperandType.ShortInlineVar => 1,
-                OperandType.InlineVar => 2,
-                OperandType.InlineI8 or OperandType.InlineR => 8,
-                OperandType.InlineSwitch => 4 + (4 * BitConverter.ToInt32(body, at)),
-                _ => 4,
-            };
-        }
-    }
-
-    private readonly record struct Step(OpCode Code, MemberInfo? Member);
 }

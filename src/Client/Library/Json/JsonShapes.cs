@@ -17,9 +17,10 @@ internal static class JsonShapes
 {
     private static readonly ConditionalWeakTable<JsonTypeInfo, Func<Type, ValueShape>> Known = [];
 
-    // Trimming replaces this by false. The contract alone then names the members.
+    /// <summary>Trimming replaces this by false. The contract alone then names the members.</summary>
     [FeatureGuard(typeof(RequiresUnreferencedCodeAttribute))]
-    private static bool CanListFields => true;
+    [FeatureGuard(typeof(RequiresDynamicCodeAttribute))]
+    public static bool CanListFields => true;
 
     /// <summary>Returns the shapes of a contract's type and of its parts.</summary>
     public static Func<Type, ValueShape> Of(JsonTypeInfo contract) => Known.GetOrAdd(
@@ -110,8 +111,39 @@ internal static class JsonShapes
         var listed = type.Properties.Select(p => (p.AttributeProvider as MemberInfo)?.Name).ToHashSet();
         var omitted = fields.Where(f => !f.IsIgnored && !listed.Contains(f.Info.Name)
             && (f.Info.IsPublic ? !type.Options.IncludeFields : listed.Count == 0 && !f.IsPublic));
-        return type.Properties.Select(p => MemberOf(p, hasPrivateData, ignored)).OfType<ValueMember>()
+        return type.Properties.Where(p => !IsComputedAgain(type, p)).Select(p => MemberOf(p, hasPrivateData, ignored))
+            .Concat(type.Properties.Select(p => CountBehind(type, p))).OfType<ValueMember>()
             .Concat(omitted.Select(f => ValueShape.MemberOf(f.Info)));
+    }
+
+    private static bool IsComputedAgain(JsonTypeInfo type, JsonPropertyInfo property)
+    {
+        if (CanListFields)
+        {
+            return property is { Get: not null, Set: null, AssociatedParameter: null }
+                && property.AttributeProvider is MemberInfo member
+                && (FieldUse.OwnFieldOf(member) ?? ShownBy(type, member)?.Field) is { } field
+                && FieldUse.OriginOf(field, member, type) == FieldOrigin.Computed;
+        }
+
+        return false;
+    }
+
+    // A getter that has shown all samples may still hide some of the real items.
+    private static ValueMember? CountBehind(JsonTypeInfo type, JsonPropertyInfo property) =>
+        property is { Set: not null, AttributeProvider: PropertyInfo { CanWrite: false } member }
+        && ShownBy(type, member) is { Doubt: > 0, Field: var field } && !IsLive(field.FieldType)
+            ? new($"{field.Name}.Count", owner => CollectionAccess.ItemsOf(field.GetValue(owner)).Count())
+            : null;
+
+    private static ShownField? ShownBy(JsonTypeInfo type, MemberInfo member)
+    {
+        if (CanListFields)
+        {
+            return member is PropertyInfo property ? GetterTrial.Run(type.Type, property) : null;
+        }
+
+        return null;
     }
 
     private static ValueMember? MemberOf(JsonPropertyInfo property, bool hasPrivateData, List<FieldInfo> ignored)
@@ -173,8 +205,8 @@ internal static class JsonShapes
         string? Read(object owner) => Compute(o => JsonSerializer.Serialize(get(o), type), owner) as string;
     }
 
-    // A getter may throw in a copy that lacks its data.
-    private static object? Compute(Func<object, object?> get, object owner)
+    /// <summary>Returns the result or exception of a getter, which may throw in a copy that lacks its data.</summary>
+    public static object? Compute(Func<object, object?> get, object owner)
     {
         try
         {
@@ -186,7 +218,8 @@ internal static class JsonShapes
         }
     }
 
-    private static JsonTypeInfo? Find(JsonSerializerOptions options, Type type)
+    /// <summary>Returns the contract of a type; null if the options have none.</summary>
+    public static JsonTypeInfo? Find(JsonSerializerOptions options, Type type)
     {
         try
         {
@@ -206,7 +239,7 @@ internal static class JsonShapes
             List<FieldInfo?> ignored = [];
             foreach (var property in type.GetProperties().Where(p => p.CanWrite && IsIgnored(p)))
             {
-                ignored.Add(FieldUse.ShownBy(property));
+                ignored.Add(GetterTrial.Run(type, property)?.Field);
             }
 
             foreach (var field in ValueShape.FieldsOf(type))

@@ -97,7 +97,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// <exception cref="InvalidOperationException">The transaction was already submitted.</exception>
     public TransactionBuilder Tree(string name, params IEnumerable<TreeOperation> operations)
     {
-        var list = operations.ToList();
+        var list = _client.Json.Apply([.. operations]);
         if (list.OfType<TreeOperation.Create>().FirstOrDefault(c => c.Mode is CreateMode.Ephemeral or CreateMode.EphemeralSequential) is { } ephemeral)
         {
             throw new ArgumentException($"{ephemeral.Path} is ephemeral, which a transaction cannot create: no session would own the node", nameof(operations));

@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Json;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Telemetry;
@@ -42,6 +43,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     {
         options.Validate();
         (_options, _servers, _proofs, _session) = (options, servers, proofs, session);
+        Json = new(options.JsonOptions, options.Logger);
     }
 
     /// <inheritdoc/>
@@ -170,6 +172,8 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     internal GrainKeeperClient? Session => _session;
 
     internal AclList? DefaultAcl => _options.DefaultAcl;
+
+    internal JsonCodec Json { get; }
 
     /// <summary>Returns the coordinator for a program's own connections.</summary>
     /// <param name="ticket">The transaction; null for a <c>TransactionScope</c>.</param>
