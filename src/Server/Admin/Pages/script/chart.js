@@ -57,8 +57,9 @@ export function enter(rows, { at, time, near }, state) {
 
 /**
  * Draws a chart.
- * cast: [{ name, role }]; rows, in order:
- * { at, from, legs: [{ to, fate, lost }], label, family }: a message to one or more parties; { at, who: [], text, mark }: an action of some parties, where mark is log, decision, alarm or plain;
+ * cast: [{ name, role, grain }]; rows, in order:
+ * { at, from, legs: [{ to, fate, lost, unconfirmed }], label, family }: a message to one or more parties;
+ * { at, who: [], text, mark }: an action of some parties, where mark is log, decision, alarm or plain;
  * { at, states: [{ who, state, detail, mood }] }: new states of parties, where mood is leading, good, busy, bad or calm; { gap }: the description of an omission.
  */
 export function chart(cast, rows, width) {
@@ -93,7 +94,8 @@ export function chart(cast, rows, width) {
       const to = places.get(leg.to);
       const side = Math.sign(to - from);
       const [x, end] = leg.lost ? [from + (to - from) * 0.8, top + 5.6] : [to, top + 7];
-      parts.push(h("g", null, h("title", null, `${row.from} → ${leg.to}: ${row.label}${leg.fate ? ` (${leg.fate})` : ""}`),
+      parts.push(h("g", { class: leg.unconfirmed && "unconfirmed" },
+        h("title", null, `${row.from} → ${leg.to}: ${row.label}${leg.fate ? ` (${leg.fate})` : ""}`),
         h("line", { class: leg.lost ? "arrow lost" : `arrow f-${row.family}`, x1: from, y1: top, x2: x - side * 2, y2: end }),
         leg.lost ? h("path", { class: "cross", d: `M${x - 4} ${end - 4}l8 8m0 -8l-8 8` }) : h("path", { class: `head f-${row.family}`, d: `M${x - side} ${end}l${-side * 8} -4.5l0 8z` })));
     }
@@ -157,15 +159,17 @@ export function chart(cast, rows, width) {
     }
   }
 
-  const high = narrow ? 34 : 40;
+  const high = narrow ? 44 : 53;
   const heads = cast.map(c => {
     const x = places.get(c.name);
     const large = narrow ? 10 : 13;
     const small = narrow ? 8 : 9.5;
-    return h("g", null, h("title", null, `${c.name}, ${c.role}`),
+    return h("g", null, h("title", null, `${c.name}, ${c.role}, ${c.grain}`),
       h("rect", { class: "name", x: x - column / 2 + 3, y: 3, width: column - 6, height: high - 6, rx: 3 }),
       h("text", { class: "name-text", x, y: narrow ? 15 : 18, "text-anchor": "middle", "font-size": large }, widthOf(c.name, large) > column - 10 ? cut(short(c.name), column - 10, large) : c.name),
-      h("text", { class: "role-text", x, y: narrow ? 26 : 30, "text-anchor": "middle", "font-size": small }, cut(c.role, column - 10, small)));
+      [c.grain, c.role].map((text, i) => h("text",
+        { class: "role-text", x, y: narrow ? 26 + 10 * i : 31 + 12 * i, "text-anchor": "middle", "font-size": small },
+        cut(text, column - 10, small))));
   });
   const lives = cast.map(c => h("line", { class: "life", x1: places.get(c.name), y1: 0, x2: places.get(c.name), y2: y + 8 }));
   const picture = (style, height, ...content) => h("svg", { class: style, viewBox: `0 0 ${whole} ${height}`, width: whole, height, "aria-hidden": "true" }, content);

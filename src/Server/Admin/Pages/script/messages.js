@@ -53,7 +53,13 @@ export function render({ ensemble }) {
 }
 
 const nameOf = id => `server ${id}`;
-const cast = ensemble => ensemble.servers.map(s => ({ name: nameOf(s.id), role: s.state }));
+
+function cast(ensemble, rows) {
+  const has = family => rows.some(r => r.family === family);
+  const grain = !has("broadcast") ? "FastLeaderElectionGrain"
+    : has("election") ? "election and tree grains" : "ZNodeTreeGrain";
+  return ensemble.servers.map(s => ({ name: nameOf(s.id), role: `now ${s.state}`, grain }));
+}
 
 const check = (name, label) => h("label", null, h("input", { type: "checkbox", checked: state[name], onchange: event => { state[name] = event.target.checked; draw(); } }), ` ${label}`);
 
@@ -75,7 +81,7 @@ function trace(ensemble) {
 
 // The chart, and the same information as a list for screen readers.
 const charted = (ensemble, rows, margin) => [
-  chart(cast(ensemble), rows, document.getElementById("page").clientWidth - margin),
+  chart(cast(ensemble, rows), rows, document.getElementById("page").clientWidth - margin),
   h("ol", { class: "unseen", "aria-label": "The same as a list" }, rows.map(r => h("li", null, r.gap ?? (r.states
     ? r.states.map(s => `${s.who}: ${s.state.toLowerCase()} ${s.detail}`).join("; ")
     : `${r.from} to ${r.legs.map(l => l.to).join(", ")}: ${r.label}`)))),

@@ -6,6 +6,7 @@ import { conditionOf, sign } from "./sign.js";
 import { follow, load } from "./load.js";
 import { plots } from "./plots.js";
 import { drawing } from "./drawing.js";
+import { followTrees, silos } from "./silos.js";
 
 const names = { well: "Healthy", passing: "Recovering", weakened: "Degraded", down: "Down" };
 
@@ -15,11 +16,13 @@ let draw = () => {};
 
 export function open(parameters, redraw) {
   draw = redraw;
-  return follow(redraw);
+  const stops = [follow(redraw), followTrees(redraw)];
+  return () => stops.forEach(stop => stop());
 }
 
 export function render({ ensemble }) {
-  return [verdict(ensemble), servers(ensemble), plots(document.getElementById("page").clientWidth, draw)];
+  const width = document.getElementById("page").clientWidth;
+  return [verdict(ensemble), silos(ensemble), servers(ensemble), plots(width, draw)];
 }
 
 const verdict = ensemble => h("section", { class: `verdict ${ensemble.condition}`, "aria-live": "polite" },

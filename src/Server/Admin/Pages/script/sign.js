@@ -7,6 +7,7 @@ const shapes = {
   passing: ["path", { d: "M8 2a6 6 0 1 0 6 6", fill: "none", "stroke-width": 3 }],
   weakened: ["path", { d: "M8 1.5L15 14H1z" }],
   down: ["path", { d: "M2 2H14V14H2z" }],
+  aborted: ["path", { d: "M2 2L14 14M14 2L2 14", fill: "none", "stroke-width": 3.5 }],
 };
 
 /** The symbol of a condition, which is shown next to its name. */

@@ -31,6 +31,8 @@ export const render = () => state.id ? one() : all();
 
 const silent = servers => servers?.length > 0 && h("p", { class: "problem" }, `${missing(servers)}: information that only they have is missing.`);
 
+const signOf = (t, size) => sign(t.state === "aborted" ? "aborted" : t.condition, size);
+
 function all() {
   const { list, problem } = state;
   return [
@@ -43,7 +45,7 @@ function all() {
       h("thead", null, h("tr", null, ["transaction", "state", "began", "protocol", "participants", "locked"].map(name => h("th", { scope: "col", class: name === "locked" && "number" }, name)))),
       h("tbody", null, list.transactions.map(t => h("tr", { key: t.id },
         h("th", { scope: "row" }, h("a", { href: `#/transactions?${new URLSearchParams({ id: t.id })}` }, h("code", null, t.id))),
-        h("td", null, h("span", { class: "state" }, sign(t.condition, 10), " ", t.state)),
+        h("td", null, h("span", { class: "state" }, signOf(t, 10), " ", t.state)),
         h("td", { class: "when" }, t.isOlder ? "before " : "", moment(t.since)),
         h("td", null, t.protocol ?? "–"),
         h("td", null, t.participants.map((p, i) => [i > 0 && ", ", said(p)])),
@@ -55,17 +57,22 @@ function all() {
 function one() {
   const { id, known, timeline, problem } = state;
   const lines = timeline?.lines ?? [];
+  const { messages, incomplete } = messagesOf(lines);
   const whole = document.getElementById("page").clientWidth;
   return [
     h("header", { class: "head" }, h("h1", null, h("a", { href: "#/transactions" }, "Transactions"), " / ", h("code", null, id))),
     problem && h("p", { class: "problem" }, problem),
     silent(timeline?.silent),
+    incomplete.size > 0 && h("p", { class: "problem" }, "Some events of ", said([...incomplete].join(", ")),
+      " are missing: servers keep them in memory, and a server has stopped or restarted since."),
     timeline && lines.length === 0 && !known && h("p", { class: "soft" }, "No server that responds has a record of this transaction."),
     h("div", { class: "transaction" },
       known && standing(known),
       lines.length > 0 && h("div", null,
-        h("p", { class: "soft" }, `${clock(lines[0].at)}, ${duration(lines.at(-1).at - lines[0].at)} from the first event to the last. ■ forced to a log`),
-        chart(castOf(lines), rowsOf(lines, known?.participants ?? []), whole > 1000 ? whole - 320 : whole),
+        h("p", { class: "soft" }, `${clock(lines[0].at)}, ${duration(lines.at(-1).at - lines[0].at)} `,
+          "from the first event to the last. ■ forced to a log",
+          [...messages.values()].some(m => m.unconfirmed) && ", ⇢ sent, but its receipt is not recorded"),
+        chart(castOf(lines), rowsOf(lines, messages, known), whole > 1000 ? whole - 320 : whole),
         h("details", null, h("summary", null, "As a list, with all details"),
           h("ol", { class: "lines" }, lines.map((l, i) => h("li", { key: i }, h("span", { class: "number" }, `${l.at - lines[0].at} ms`), h("span", null, said(l.party)), h("span", null, said(l.what)))))))),
   ];
@@ -73,7 +80,7 @@ function one() {
 
 // The state of the transaction, and the remedy if it does not end.
 const standing = t => h("aside", { class: t.condition === "well" && "ended" },
-  h("p", { class: "state" }, sign(t.condition, 12), " ", h("b", null, t.state), t.protocol && `, ${t.protocol}`),
+  h("p", { class: "state" }, signOf(t, 12), " ", h("b", null, t.state), t.protocol && `, ${t.protocol}`),
   t.state === "in doubt" && h("p", null, "A participant in doubt has voted Yes and does not know the decision. It keeps its locks and asks for the decision until the tree in which the transaction started has a leader: restart that tree's servers. A manual decision can make participants disagree: ", h("code", null, "gk tx resolve"), "."),
   t.state === "contradictory" && h("p", null, "Participants have made different decisions, for example after a manual decision, or with 3PC during a partition. Compare their data."),
   h("ul", { class: "parties" }, t.parties.map(p => h("li", { key: `${p.name} ${p.server}` },
@@ -97,7 +104,11 @@ function castOf(lines) {
       servers.set(other, null);
     }
   }
-  return [...servers].map(([name, server]) => ({ name, role: server === null ? "no response" : `server ${server}` })).sort((a, b) => rank(a.name) - rank(b.name) || a.name.localeCompare(b.name));
+  return [...servers].map(([name, server]) => ({
+    name,
+    role: server === null ? "no record" : `server ${server}`,
+    grain: rank(name) === 2 ? "AcceptorGrain" : "TransactionGrain",
+  })).sort((a, b) => rank(a.name) - rank(b.name) || a.name.localeCompare(b.name));
 }
 
 // The state of a party. A prepared participant holds its locks until it learns the decision.
@@ -108,8 +119,52 @@ function stateOf(what) {
     : what.startsWith("durable: pre-committed") ? { state: "PRE-COMMITTED", detail: "", mood: "busy" } : { state: "PREPARED", detail: "holds its locks", mood: "busy" };
 }
 
+// Pairs the two ends of each message, and returns the messages by the first line that records them. A restart erases
+// a server's lines, so a message is lost only if its receiver has lines from before and after it, on the same server.
+function messagesOf(lines) {
+  const [messages, sent, spans, incomplete] = [new Map(), new Map(), new Map(), new Set()];
+  for (const l of lines) {
+    const place = `${l.server} ${l.party}`;
+    spans.set(place, { party: l.party, first: spans.get(place)?.first ?? l.at, last: l.at });
+    const [, mark, other, label] = /^([→←]) (.*?): (.*)$/s.exec(l.what) ?? [];
+    const [from, to] = mark === "→" ? [l.party, other] : [other, l.party];
+    const key = `${from}>${to}:${label}`;
+    if (mark === "→") {
+      messages.set(l, { from, to, label, at: l.at });
+      (sent.get(key) ?? sent.set(key, []).get(key)).push(messages.get(l));
+    } else if (mark && sent.get(key)?.length > 0) {
+      const message = sent.get(key).pop();
+      message.fate = `received after ${Math.max(0, l.at - message.at)} ms`;
+    } else if (mark) {
+      messages.set(l, { from, to, label, fate: "recorded only by its receiver" });
+      incomplete.add(from);
+    }
+  }
+  for (const m of [...sent.values()].flat()) {
+    m.lost = !incomplete.has(m.to)
+      && [...spans.values()].some(s => s.party === m.to && s.first < m.at && m.at < s.last);
+    m.unconfirmed = !m.lost;
+    m.fate = m.lost ? "not received" : "its receipt is not recorded";
+  }
+  return { messages, incomplete };
+}
+
+// The phase that begins with the first message of each kind.
+const phases = {
+  "2PC": { Prepare: "phase 1: voting", Commit: "phase 2: commit", Rollback: "phase 2: rollback" },
+  "3PC": {
+    CanCommit: "phase 1: CanCommit", PreCommit: "phase 2: PreCommit", DoCommit: "phase 3: DoCommit",
+    StateRequest: "termination by a participant", Rollback: "rollback",
+  },
+  "Paxos Commit": { Prepare: "voting", Phase1a: "recovery in a new ballot", Commit: "commit", Rollback: "rollback" },
+};
+
 // A message is shown at the time when it was sent, with all recipients of that time. A forced write is shown at the time when it was requested, with its duration.
-function rowsOf(lines, participants) {
+function rowsOf(lines, messages, known) {
+  const participants = known?.participants ?? [];
+  const protocol = [...messages.values()].some(m => m.label.startsWith("CanCommit")) ? "3PC" : known?.protocol;
+  const coming = new Map(Object.entries(phases[protocol] ?? {}));
+  const unseen = new Set();
   const rows = [];
   const begin = lines[0].at;
   const at = l => `${l.at - begin} ms`;
@@ -117,37 +172,45 @@ function rowsOf(lines, participants) {
     const [, number, vote] = /^(\d+):(\w+)/.exec(v) ?? [];
     return vote ? `${participants[number] ?? `participant ${number}`} ${vote}` : v;
   }).join(", ") || "nothing accepted"}`);
-  const arrived = new Map();
   const durable = new Map();
   for (const l of lines) {
-    const received = /^← (.*?): (.*)$/s.exec(l.what);
-    if (received) {
-      const key = `${received[1]}>${l.party}:${received[2]}`;
-      arrived.set(key, [...arrived.get(key) ?? [], l.at]);
-    }
     if (l.what.startsWith("durable: ")) {
       durable.set(`${l.party}:${l.what.slice(9)}`, l.at);
     }
   }
   for (const l of lines) {
-    const sent = /^→ (.*?): (.*)$/s.exec(l.what);
-    if (sent) {
-      const [, to, label] = sent;
-      const came = arrived.get(`${l.party}>${to}:${label}`)?.shift();
-      const leg = { to, lost: came === undefined, fate: came === undefined ? "not received by any server that responds" : `received after ${Math.max(0, came - l.at)} ms` };
+    if (unseen.delete(l.party)) {
+      const text = `continues on server ${l.server}; earlier events are missing`;
+      noteIn(rows, { at: at(l), time: l.at, near: 3 }, { who: l.party, mark: "alarm", text });
+    }
+    const leg = messages.get(l);
+    if (leg) {
+      if (leg.from !== l.party) {
+        unseen.add(leg.from);
+      }
+      const label = protocol === "3PC" && leg.label === "Commit" ? "DoCommit" : leg.label;
+      const [kind] = label.split(" ");
+      if (coming.has(kind)) {
+        rows.push({ gap: coming.get(kind) });
+        coming.delete(kind);
+      }
       const last = rows.at(-1);
-      if (last?.legs && last.from === l.party && last.said === plain(label) && l.at - last.time <= 5) {
+      if (last?.legs && last.from === leg.from && last.said === plain(label) && l.at - last.time <= 5) {
         last.legs.push(leg);
       } else {
-        rows.push({ at: at(l), time: l.at, from: l.party, legs: [leg], said: plain(label), label: label.startsWith("Vote ") ? label : inWords(label), family: "commit" });
+        rows.push({
+          at: at(l), time: l.at, from: leg.from, legs: [leg], said: plain(label),
+          label: kind === "Vote" ? label : inWords(label), family: "commit",
+        });
       }
     } else if (l.what.startsWith("forces ")) {
       const kept = durable.get(`${l.party}:${l.what.slice(7)}`);
       noteIn(rows, { at: at(l), time: l.at, near: 3 }, { who: l.party, mark: "log", text: `${inWords(l.what)}${kept === undefined ? ", not on disk yet" : kept - l.at > slow ? `, on disk after ${kept - l.at} ms` : ""}` });
-    } else if (l.what.startsWith("decides ") || (l.what.startsWith("durable: pre") && rank(l.party) === 1)) {
+    } else if (/^decides (commit|abort)/i.test(l.what) || (l.what.startsWith("durable: pre") && rank(l.party) === 1)) {
       enter(rows, { at: at(l), time: l.at, near: 3 }, { who: l.party, ...stateOf(l.what) });
     } else if (!/^(← |durable: )/.test(l.what)) {
-      noteIn(rows, { at: at(l), time: l.at, near: 3 }, { who: l.party, mark: "plain", text: l.what });
+      const mark = l.what.startsWith("decides ") ? "decision" : "plain";
+      noteIn(rows, { at: at(l), time: l.at, near: 3 }, { who: l.party, mark, text: l.what });
     }
   }
   return rows;
