@@ -2,6 +2,7 @@
   expanded: true
   items:
   - { name: Overview, href: README.md }
+  - { name: Demo, href: demo.md }
   - { name: Concepts, href: concepts.md }
   - { name: Tutorial, href: tutorial.md }
   - { name: Guarantees, href: guarantees.md }

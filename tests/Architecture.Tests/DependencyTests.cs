@@ -23,7 +23,7 @@ public sealed partial class DependencyTests
         ["Server"] = ["Grains", "Contracts", "Core", "KeyStores", "Messages", "Storage"],
         ["Server.Postgres"] = ["Server"],
         ["Server.Redis"] = ["Server"],
-        ["Silo"] = ["Server", "Server.Postgres", "Server.Redis"],
+        ["Silo"] = ["Client.Library", "Server", "Server.Postgres", "Server.Redis"],
         ["Silo.Native"] = ["Server"],
         ["Testing"] = ["Server", "Client", "Client.Library", "Grains", "Contracts", "Core", "Messages", "Storage"],
         ["Aspire.Hosting"] = [],

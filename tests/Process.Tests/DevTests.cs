@@ -53,6 +53,7 @@ public sealed partial class DevTests(ITestOutputHelper output)
 
         Assert.Contains($"gk --server 127.0.0.1:{port + 1},127.0.0.1:{port + 11},127.0.0.1:{port + 21} status", dev.Output, StringComparison.Ordinal);
 
+        Assert.Contains($"Dashboard: http://127.0.0.1:{port + 3}", dev.Lines);
         var before = ChildrenOf(command[4]);
         Assert.Equal(Servers, before.Count);
         Assert.All(before, id => Assert.Contains($"] runs as process {id}\n", dev.Output, StringComparison.Ordinal));
@@ -63,9 +64,30 @@ public sealed partial class DevTests(ITestOutputHelper output)
         await Eventually.Is(() => dev.Output.Contains("ended with exit code 137 and restarts", StringComparison.Ordinal), "dev prints the reason for the restart", 90_000, () => dev.Tail);
         Assert.DoesNotContain("Polly", dev.Output, StringComparison.Ordinal);
 
+        await SuspendLeaderAsync(dev);
+
         Assert.Equal(0, await dev.StopAsync(Signals.Interrupt, TimeSpan.FromSeconds(90)));
         Assert.Contains("All servers have stopped.", dev.Output, StringComparison.Ordinal);
+        Assert.DoesNotContain("is down", dev.Output.Split("Stopping all servers.")[1], StringComparison.Ordinal);
         Assert.Empty(ChildrenOf(command[4]));
+    }
+
+    private static async Task SuspendLeaderAsync(ChildProcess dev)
+    {
+        var leader = Named();
+        var start = dev.Lines.Last(l => l.StartsWith($"[{leader}] runs as process", StringComparison.Ordinal));
+        var process = int.Parse(start.Split(' ')[^1], CultureInfo.InvariantCulture);
+        Signals.Send(process, Signals.Stop);
+        try
+        {
+            await Eventually.Is(() => Named() != leader, "dev names the new leader", 90_000, () => dev.Tail);
+        }
+        finally
+        {
+            Signals.Send(process, Signals.Continue);
+        }
+
+        string Named() => dev.Lines.Last(l => l.StartsWith("Server ", StringComparison.Ordinal)).Split(' ')[1];
     }
 
     private static async Task SecondRunAsync(string[] command, int port)

@@ -41,9 +41,13 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
     private int _forcedSize;
     private long _unblockedSince;
     private bool _isHeld;
+    private volatile bool _isReported;
 
     /// <summary>The instance of this process.</summary>
     public static ThreadPoolStarvationGuard OfProcess { get; } = new(ThreadPoolStatistics.Take, ThreadPoolStatistics.AreAsleep, ThreadPoolSize.Set, Environment.ProcessorCount);
+
+    /// <summary>While true, blocked threads enlarge the pool, but are no <see cref="Problem"/>.</summary>
+    public bool ExpectsBlocking { get; set; }
 
     /// <summary>The current size set by this class; 0 if the pool has its original size.</summary>
     private int ForcedSize => Volatile.Read(ref _forcedSize);
@@ -59,7 +63,7 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
     public string? Problem => Blockage is { } text ? $"{text}. {Remedy}" : null;
 
     /// <summary>That problem alone.</summary>
-    internal string? Blockage => ForcedSize == 0 ? null
+    internal string? Blockage => ForcedSize == 0 || !_isReported ? null
         : "something blocks the threads of this process (its own code, a slow disk, or too little processor time), "
             + $"and the thread pool {Describe()}";
 
@@ -87,6 +91,7 @@ internal sealed class ThreadPoolStarvationGuard(Func<ThreadPoolStatistics> read,
             return current.PendingWorkItems == 0 ? IdleInterval : BusyInterval;
         }
 
+        _isReported = !ExpectsBlocking;
         var min = (int)Math.Min(MaxThreads, current.Threads + Math.Min(current.PendingWorkItems, Math.Max(MinGrowth, 2 * current.Threads)));
         if (min > current.MinThreads)
         {

@@ -19,6 +19,9 @@ internal static class CommandLine
             CheckCommand.Create(),
             KeysCommand.Create(),
             DevCommand.Create(),
+#if !WITNESS
+            Demo.DemoCommand.Create(),
+#endif
             DumpCommands.CreateLog(),
             DumpCommands.CreateSnapshot(),
             DataImportCommand.Create(),
@@ -26,7 +29,8 @@ internal static class CommandLine
         };
         root.SetAction(parse =>
         {
-            Console.Error.WriteLine("A command is missing: serve, check, keys, dev, import, accept-loss, log dump or snapshot dump; --help describes them.");
+            Console.Error.WriteLine("A command is missing: serve, check, keys, dev, demo, import, accept-loss, "
+                + "log dump or snapshot dump; --help describes them.");
             return ExitCodes.BadConfiguration;
         });
         var parsed = root.Parse(ConfigurationArguments.WithLogging(args), new ParserConfiguration { ResponseFileTokenReplacer = null });

@@ -12,12 +12,7 @@ internal static class DevCommand
     {
         var servers = new Option<int>("--servers") { Description = $"The number of servers, 1 to {DevOptions.MaxServers}", DefaultValueFactory = _ => 3, CustomParser = OptionValueParser.Number(1, DevOptions.MaxServers) };
         var data = new Option<string>("--data") { Description = "The directory for the data", DefaultValueFactory = _ => Path.Combine(".data", "dev") };
-        var port = new Option<int>("--base-port")
-        {
-            Description = $"Server N uses the ports from this number + {DevOptions.PortsPerServer} × (N − 1): silo, gateway, ZooKeeper, administration",
-            DefaultValueFactory = _ => DevOptions.DefaultBasePort,
-            CustomParser = OptionValueParser.Number(1024, 65_000),
-        };
+        var port = CreatePortOption();
         var level = new Option<LogLevel?>("--log-level")
         {
             Description = "The servers' minimum log level; Warning by default",
@@ -30,7 +25,16 @@ internal static class DevCommand
         return command;
     }
 
-    private static async Task<int> RunAsync(DevOptions options)
+    public static Option<int> CreatePortOption() => new("--base-port")
+    {
+        Description = $"Server N uses the ports from this number + {DevOptions.PortsPerServer} × (N − 1): "
+            + "silo, gateway, ZooKeeper, administration",
+        DefaultValueFactory = _ => DevOptions.DefaultBasePort,
+        CustomParser = OptionValueParser.Number(1024, 65_000),
+    };
+
+    /// <summary>Runs a supervisor of servers, which a signal cancels, and reports a failed start.</summary>
+    public static async Task<int> SuperviseAsync(Func<CancellationToken, Task<int>> run)
     {
         using var stop = new CancellationTokenSource();
         void Stop(PosixSignalContext context)
@@ -45,7 +49,7 @@ internal static class DevCommand
         using var hangUp = PosixSignalRegistration.Create(PosixSignal.SIGHUP, Stop);
         try
         {
-            return await new DevEnsemble(options, Console.Out).RunAsync(stop.Token);
+            return await run(stop.Token);
         }
         catch (ServerStartException e)
         {
@@ -53,4 +57,7 @@ internal static class DevCommand
             return e.ExitCode;
         }
     }
+
+    private static Task<int> RunAsync(DevOptions options) =>
+        SuperviseAsync(new DevEnsemble(options, Console.Out).RunAsync);
 }

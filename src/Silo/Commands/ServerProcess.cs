@@ -4,6 +4,7 @@ using System.Net;
 using System.Runtime.CompilerServices;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Contracts.Threads;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Silo.Configuration;
@@ -16,8 +17,11 @@ namespace GrainKeeper.Silo.Commands;
 /// <summary>Runs the process of one server, from reading the configuration to the exit code.</summary>
 internal static partial class ServerProcess
 {
-    public static async Task<int> RunAsync(ConfigurationSources request, LogLevel? level, bool supervised)
+    public static async Task<int> RunAsync(
+        ConfigurationSources request, LogLevel? level, bool supervised, Action<ISiloBuilder>? configure = null)
     {
+        // The threads of servers that start together wait for the JIT compiler and the disk.
+        ThreadPoolStarvationGuard.OfProcess.ExpectsBlocking = supervised;
         ServerConfiguration configuration;
         try
         {
@@ -40,7 +44,7 @@ internal static partial class ServerProcess
                 WitnessRuntime.Apply(configuration);
             }
 
-            while (await RunAsync(configuration, level, supervised) is { } published)
+            while (await RunAsync(configuration, level, supervised, configure) is { } published)
             {
                 configuration = configuration with { PublishedAddress = published, Warnings = [] };
             }
@@ -56,7 +60,8 @@ internal static partial class ServerProcess
     }
 
     /// <returns>The address with which the server must restart; null if it was stopped.</returns>
-    private static async Task<IPEndPoint?> RunAsync(ServerConfiguration configuration, LogLevel? level, bool supervised)
+    private static async Task<IPEndPoint?> RunAsync(
+        ServerConfiguration configuration, LogLevel? level, bool supervised, Action<ISiloBuilder>? configure)
     {
         var watch = Stopwatch.StartNew();
         using var held = ServerLock.Take(configuration);
@@ -65,6 +70,7 @@ internal static partial class ServerProcess
         {
             LogToConsole = true,
             WithAdministration = true,
+            ConfigureSilo = configure,
 
             // This process holds the lock of the data directory, and the ports are free.
             PreloadRootTree = true,
@@ -200,17 +206,48 @@ internal sealed class ShutdownWatchdog(int milliseconds, string message) : IDisp
     }
 }
 
+/// <summary>Answers the lines that a parent process sends. Only the servers of the demo have one.</summary>
+internal interface IParentRequestHandler
+{
+    /// <returns>The answer, in one line.</returns>
+    Task<string> AnswerAsync(string request);
+}
+
 /// <summary>
 /// Runs in a server that a parent process supervises. Stops the server when its standard input ends, which happens even when the parent is
 /// killed, and reports the server's status in the root tree on standard output.
 /// </summary>
-internal sealed class SupervisedChild(ServerConfiguration configuration, IGrainFactory grains, IHostApplicationLifetime lifetime) : BackgroundService
+internal sealed class SupervisedChild(
+    ServerConfiguration configuration,
+    IGrainFactory grains,
+    IHostApplicationLifetime lifetime,
+    IParentRequestHandler? requests = null) : BackgroundService
 {
     /// <summary>The prefix of a status line, <c>@status ROLE PHASE LEADER EPOCH</c>. LEADER is 0 when there is no leader.</summary>
     public const string StatusPrefix = "@status ";
+    public const string AnswerPrefix = "@answer ";
     private static readonly TimeSpan StartingInterval = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan ServingInterval = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan WarmUp = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(2);
+
+    /// <returns>The status of a replica; null while it is starting or stopping.</returns>
+    public static async Task<ServerStatus?> TryReadAsync(IZNodeTreeGrain replica, CancellationToken token)
+    {
+        try
+        {
+            return await replica.GetStatus().WaitAsync(Timeout, token);
+        }
+        catch (Exception)
+        {
+            // No failure of a report may stop the server. The caller tries again.
+            return null;
+        }
+    }
+
+    public static string Format(ServerStatus status) => string.Create(
+        CultureInfo.InvariantCulture,
+        $"{StatusPrefix}{status.Role} {status.Phase} {status.Leader ?? 0} {status.CurrentEpoch}");
 
     protected override async Task ExecuteAsync(CancellationToken stoppingToken)
     {
@@ -220,13 +257,16 @@ internal sealed class SupervisedChild(ServerConfiguration configuration, IGrainF
 
     private void WaitForEndOfInput()
     {
-        using (var input = Console.OpenStandardInput())
+        using (var input = new StreamReader(Console.OpenStandardInput()))
         {
-            var buffer = new byte[64];
             try
             {
-                while (input.Read(buffer) > 0)
+                while (input.ReadLine() is { } line)
                 {
+                    if (requests is not null)
+                    {
+                        Console.Out.WriteLine(AnswerPrefix + requests.AnswerAsync(line).GetAwaiter().GetResult());
+                    }
                 }
             }
             catch (IOException)
@@ -241,25 +281,23 @@ internal sealed class SupervisedChild(ServerConfiguration configuration, IGrainF
     {
         var replica = grains.GetGrain<IZNodeTreeGrain>(ServerGrainKey.Format(TreeName.Root, configuration.Self));
         var last = string.Empty;
+        var watch = Stopwatch.StartNew();
         while (!stoppingToken.IsCancellationRequested)
         {
-            var serves = false;
-            try
+            var status = await TryReadAsync(replica, stoppingToken);
+            if (status is not null && Format(status) is var line && line != last)
             {
-                var status = await replica.GetStatus().WaitAsync(Timeout, stoppingToken);
-                serves = status.Phase == ServerPhase.Broadcast;
-                var line = string.Create(CultureInfo.InvariantCulture, $"{StatusPrefix}{status.Role} {status.Phase} {status.Leader ?? 0} {status.CurrentEpoch}");
-                if (line != last)
-                {
-                    Console.Out.WriteLine(line);
-                    last = line;
-                }
-            }
-            catch (Exception e) when (e is TimeoutException or OrleansException or InvalidOperationException or ServerUnavailableException)
-            {
-                // The replica is starting or stopping. The next iteration tries again.
+                Console.Out.WriteLine(line);
+                last = line;
             }
 
+            // The demo freezes threads on purpose, so its servers never report them.
+            if (requests is null && watch.Elapsed > WarmUp)
+            {
+                ThreadPoolStarvationGuard.OfProcess.ExpectsBlocking = false;
+            }
+
+            var serves = status?.Phase == ServerPhase.Broadcast;
             await Task.Delay(serves ? ServingInterval : StartingInterval, stoppingToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
     }

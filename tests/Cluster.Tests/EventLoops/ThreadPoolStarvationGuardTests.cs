@@ -55,6 +55,20 @@ public sealed class ThreadPoolStarvationGuardTests : IDisposable
     }
 
     [Fact]
+    public void Expected_blocking_grows_the_pool_and_is_reported_only_if_it_continues()
+    {
+        _guard.ExpectsBlocking = true;
+        CheckAfter(250, waiting: 300, done: 1_000);
+        CheckAfter(100, waiting: 300, done: 1_000);
+        _guard.ExpectsBlocking = false;
+        Assert.Equal([20], _minimums);
+        Assert.Null(_guard.Problem);
+
+        CheckAfter(100, waiting: 300, done: 1_000);
+        Assert.Contains("was given 60.", _guard.Problem, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public void Thread_pool_grows_while_threads_are_blocked_and_shrinks_a_minute_later()
     {
         CheckAfter(250, waiting: 0, done: 1_000);

@@ -10,6 +10,8 @@ namespace GrainKeeper.Silo.Commands.Dev;
 internal sealed class DevDirectory : IDisposable
 {
     private const string CountFile = "servers";
+    private const string SecretName = "secret";
+    private const string AdministratorName = "administrator";
     private readonly IDisposable _lock;
     private readonly string _path;
 
@@ -20,7 +22,7 @@ internal sealed class DevDirectory : IDisposable
     }
 
     /// <summary>The file with the password of the ensemble's administrator, <c>super</c>.</summary>
-    public string AdministratorFile => Path.Combine(_path, "administrator");
+    public string AdministratorFile => Path.Combine(_path, AdministratorName);
 
     public string ConfigurationFile => Path.Combine(_path, "zoo.cfg");
 
@@ -43,6 +45,19 @@ internal sealed class DevDirectory : IDisposable
                 ? new ServerStartException(ExitCodes.CannotStart, $"{options.Directory} cannot be written: {e.Message.TrimEnd('.')}; choose another directory with --data", e)
                 : e;
         }
+    }
+
+    /// <summary>The settings that all servers share, each <c>key=value</c>. The directory must be open.</summary>
+    public static string[] SettingsOf(DevOptions options)
+    {
+        var password = File.ReadAllText(Path.Combine(options.Directory, AdministratorName)).Trim();
+        return
+        [
+            $"secretFile={Path.Combine(options.Directory, SecretName)}",
+            "tickTime=2000",
+            $"DigestAuthenticationProvider.superDigest={DigestIdentity.Of("super", password)}",
+            .. options.Entries.Select(entry => $"server.{entry.Id}={entry}"),
+        ];
     }
 
     public string DataOf(int server) => Path.Combine(_path, server.ToString(CultureInfo.InvariantCulture));
@@ -71,7 +86,7 @@ internal sealed class DevDirectory : IDisposable
 
     private void Write(DevOptions options)
     {
-        var secret = Path.Combine(_path, "secret");
+        var secret = Path.Combine(_path, SecretName);
         if (!File.Exists(secret))
         {
             EnsembleSecret.Create(secret);
@@ -83,11 +98,9 @@ internal sealed class DevDirectory : IDisposable
         }
 
         var text = new StringBuilder("# Written by: dev. Changes are overwritten at its next start; pass --set key=value instead.\n");
-        text.Append(CultureInfo.InvariantCulture, $"secretFile={Escape(secret)}\ntickTime=2000\n");
-        text.Append(CultureInfo.InvariantCulture, $"DigestAuthenticationProvider.superDigest={DigestIdentity.Of("super", File.ReadAllText(AdministratorFile).Trim())}\n");
-        foreach (var entry in options.Entries)
+        foreach (var setting in SettingsOf(options))
         {
-            text.Append(CultureInfo.InvariantCulture, $"server.{entry.Id}={entry}\n");
+            text.Append(Escape(setting)).Append('\n');
         }
 
         File.WriteAllText(ConfigurationFile, text.ToString());

@@ -2,7 +2,6 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
-using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Silo.Admin;
 using GrainKeeper.Silo.Hosting;
@@ -12,6 +11,8 @@ namespace GrainKeeper.Silo.Commands.Dev;
 /// <summary>A durable ensemble of several server processes on this machine.</summary>
 internal sealed class DevEnsemble(DevOptions options, TextWriter output)
 {
+    private static readonly TimeSpan LongStart = TimeSpan.FromMinutes(1);
+    private readonly DevOutputFilter _filter = new(output, isEnabled: DevLogging.Defaults(options).Length > 0);
     private readonly Lock _lock = new();
     private readonly Stopwatch _watch = Stopwatch.StartNew();
     private string _lastReport = string.Empty;
@@ -39,9 +40,14 @@ internal sealed class DevEnsemble(DevOptions options, TextWriter output)
         for (var n = 1; n <= options.Servers; n++)
         {
             var number = n;
-            servers.Add(new DevServer(number, () => DevServerStartInfo.Create(options, directory, number), output, () => Report(servers)));
+            servers.Add(new DevServer(
+                number,
+                () => DevServerStartInfo.Create(options, directory, number),
+                _filter.WriteLine,
+                () => Report(servers)));
         }
 
+        using var slow = new Timer(_ => _filter.EndStart(isHealthy: false), null, LongStart, Timeout.InfiniteTimeSpan);
         var running = servers.Select(s => Task.Run(() => s.RunAsync(stop.Token), CancellationToken.None)).ToList();
         var asked = Task.Delay(Timeout.Infinite, cancellationToken);
         var first = await Task.WhenAny(running.Append(asked));
@@ -50,6 +56,7 @@ internal sealed class DevEnsemble(DevOptions options, TextWriter output)
             _stopping = true;
         }
 
+        _filter.BeginStop();
         output.WriteLine("Stopping all servers.");
         await stop.CancelAsync();
         var codes = await Task.WhenAll(running);
@@ -66,7 +73,8 @@ internal sealed class DevEnsemble(DevOptions options, TextWriter output)
                 return;
             }
 
-            var leader = servers.Find(s => s.Status is { Role: ServerRole.Leading, Serves: true });
+            // A suspended leader cannot report that it was replaced.
+            var leader = servers.Where(s => s.Status.Leads).MaxBy(s => s.Status.Epoch);
             var down = servers.Where(s => !s.Status.Serves).Select(s => s.Number).ToArray();
             var line = leader is null ? "No server leads."
                 : string.Create(CultureInfo.InvariantCulture, $"Server {leader.Number} leads (epoch {leader.Status.Epoch}).");
@@ -83,9 +91,13 @@ internal sealed class DevEnsemble(DevOptions options, TextWriter output)
                 }
 
                 _ready = true;
+                _filter.EndStart(isHealthy: true);
                 output.WriteLine(string.Create(CultureInfo.InvariantCulture, $"Ready after {_watch.Elapsed.TotalSeconds:0.0} s. {line}"));
-                output.WriteLine($"Connect with: gk --server {options.Endpoints} status");
-                output.WriteLine($"To create trees as the administrator: GK_AUTH=digest:super:$(cat {_administrator}) gk --server {options.Endpoints} trees create NAME");
+                var gk = $"{DevOptions.ConsoleCommand} --server {options.Endpoints}";
+                output.WriteLine($"Dashboard: {options.DashboardOf(1)}");
+                output.WriteLine($"Connect with: {gk} status");
+                output.WriteLine("To create trees as the administrator: "
+                    + $"GK_AUTH=digest:super:$(cat {_administrator}) {gk} trees create NAME");
                 _lastReport = line;
                 return;
             }
@@ -113,6 +125,9 @@ internal sealed record DevOptions(int Servers, string Directory, int BasePort, L
 
     public const int PortsPerServer = 10;
 
+    /// <summary>The console's command: the script of a clone, or the installed program.</summary>
+    public static string ConsoleCommand => File.Exists("gk") && File.Exists("Orleans.sln") ? "./gk" : "gk";
+
     public IEnumerable<ServerEntry> Entries => Enumerable.Range(1, Servers).Select(n =>
     {
         var first = BasePort + (PortsPerServer * (n - 1));
@@ -122,6 +137,8 @@ internal sealed record DevOptions(int Servers, string Directory, int BasePort, L
     /// <summary>The administration port of a server. Servers are numbered from 1.</summary>
     public int AdminPortOf(int server) => BasePort + (PortsPerServer * (server - 1)) + 3;
 
+    public string DashboardOf(int server) => $"http://127.0.0.1:{AdminPortOf(server)}";
+
     /// <summary>The gateway addresses for native clients.</summary>
     public string Endpoints => string.Join(',', Entries.Select(e => string.Create(CultureInfo.InvariantCulture, $"{e.Host}:{e.GatewayPort}")));
 }
@@ -130,7 +147,7 @@ internal sealed record DevOptions(int Servers, string Directory, int BasePort, L
 internal static class DevPortCheck
 {
     /// <exception cref="ServerStartException">Ports are in use; the message lists all of them.</exception>
-    public static void Check(DevOptions options)
+    public static void Check(DevOptions options, bool needsDashboards = false)
     {
         var taken = new List<string>();
         foreach (var entry in options.Entries)
@@ -141,6 +158,11 @@ internal static class DevPortCheck
                 {
                     taken.Add(string.Create(CultureInfo.InvariantCulture, $"{port} ({use} port of server {entry.Id})"));
                 }
+            }
+
+            if (needsDashboards && options.AdminPortOf(entry.Id.Value) is var admin && !IsFree(admin))
+            {
+                taken.Add($"{admin} (dashboard of server {entry.Id})");
             }
         }
 

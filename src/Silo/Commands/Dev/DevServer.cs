@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Globalization;
 using System.Text;
@@ -7,7 +8,7 @@ using GrainKeeper.Silo.Hosting;
 namespace GrainKeeper.Silo.Commands.Dev;
 
 /// <summary>One server of a development ensemble. Restarts the server's process whenever it exits unexpectedly.</summary>
-internal sealed class DevServer(int number, Func<ProcessStartInfo> start, TextWriter output, Action changed)
+internal sealed class DevServer(int number, Func<ProcessStartInfo> start, Action<string> output, Action changed)
 {
     // A process that ran for this long had started successfully. Its exit starts a new count of failures.
     private static readonly TimeSpan Settled = TimeSpan.FromSeconds(10);
@@ -15,7 +16,10 @@ internal sealed class DevServer(int number, Func<ProcessStartInfo> start, TextWr
     private static readonly TimeSpan LastPause = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan StopTimeout = TimeSpan.FromSeconds(20);
     private const int MaxFailures = 10;
+    private readonly ConcurrentQueue<TaskCompletionSource<string>> _requests = new();
+    private readonly Lock _lock = new();
     private volatile DevServerStatus _status = DevServerStatus.Down;
+    private Process? _process;
 
     public int Number => number;
 
@@ -50,9 +54,40 @@ internal sealed class DevServer(int number, Func<ProcessStartInfo> start, TextWr
         return null;
     }
 
-    private async Task<int> RunOnceAsync(CancellationToken cancellationToken)
+    /// <summary>Kills the process, if one is running.</summary>
+    public void Kill()
+    {
+        lock (_lock)
+        {
+            _process?.Kill();
+        }
+    }
+
+    /// <summary>Asks the process's <see cref="IParentRequestHandler"/>. A process that ends never answers.</summary>
+    public Task<string> AskAsync(string request)
+    {
+        var answer = new TaskCompletionSource<string>(TaskCreationOptions.RunContinuationsAsynchronously);
+        lock (_lock)
+        {
+            _requests.Enqueue(answer);
+            try
+            {
+                _process?.StandardInput.WriteLine(request);
+            }
+            catch (IOException)
+            {
+                // The process has ended, which RunOnceAsync reports.
+            }
+        }
+
+        return answer.Task;
+    }
+
+    /// <summary>Runs one process, without a restart, and returns its exit code.</summary>
+    public async Task<int> RunOnceAsync(CancellationToken cancellationToken)
     {
         using var process = Process.Start(start()) ?? throw new InvalidOperationException("the process of a server was not started");
+        _process = process;
         WriteLine($"runs as process {process.Id}");
         var reading = Task.WhenAll(ForwardOutputAsync(process.StandardOutput), ForwardOutputAsync(process.StandardError));
         try
@@ -62,6 +97,11 @@ internal sealed class DevServer(int number, Func<ProcessStartInfo> start, TextWr
         catch (OperationCanceledException)
         {
             await StopAsync(process);
+        }
+
+        lock (_lock)
+        {
+            _process = null;
         }
 
         await reading.WaitAsync(TimeSpan.FromSeconds(2), CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -96,6 +136,11 @@ internal sealed class DevServer(int number, Func<ProcessStartInfo> start, TextWr
                 _status = status;
                 changed();
             }
+            else if (line.StartsWith(SupervisedChild.AnswerPrefix, StringComparison.Ordinal)
+                && _requests.TryDequeue(out var request))
+            {
+                request.SetResult(line[SupervisedChild.AnswerPrefix.Length..]);
+            }
             else
             {
                 WriteLine(line);
@@ -103,7 +148,7 @@ internal sealed class DevServer(int number, Func<ProcessStartInfo> start, TextWr
         }
     }
 
-    private void WriteLine(string line) => output.WriteLine($"[{number}] {line}");
+    private void WriteLine(string line) => output($"[{number}] {line}");
 
     private static TimeSpan Min(TimeSpan a, TimeSpan b) => a < b ? a : b;
 }
@@ -111,7 +156,8 @@ internal sealed class DevServer(int number, Func<ProcessStartInfo> start, TextWr
 /// <summary>Creates the command line with which this program starts a server as a child process.</summary>
 internal static class DevServerStartInfo
 {
-    public static ProcessStartInfo Create(DevOptions options, DevDirectory directory, int server)
+    /// <summary>Starts this program with the given arguments.</summary>
+    public static ProcessStartInfo Create(params string[] arguments)
     {
         var self = Environment.ProcessPath ?? throw new InvalidOperationException("the system does not report the path of this program");
         var start = new ProcessStartInfo(self)
@@ -128,11 +174,18 @@ internal static class DevServerStartInfo
             start.ArgumentList.Add(Path.Combine(AppContext.BaseDirectory, typeof(DevServerStartInfo).Assembly.GetName().Name + ".dll"));
         }
 
-        foreach (var argument in new[] { "serve", "--supervised", "--id", server.ToString(CultureInfo.InvariantCulture), "--config", directory.ConfigurationFile })
+        foreach (var argument in arguments)
         {
             start.ArgumentList.Add(argument);
         }
 
+        return start;
+    }
+
+    public static ProcessStartInfo Create(DevOptions options, DevDirectory directory, int server)
+    {
+        var id = server.ToString(CultureInfo.InvariantCulture);
+        var start = Create("serve", "--supervised", "--id", id, "--config", directory.ConfigurationFile);
         if (options.LogLevel is { } level)
         {
             start.ArgumentList.Add("--log-level");
@@ -162,6 +215,8 @@ internal sealed record DevServerStatus(ServerRole Role, ServerPhase Phase, int L
     public static readonly DevServerStatus Down = new(ServerRole.Stopped, ServerPhase.Election, 0, 0);
 
     public bool Serves => Phase == ServerPhase.Broadcast;
+
+    public bool Leads => Serves && Role == ServerRole.Leading;
 
     /// <returns>The status, or null when the line is not a status line.</returns>
     public static DevServerStatus? Parse(string line)
