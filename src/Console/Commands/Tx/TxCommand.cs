@@ -110,7 +110,16 @@ internal static class TxRunCommand
 {
     internal static Command Make(CommandContext context)
     {
-        var file = new Argument<string>("file") { Description = "The transaction as JSON; - for standard input" };
+        var file = new Argument<string>("file")
+        {
+            Description = """
+                The transaction as JSON; - for standard input.
+                For example (./gk in a clone):
+                echo '{"protocol": "2pc", "participants": [{"tree": "root",
+                "operations": [{"create": "/order-", "mode": "sequential"}]}]}' |
+                gk tx run -
+                """,
+        };
         var ticket = new Option<string?>("--ticket") { Description = "Retry an earlier attempt with its ticket and the same file; the transaction is executed only once" };
         var output = TxCommand.Output();
         var command = new Command("run", "Run a transaction and print its outcome: 0 committed, 3 aborted, 4 in doubt") { file, ticket, output };
