@@ -6,6 +6,7 @@ using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Tests.Recipes;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.Diagnostics;
+using Microsoft.EntityFrameworkCore.Storage;
 using static GrainKeeper.Client.Tests.Guard.DatabaseGuardTests;
 
 namespace GrainKeeper.Client.Tests.Guard;
@@ -172,6 +173,28 @@ public sealed class GuardedWorkTests(GuardDatabases databases) : RecipeTest
 
         Assert.Equal(AutoTransactionBehavior.WhenNeeded, db.Database.AutoTransactionBehavior);
         await AssertEndedAsync(client, database, 306);
+    }
+
+    [Fact]
+    public async Task Execution_strategy_pauses_without_the_locks_and_limits_the_claims()
+    {
+        var (database, client) = (await databases.ResetAsync("sqlite"), await ConnectAsync());
+        var (outage, free) = (new Outage { Failures = 5 }, new List<bool>());
+        await using var db = new CounterContext(new DbContextOptionsBuilder<CounterContext>()
+            .UseSqlite(database.Text, sqlite => sqlite.ExecutionStrategy(d => new TwoRetries(d, NotePauseAsync)))
+            .AddInterceptors(outage).UseLockGuard().Options);
+
+        await Assert.ThrowsAsync<LockLostException>(() => RunAsync(client, db, true, (_, _) => Task.CompletedTask));
+        await RunAsync(client, db, usesEf: true, (_, _) => Task.CompletedTask);
+
+        Assert.Equal([true, true, true, true], free);
+        await AssertEndedAsync(client, database, 1);
+
+        async Task NotePauseAsync()
+        {
+            await using var held = await client.GetLock("/a").TryAcquireAsync(TimeSpan.Zero);
+            free.Add(held is not null);
+        }
     }
 
     [Fact]
@@ -380,6 +403,26 @@ public sealed class GuardedWorkTests(GuardDatabases databases) : RecipeTest
             await using var free = await client.GetLock(path).TryAcquireAsync(TimeSpan.Zero);
             Assert.NotNull(free);
         }
+    }
+
+    private sealed class TwoRetries(ExecutionStrategyDependencies dependencies, Func<Task> pause)
+        : ExecutionStrategy(dependencies, 2, TimeSpan.Zero)
+    {
+        protected override bool ShouldRetryOn(Exception exception) => exception is DbException;
+
+        protected override void OnRetry() => Task.Run(pause).GetAwaiter().GetResult();
+    }
+
+    private sealed class Outage : DbConnectionInterceptor
+    {
+        public int Failures { get; set; }
+
+        public override ValueTask<InterceptionResult> ConnectionOpeningAsync(
+            DbConnection connection,
+            ConnectionEventData eventData,
+            InterceptionResult result,
+            CancellationToken cancellationToken = default) =>
+            Failures-- > 0 ? throw new Npgsql.NpgsqlException("no answer", new TimeoutException()) : new(result);
     }
 
     private sealed class FailingPublisher : DbTransactionInterceptor

@@ -1,4 +1,5 @@
 using System.Data.Common;
+using System.Runtime.ExceptionServices;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.ChangeTracking;
 using Microsoft.EntityFrameworkCore.Storage;
@@ -7,7 +8,7 @@ namespace GrainKeeper.Client.Recipes;
 
 /// <summary>Guards a context during each attempt, and commits only entities that this one has read or added.</summary>
 internal sealed class ContextRun(DbContext context, GuardOptions options)
-    : GuardedRun(new ContextTarget(context, options.Schema), options)
+    : GuardedRun(new ContextTarget(context, options.Schema) { UsesStrategy = false }, options)
 {
     private readonly GuardedContext _guard = GuardedContext.For(context);
     private ReadEntities _read = new();
@@ -23,7 +24,7 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
 
     protected override bool CanWorkCommit => false;
 
-    private DetachedEntities Detached => _guard.Detached ??= new();
+    private DetachedEntities Detached => _guard.Detached ??= new(context);
 
     internal async Task RunAsync(
         IGrainKeeperClient client,
@@ -47,7 +48,7 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
                 await context.SaveChangesAsync(end).ConfigureAwait(false);
             }
 
-            Detached.RequireUnchanged(context);
+            Detached.RequireUnchanged();
             if (_unreadType is not null)
             {
                 throw new InvalidOperationException($"an entity of type {_unreadType} may be older than the lock, so "
@@ -58,11 +59,41 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
 
     protected override bool IsExhausted(Exception error) => error.InnerException is RetryLimitExceededException;
 
+    // The execution strategy sees only failures of the claim, because it would also repeat an unknown commit.
+    protected override async Task RepeatClaimAsync(Func<Task> attempt, CancellationToken token)
+    {
+        var last = Task.CompletedTask;
+        try
+        {
+            await context.Database.CreateExecutionStrategy().ExecuteAsync(TryAsync, token).ConfigureAwait(false);
+        }
+        catch (Exception e)
+            when (e is not OperationCanceledException && last.Exception?.InnerException is LockLostException lost)
+        {
+            throw new LockLostException(lost.Message, e);
+        }
+
+        await last.ConfigureAwait(false);
+
+        async Task TryAsync(CancellationToken end)
+        {
+            await (last = attempt()).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            var error = last.Exception?.InnerException;
+            if (IsClaiming && (error is LockLostException ? error.InnerException : error)
+                is { } cause and not OperationCanceledException)
+            {
+                // The strategy's pause must not block other callers.
+                await ReleaseAsync().ConfigureAwait(false);
+                ExceptionDispatchInfo.Throw(cause);
+            }
+        }
+    }
+
     protected override async Task TransactAsync(Func<DbTransaction, Task> work, CancellationToken token)
     {
         // The program may have changed an entity while the call waited for its locks.
         RequireIdle();
-        Detached.Take(context, context.ChangeTracker.Entries());
+        Detached.BeginWork();
         var behavior = context.Database.AutoTransactionBehavior;
         Holdings.ForEach(_guard.Add);
         (_guard.Run, IsSaving, IsCommitting, _unreadType) = (this, false, false, null);
@@ -85,9 +116,13 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
             context.SavedChanges -= AcceptChanges;
             _guard.Holdings.RemoveAll(Holdings.Contains);
             (_guard.Run, context.Database.AutoTransactionBehavior) = (null, behavior);
-            if (!HasCommitted)
+            if (HasCommitted)
             {
-                Detached.Take(context, _read.Revert(context));
+                Detached.CommitWork();
+            }
+            else
+            {
+                Detached.RollBackWork(_read);
                 _read = new();
             }
         }
@@ -124,7 +159,10 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
             context.ChangeTracker.DetectChanges();
         }
 
-        return context.ChangeTracker.HasChanges();
+        _guard.Detached?.Reconcile(new(context));
+
+        // ChangeTracker.HasChanges can be wrong for entities with complex collections.
+        return context.ChangeTracker.Entries().Any(entry => entry.State != EntityState.Unchanged);
     }
 
     private void NoteTracked(object? sender, EntityTrackedEventArgs e)

@@ -13,6 +13,9 @@ internal sealed class ContextTarget(DbContext context, string? schema = null) : 
     private const int MaxOpenings = 3;
     private readonly DbContextId _lease = context.ContextId;
 
+    /// <summary>False if the caller runs the execution strategy.</summary>
+    internal bool UsesStrategy { get; init; } = true;
+
     protected override bool IsCurrent => context.ContextId == _lease;
 
     internal static IEnumerable<IInterceptor> InterceptorsOf(IDbContextOptions options) =>
@@ -33,8 +36,9 @@ internal sealed class ContextTarget(DbContext context, string? schema = null) : 
         }
     }
 
-    internal override Task WhileOpenAsync(Func<Task> work, CancellationToken token) =>
-        context.Database.CreateExecutionStrategy().ExecuteAsync(work, UseAsync, token);
+    internal override Task WhileOpenAsync(Func<Task> work, CancellationToken token) => UsesStrategy
+        ? context.Database.CreateExecutionStrategy().ExecuteAsync(work, UseAsync, token)
+        : UseAsync(work, token);
 
     private static T? Last<T>(DbContext context) =>
         InterceptorsOf(context.GetService<IDbContextOptions>()).OfType<T>().LastOrDefault();

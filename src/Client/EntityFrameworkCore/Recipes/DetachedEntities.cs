@@ -1,4 +1,3 @@
-using System.Collections;
 using System.Runtime.CompilerServices;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.ChangeTracking;
@@ -7,51 +6,139 @@ using Microsoft.EntityFrameworkCore.Metadata;
 namespace GrainKeeper.Client.Recipes;
 
 /// <summary>
-/// The entities that a <see cref="ContextRun"/> has detached, for as long as the program keeps them. The program may
-/// expect that their changes are saved, so such a change is an error.
+/// The entities that a <see cref="ContextRun"/> has detached, for as long as the program keeps them. Each has a
+/// snapshot, and both follow the context's saves. A save writes exactly the differences between them, or is refused.
 /// </summary>
 internal sealed class DetachedEntities
 {
-    private readonly ConditionalWeakTable<object, Snapshot> _entities = [];
+    private readonly ConditionalWeakTable<object, EntitySnapshot> _entities = [];
+    private readonly Dictionary<object, ReattachedEntity> _reattached = new(EntityMembers.Identity);
+
+    // What reattached entities refer to: changed detached entities, and unknown ones.
+    private readonly HashSet<object> _reached = new(EntityMembers.Identity);
+    private readonly List<object> _unknown = [];
+    private readonly HashSet<(EntitySnapshot Dependent, IForeignKey Key)> _moved = [];
+
+    // The entities of the last work stay tracked, but no lock protects them.
+    private readonly Dictionary<object, EntitySnapshot> _unlocked = new(EntityMembers.Identity);
+    private readonly DbContext _context;
+    private readonly SavedRows _saved;
+    private bool _isInWork;
+    private int _omitted;
 
     // It stays, because a second assignment of the same value cannot be noticed.
     private IEntityType? _changedType;
 
-    internal bool Contains(object entity) => _entities.TryGetValue(entity, out _);
+    internal DetachedEntities(DbContext context)
+    {
+        (_context, _saved) = (context, new(this));
+        context.ChangeTracker.Tracking += NoteTracking;
+        context.ChangeTracker.Tracked +=
+            (_, e) => _reattached.GetValueOrDefault(e.Entry.Entity)?.RestoreOriginalValues();
+        context.ChangeTracker.DetectedAllChanges += (_, _) => _reached.Clear();
+    }
+
+    internal UnchangedColumns Columns { get; } = new();
+
+    private bool IsEmpty => _unlocked.Count == 0 && !_entities.Any();
+
+    internal bool Contains(object entity) => Find(entity) is not null;
+
+    internal EntitySnapshot? Find(object entity) => _entities.TryGetValue(entity, out var snapshot) ? snapshot : null;
+
+    internal void Watch(EntitySnapshot snapshot) => _entities.AddOrUpdate(snapshot.Entity, snapshot);
+
+    internal void Forget(object entity)
+    {
+        _entities.Remove(entity);
+        _reattached.Remove(entity);
+    }
 
     /// <summary>Detaches all entities, because queries would return them with their old values.</summary>
-    internal void Take(DbContext context, IEnumerable<EntityEntry> watched)
+    internal void BeginWork()
     {
-        var entries = watched.Select(entry => (entry.Entity, entry.Metadata)).ToList();
-        context.ChangeTracker.Clear();
-        entries.ForEach(entry => _entities.AddOrUpdate(entry.Entity, new(entry.Metadata, entry.Entity)));
+        Take(_context.ChangeTracker.Entries());
+        _isInWork = true;
+    }
+
+    internal void CommitWork()
+    {
+        _isInWork = false;
+        var tracked = new TrackedEntities(_context);
+        tracked.All.ForEach(entry => _unlocked[entry.Entity] = new(entry));
+        _saved.Apply(Untracked(tracked));
+    }
+
+    internal void RollBackWork(ReadEntities read)
+    {
+        _isInWork = false;
+        _saved.Clear();
+        Take(read.Revert(_context));
     }
 
     /// <summary>Refuses this call of RunAsync, and all later ones, if a detached entity has changed.</summary>
-    internal void RequireUnchanged(DbContext context) => Refuse(FindChange(context) ?? _changedType);
+    internal void RequireUnchanged() => Refuse(FindChange(new(_context)) ?? _changedType);
 
-    /// <summary>Precedes a save outside of RunAsync. It reports only new changes.</summary>
-    internal void PrepareSave(DbContext context)
+    /// <summary>Enters the changes of reattached entities in the change tracker, or throws.</summary>
+    internal void Reconcile(TrackedEntities tracked)
     {
-        // EF Core would insert a detached entity to which a new one refers.
-        var entries = context.ChangeTracker.Entries().ToList();
-        var referenced = entries.Where(e => !Contains(e.Entity))
-            .SelectMany(e => Snapshot.Related(e.Metadata, e.Entity, onlyPrincipals: true))
-            .ToHashSet<object>(ReferenceEqualityComparer.Instance);
-        var added = entries.Where(e => e.State == EntityState.Added).ToList();
-        var stored = FindStored(added, referenced);
-        foreach (var entry in stored.Concat(FindStoredLinks(added, stored)))
-        {
-            // The shadow key of an owned item is lost with its entry.
-            foreach (var key in entry.Properties.Where(p => p.IsTemporary && entry.Metadata.IsOwned()))
-            {
-                key.IsTemporary = false;
-            }
+        FindStored(tracked).ForEach(entity => _reattached[entity].MarkStored());
+        var entries = tracked.All.FindAll(entry => Contains(entry.Entity));
+        tracked.All.FindAll(entry => !entry.Metadata.IsOwned()).ForEach(entry => ReconcileOwned(tracked, entry));
+        Refuse(entries.Find(entry => _reattached.GetValueOrDefault(entry.Entity)?.Reconcile(tracked) == false
+            || MissesRemoval(tracked, entry) || UndoesMove(tracked, entry))?.Metadata);
 
-            entry.State = EntityState.Unchanged;
+        // Attach takes a new entity with a key for a stored one.
+        Refuse(_unknown.Select(tracked.Find).FirstOrDefault(entry => entry?.State == EntityState.Unchanged)?.Metadata);
+    }
+
+    /// <param name="token">Null in a synchronous save.</param>
+    internal async Task BeginSaveAsync(CancellationToken? token)
+    {
+        _omitted = 0;
+        if (IsEmpty)
+        {
+            return;
         }
 
-        Refuse(FindChange(context));
+        var tracked = new TrackedEntities(_context);
+        if (!_isInWork)
+        {
+            Reconcile(tracked);
+            Refuse(FindChange(tracked));
+            foreach (var entry in tracked.All.FindAll(e => e.State == EntityState.Modified))
+            {
+                if (FindAny(entry.Entity) is { } stored
+                    && !await Columns.OmitAsync(entry, stored, token).ConfigureAwait(false))
+                {
+                    Refuse(entry.Metadata);
+                }
+
+                _omitted += entry.State == EntityState.Unchanged ? 1 : 0;
+            }
+        }
+
+        _saved.Begin(tracked);
+    }
+
+    /// <returns>The number of updated entities that needed no statement.</returns>
+    internal int EndSave()
+    {
+        if (IsEmpty)
+        {
+            return 0;
+        }
+
+        var tracked = new TrackedEntities(_context);
+        _saved.End(tracked);
+        if (!_isInWork)
+        {
+            tracked.All.ForEach(AcceptSave);
+            ForgetReattached();
+            _saved.Apply(Untracked(tracked));
+        }
+
+        return _omitted;
     }
 
     private static void Refuse(IEntityType? type)
@@ -63,108 +150,175 @@ internal sealed class DetachedEntities
         }
     }
 
-    private static IEnumerable<object?> ValuesOf(EntityEntry entry, IEnumerable<IProperty> properties) =>
-        properties.Select(property => entry.Property(property).CurrentValue);
-
-    /// <summary>Returns the referenced detached entities, and all that were loaded with them.</summary>
-    private List<EntityEntry> FindStored(List<EntityEntry> added, HashSet<object> referenced)
+    private void Take(IEnumerable<EntityEntry> watched)
     {
+        watched.ToList().ForEach(entry => Watch(new(entry) { Unconfirmed = FindAny(entry.Entity)?.Unconfirmed ?? [] }));
+        _context.ChangeTracker.Clear();
+        _unlocked.Clear();
+        ForgetReattached();
+    }
+
+    private EntitySnapshot? FindAny(object entity) => Find(entity) ?? _unlocked.GetValueOrDefault(entity);
+
+    private void AcceptSave(EntityEntry entry)
+    {
+        if (FindAny(entry.Entity) is not { } old)
+        {
+            return;
+        }
+
+        var saved = new EntitySnapshot(entry) { Unconfirmed = old.Unconfirmed };
+        if (_context.Database.CurrentTransaction is not null || System.Transactions.Transaction.Current is not null)
+        {
+            var changed = old.Values.Keys.Where(m => !m.AreEqual(old.Values[m], saved.Values.GetValueOrDefault(m)));
+            saved.Unconfirmed = [.. old.Unconfirmed.Union(changed)];
+        }
+
+        if (Contains(entry.Entity))
+        {
+            Watch(saved);
+        }
+        else
+        {
+            _unlocked[entry.Entity] = saved;
+        }
+    }
+
+    // Reload and Entry attach an entity without the related ones, whose removal EF Core then ignores.
+    private bool MissesRemoval(TrackedEntities tracked, EntityEntry entry) =>
+        entry.State is EntityState.Unchanged or EntityState.Modified && Find(entry.Entity) is { } stored
+        && stored.Removed.Any(each => each.Navigation is not INavigation { IsOnDependent: true } && Contains(each.Item)
+            && !ReattachedEntity.SavesRemoval(tracked, entry, stored, each.Navigation, each.Item));
+
+    // An entity with a new foreign key still refers to its detached principal, whose attachment restores the old key.
+    private bool UndoesMove(TrackedEntities tracked, EntityEntry entry) =>
+        entry.State != EntityState.Deleted && Find(entry.Entity) is { } stored
+        && stored.Type.GetForeignKeys().Any(key => KeyValue.Of(key, entry) == stored.Identify(key)
+            ? _moved.Contains((stored, key))
+            : key.DependentToPrincipal is { } reference && stored.Relations[reference] is [var old]
+                && _reattached.ContainsKey(old) && tracked.Identify(key.PrincipalKey, old) == KeyValue.Of(key, entry));
+
+    private void ForgetReattached()
+    {
+        _reattached.Clear();
+        _reached.Clear();
+        _unknown.Clear();
+        _moved.Clear();
+    }
+
+    private IEnumerable<EntitySnapshot> Untracked(TrackedEntities tracked) =>
+        _entities.Where(each => tracked.Find(each.Key) is null).Select(each => each.Value);
+
+    private void NoteTracking(object? sender, EntityTrackingEventArgs e)
+    {
+        if (e.FromQuery || _isInWork)
+        {
+            return;
+        }
+
+        var entity = e.Entry.Entity;
+        var isReached = _reached.Remove(entity);
+        _unlocked.Remove(entity);
+        if (Find(entity) is not { } stored)
+        {
+            _unknown.AddRange(isReached && e.State == EntityState.Unchanged ? [entity] : []);
+        }
+        else if (stored.Type != e.Entry.Metadata || stored.Key.Key.Properties.Any(stored.HasChanged))
+        {
+            // It now stands for another row.
+            Forget(entity);
+        }
+        else
+        {
+            var reattached = _reattached[entity] = new(e.Entry, stored, e.State, isReached);
+            _reached.UnionWith(reattached.Added.Select(each => each.Item).Concat(stored.Relations.Values
+                .SelectMany(items => items).Where(item => Find(item)?.ChangedValues.Any() == true)));
+            _moved.UnionWith(
+                from navigation in stored.Type.GetNavigations().Where(n => !n.IsOnDependent)
+                from dependent in stored.Relations[navigation].Select(Find).OfType<EntitySnapshot>()
+                where navigation.ForeignKey.Properties.Any(dependent.HasChanged)
+                select (dependent, navigation.ForeignKey));
+        }
+    }
+
+    /// <summary>Returns the detached entities that EF Core would insert because a new one refers to them.</summary>
+    private List<object> FindStored(TrackedEntities tracked)
+    {
+        var related = (
+            from entry in tracked.All
+            where !Contains(entry.Entity)
+            from navigation in entry.Metadata.AllNavigations()
+            from item in navigation.Items(entry.Entity)
+            select (entry.State, IsDependent: navigation is INavigation { IsOnDependent: false }, Item: item)).ToList();
+        var referenced = related.Where(r => !r.IsDependent).Select(r => r.Item).ToHashSet(EntityMembers.Identity);
+
         // An entity that a new one has adopted needs a write.
-        var adopted = added.Where(e => !Contains(e.Entity)).SelectMany(e => Snapshot.Related(e.Metadata, e.Entity))
-            .Where(entity => !referenced.Contains(entity)).ToHashSet(ReferenceEqualityComparer.Instance);
-        var left = added.Where(e => !adopted.Contains(e.Entity))
-            .ToLookup(e => e.Entity, ReferenceEqualityComparer.Instance);
-        var seen = new HashSet<object>(ReferenceEqualityComparer.Instance);
-        var stored = new List<EntityEntry>();
+        var seen = related.Where(r => r.State == EntityState.Added && !referenced.Contains(r.Item))
+            .Select(r => r.Item).ToHashSet(EntityMembers.Identity);
+        var stored = new List<object>();
         for (var next = new Stack<object>(referenced); next.TryPop(out var entity);)
         {
-            if (left.Contains(entity) && seen.Add(entity) && _entities.TryGetValue(entity, out var old))
+            if (tracked.Find(entity)?.State == EntityState.Added && _reattached.ContainsKey(entity) && seen.Add(entity)
+                && Find(entity) is { } old)
             {
-                var isSame = old.HasValuesOf(entity) && old.HasRelationsOf(entity, referenced.Contains(entity));
+                // An override of SaveChanges may have given it the values of a new entity.
+                var isSame = !old.ChangedValues.Any() && !old.Removed.Any() && (referenced.Contains(entity)
+                    || !old.Added.Any(each => each.Navigation is INavigation { IsOnDependent: true }));
                 Refuse(isSame ? null : old.Type);
-                stored.AddRange(left[entity]);
-                Array.ForEach(old.Loaded, next.Push);
+                stored.Add(entity);
+                old.Relations.Values.SelectMany(items => items).ToList().ForEach(next.Push);
             }
         }
 
         return stored;
     }
 
-    /// <summary>Returns the join entities that EF Core has created again for many-to-many relations.</summary>
-    private List<EntityEntry> FindStoredLinks(List<EntityEntry> added, List<EntityEntry> stored)
+    // EF Core would insert an owned entity whose shadow key was lost with its entry.
+    private void ReconcileOwned(TrackedEntities tracked, EntityEntry owner)
     {
-        var entries = stored.ToLookup(e => e.Entity, ReferenceEqualityComparer.Instance);
-        var same = StructuralComparisons.StructuralEqualityComparer;
-        var links = (
-            from owner in stored
-            from link in _entities.TryGetValue(owner.Entity, out var old) ? old.Links : []
-            from target in entries[link.Target]
-            select (object?[])[
-                link.Navigation,
-                .. ValuesOf(owner, link.Navigation.ForeignKey.PrincipalKey.Properties),
-                .. ValuesOf(target, link.Navigation.Inverse.ForeignKey.PrincipalKey.Properties)])
-            .ToHashSet(EqualityComparer<object?[]>.Create(same.Equals, same.GetHashCode));
-        return links.Count == 0 ? [] : added.FindAll(join => join.Metadata.GetForeignKeys()
-            .SelectMany(key => key.GetReferencingSkipNavigations())
-            .Any(n => links.Contains(
-                [n, .. ValuesOf(join, n.ForeignKey.Properties.Concat(n.Inverse.ForeignKey.Properties))])));
-    }
-
-    // The program may have attached an entity again.
-    private IEntityType? FindChange(DbContext context)
-    {
-        if (_entities.Where(each => !each.Value.Matches(each.Key)).ToList() is not [_, ..] changed)
+        if (owner.State is EntityState.Added or EntityState.Deleted || FindAny(owner.Entity) is not { } stored)
         {
-            return null;
+            return;
         }
 
-        changed.ForEach(each => _entities.AddOrUpdate(each.Key, new(each.Value.Type, each.Key)));
-        var tracked = context.ChangeTracker.Entries().Select(e => e.Entity)
-            .ToHashSet(ReferenceEqualityComparer.Instance);
-        var type = changed.Find(each => !tracked.Contains(each.Key)).Value?.Type;
-        _changedType ??= type;
-        return type;
+        foreach (var navigation in owner.Metadata.OwnedNavigations())
+        {
+            // EF Core writes a changed JSON document as a whole.
+            var isJson = navigation.TargetEntityType.IsMappedToJson();
+            if (isJson && !IsUnchanged(stored, navigation))
+            {
+                Refuse(navigation.Items(owner.Entity).Any(item => tracked.Find(item) is null) ? owner.Metadata : null);
+                continue;
+            }
+
+            foreach (var entry in stored.Relations[navigation].Select(tracked.Find).OfType<EntityEntry>())
+            {
+                if (entry.State == EntityState.Added)
+                {
+                    _reattached.GetValueOrDefault(entry.Entity)?.MarkStored();
+                }
+                else if (isJson && entry.State == EntityState.Modified && FindAny(entry.Entity)?.Unconfirmed is [])
+                {
+                    entry.State = EntityState.Unchanged;
+                }
+
+                ReconcileOwned(tracked, entry);
+            }
+        }
     }
 
-    private sealed class Snapshot(IEntityType type, object entity)
+    private bool IsUnchanged(EntitySnapshot owner, INavigation owned) =>
+        owned.Items(owner.Entity).SequenceEqual(owner.Relations[owned], EntityMembers.Identity)
+        && owner.Relations[owned].All(item => FindAny(item) is { IsUnchanged: true } part
+            && part.Type.OwnedNavigations().All(inner => IsUnchanged(part, inner)));
+
+    private IEntityType? FindChange(TrackedEntities tracked)
     {
-        private readonly (IProperty Property, object? Value)[] _values =
-            [.. Values(type, entity).Select(v => (v.Property, v.Property.GetValueComparer().Snapshot(v.Value)))];
-
-        public object[] Loaded { get; } = [.. Related(type, entity)];
-
-        public (ISkipNavigation Navigation, object Target)[] Links { get; } =
-            [.. type.GetSkipNavigations().SelectMany(n => Items(n, entity), (n, target) => (n, target))];
-
-        public IEntityType Type => type;
-
-        public bool Matches(object current) =>
-            HasValuesOf(current) && Related(type, current).SequenceEqual(Loaded, ReferenceEqualityComparer.Instance);
-
-        /// <summary>Allows new dependents, which EF Core adds when it tracks them.</summary>
-        public bool HasRelationsOf(object current, bool allowsNewPrincipals) =>
-            !Loaded.Except(Related(type, current), ReferenceEqualityComparer.Instance).Any()
-            && (allowsNewPrincipals || !type.GetNavigations().Where(n => n.IsOnDependent)
-                .SelectMany(n => Items(n, current)).Except(Loaded, ReferenceEqualityComparer.Instance).Any());
-
-        public bool HasValuesOf(object current) =>
-            Values(type, current).ToList() is var values && values.Count == _values.Length
-            && values.Zip(_values).All(pair => pair.First.Property == pair.Second.Property
-                && pair.First.Property.GetValueComparer().Equals(pair.First.Value, pair.Second.Value));
-
-        private static IEnumerable<(IProperty Property, object? Value)> Values(ITypeBase type, object owner) =>
-            type.GetProperties().Where(property => !property.IsShadowProperty())
-                .Select(property => (property, property.GetGetter().GetClrValue(owner)))
-                .Concat(type.GetComplexProperties().SelectMany(
-                    complex => Items(complex, owner).SelectMany(item => Values(complex.ComplexType, item))));
-
-        public static IEnumerable<object> Related(IEntityType type, object owner, bool onlyPrincipals = false) =>
-            type.GetNavigations().Where(navigation => !onlyPrincipals || navigation.IsOnDependent)
-                .Concat<INavigationBase>(type.GetSkipNavigations()).SelectMany(navigation => Items(navigation, owner));
-
-        private static IEnumerable<object> Items(IPropertyBase member, object owner) =>
-            member.IsShadowProperty() || member.GetGetter().GetClrValue(owner) is not { } value ? []
-            : member.IsCollection ? ((IEnumerable)value).OfType<object>()
-            : [value];
+        var changed = (_isInWork ? _entities.Select(each => each.Value) : Untracked(tracked))
+            .Where(each => !(each.Refused ?? each).IsUnchanged).ToList();
+        changed.ForEach(each => each.Refused = new(each.Type, each.Entity, member => member.Read(each.Entity)));
+        var type = changed.Find(each => tracked.Find(each.Entity) is null)?.Type;
+        _changedType ??= type;
+        return type;
     }
 }

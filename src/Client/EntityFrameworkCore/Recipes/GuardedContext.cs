@@ -55,13 +55,10 @@ internal sealed class GuardedContext(DbContext context)
         Holdings.Add(held);
     }
 
-    internal void Saving()
+    internal Task? SavingAsync(CancellationToken? token)
     {
         _savesAlone = context.Database.CurrentTransaction is null;
-        if (Run is null)
-        {
-            Detached?.PrepareSave(context);
-        }
+        return Detached?.BeginSaveAsync(token);
     }
 
     internal Task BegunAsync(DbTransaction transaction, Guid id, DatabaseCalls calls)

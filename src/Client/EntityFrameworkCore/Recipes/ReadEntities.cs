@@ -23,7 +23,7 @@ internal sealed class ReadEntities
         NoteFields(entry.Metadata, entry.Entity);
 
         // The program may assign a collection of its own, which must not be changed.
-        foreach (var field in NavigationsOf(entry.Metadata).Select(each => each.FieldInfo).OfType<FieldInfo>())
+        foreach (var field in entry.Metadata.AllNavigations().Select(each => each.FieldInfo).OfType<FieldInfo>())
         {
             var initial = field.GetValue(entry.Entity);
             _reversals.Add(() => field.SetValue(entry.Entity, initial));
@@ -49,7 +49,7 @@ internal sealed class ReadEntities
         var related = FindRelations().ToLookup(each => (each.Owner, each.Navigation), each => each.Item.Entry.Entity);
         foreach (var row in _rows)
         {
-            foreach (var navigation in NavigationsOf(row.Entry.Metadata))
+            foreach (var navigation in row.Entry.Metadata.AllNavigations())
             {
                 Assign(row.Entry.Entity, navigation, [.. related[(row, navigation)]]);
             }
@@ -57,9 +57,6 @@ internal sealed class ReadEntities
 
         return _rows.Select(row => row.Entry);
     }
-
-    private static IEnumerable<INavigationBase> NavigationsOf(IEntityType type) =>
-        type.GetNavigations().Concat<INavigationBase>(type.GetSkipNavigations());
 
     private static void Assign(object owner, INavigationBase navigation, List<object> items)
     {
@@ -145,15 +142,5 @@ internal sealed class ReadEntities
     {
         public KeyValue Identify(IKey key, IEnumerable<IProperty> properties) =>
             new(key, [.. properties.Select(property => Values[property])]);
-    }
-
-    private readonly record struct KeyValue(IKey Key, object?[] Parts)
-    {
-        public bool Equals(KeyValue other) => Key == other.Key && Key.Properties.Zip(Parts, other.Parts)
-            .All(each => each.First.GetKeyValueComparer().Equals(each.Second, each.Third));
-
-        public override int GetHashCode() => Key.Properties
-            .Zip(Parts, (property, part) => part is null ? 0 : property.GetKeyValueComparer().GetHashCode(part))
-            .Aggregate(Key.GetHashCode(), HashCode.Combine);
     }
 }

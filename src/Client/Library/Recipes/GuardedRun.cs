@@ -26,6 +26,9 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
 
     protected bool HasCommitted { get; private set; }
 
+    /// <summary>Whether the last attempt has acquired its locks, but has not claimed the database.</summary>
+    protected bool IsClaiming { get; private set; }
+
     /// <summary>Whether the guard itself has rolled the transaction back during the work.</summary>
     protected virtual bool IsRolledBack => false;
 
@@ -97,6 +100,19 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
         }
     }
 
+    /// <summary>Runs an attempt. After a failed claim, an override may release the locks and run it again.</summary>
+    protected virtual Task RepeatClaimAsync(Func<Task> attempt, CancellationToken token) => attempt();
+
+    protected async Task ReleaseAsync()
+    {
+        foreach (var release in Holdings.ConvertAll(held => held.DisposeAsync().AsTask()))
+        {
+            await release.OnPool();
+        }
+
+        Holdings.Clear();
+    }
+
     /// <summary>Whether another mechanism has used up its own attempts for this failure.</summary>
     protected virtual bool IsExhausted(Exception error) => false;
 
@@ -126,9 +142,7 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
         {
             try
             {
-                (_mayRepeat, _hasBroken) = (false, false);
-                await AcquireAsync(client, paths, token).OnPool();
-                await AttemptAsync(work, token).OnPool();
+                await RepeatClaimAsync(AcquireAndAttemptAsync, token).OnPool();
                 return;
             }
             catch (Exception e) when (_unknown is not null && e != _unknown)
@@ -159,16 +173,19 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
             }
             finally
             {
-                foreach (var release in Holdings.ConvertAll(held => held.DisposeAsync().AsTask()))
-                {
-                    await release.OnPool();
-                }
-
-                Holdings.Clear();
+                await ReleaseAsync().OnPool();
             }
 
             await ProgramContext.DelayAsync(ProgramContext.Random.Next(50, 150) << Math.Min(attempt - 1, 5), token)
                 .OnPool();
+        }
+
+        async Task AcquireAndAttemptAsync()
+        {
+            (_mayRepeat, _hasBroken, IsClaiming) = (false, false, false);
+            await AcquireAsync(client, paths, token).OnPool();
+            IsClaiming = true;
+            await AttemptAsync(work, token).OnPool();
         }
     }
 
@@ -218,6 +235,7 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
 
         async Task ClaimedAsync()
         {
+            IsClaiming = false;
             if (options.IdleTransactionTimeout is { } idle)
             {
                 Holdings[0].SetIdleTransactionTimeout(idle);
@@ -309,8 +327,8 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
     private Task<List<string[]>> QueryAsync(DbTransaction transaction, string text) =>
         new DatabaseCalls(CancellationToken.None).QueryAsync(target.Connection, transaction, text);
 
-    private bool IsLoss(Exception error) =>
-        error is LockLostException or OperationCanceledException && Holdings.Exists(held => held.HasEnded);
+    private bool IsLoss(Exception error) => (IsClaiming && error is LockLostException)
+        || (error is LockLostException or OperationCanceledException && Holdings.Exists(held => held.HasEnded));
 
     private bool IsTemporary(Exception error) => DatabaseErrors.CauseOf(error) is { } cause
         ? cause.IsTemporary() || !IsOpen

@@ -1,0 +1,136 @@
+using System.Collections;
+using System.Reflection;
+using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.ChangeTracking;
+using Microsoft.EntityFrameworkCore.Metadata;
+
+namespace GrainKeeper.Client.Recipes;
+
+/// <summary>Accesses the mapped members of entities, without the change tracker's effects on related ones.</summary>
+internal static class EntityMembers
+{
+    internal static Func<object, object> ShallowCopy { get; } = typeof(object)
+        .GetMethod(nameof(MemberwiseClone), BindingFlags.Instance | BindingFlags.NonPublic)!
+        .CreateDelegate<Func<object, object>>();
+
+    internal static IEqualityComparer<object> Identity => ReferenceEqualityComparer.Instance;
+
+    internal static IEnumerable<IPropertyBase> ValueMembers(this ITypeBase type) =>
+        type.GetProperties().Concat<IPropertyBase>(type.GetComplexProperties());
+
+    internal static IEnumerable<INavigationBase> AllNavigations(this IEntityType type) =>
+        type.GetNavigations().Concat<INavigationBase>(type.GetSkipNavigations());
+
+    internal static IEnumerable<INavigation> OwnedNavigations(this IEntityType type) =>
+        type.GetNavigations().Where(navigation => navigation is { ForeignKey.IsOwnership: true, IsOnDependent: false });
+
+    internal static bool HasOriginal(this IProperty property) => property.IsKey()
+        || property.DeclaringType.GetChangeTrackingStrategy() != ChangeTrackingStrategy.ChangingAndChangedNotifications;
+
+    internal static object? Read(this IPropertyBase member, object owner) =>
+        member.IsShadowProperty() ? null : member.GetGetter().GetClrValue(owner);
+
+    internal static object? ValueOf(this EntityEntry entry, IPropertyBase member) =>
+        member is IProperty property ? entry.Property(property).CurrentValue : member.Read(entry.Entity);
+
+    internal static IEnumerable<object> Items(this IPropertyBase member, object owner) =>
+        Unpack(member, member.Read(owner));
+
+    internal static void Write(this IPropertyBase member, object owner, object? value)
+    {
+        if (member.FieldInfo is { } field)
+        {
+            field.SetValue(owner, value);
+        }
+        else if (member.PropertyInfo is { CanWrite: true } property)
+        {
+            property.SetValue(owner, value, member.IsIndexerProperty() ? [member.Name] : null);
+        }
+    }
+
+    /// <summary>Assigns a new collection if it can, because the program may be enumerating the present one.</summary>
+    internal static void WriteItems(this INavigationBase navigation, object owner, object[] items)
+    {
+        if (!navigation.IsCollection)
+        {
+            navigation.Write(owner, items.FirstOrDefault());
+        }
+        else if (!navigation.IsShadowProperty() && navigation.GetCollectionAccessor() is { } accessor)
+        {
+            if (navigation.Read(owner) is IList old && old.GetType().GetConstructor([]) is { } constructor)
+            {
+                navigation.Write(owner, constructor.Invoke(null));
+            }
+            else
+            {
+                navigation.Write(owner, accessor.Create());
+            }
+
+            navigation.Items(owner).ToList().ForEach(item => accessor.Remove(owner, item));
+            var list = navigation.Read(owner) as IList;
+            foreach (var item in items)
+            {
+                // The accessor searches a list for each item.
+                _ = list is { IsReadOnly: false } ? list.Add(item) >= 0 : accessor.Add(owner, item, true);
+            }
+        }
+    }
+
+    /// <summary>Copies the value of a property or a complex property.</summary>
+    internal static object? Copy(this IPropertyBase member, object? value)
+    {
+        if (value is null || member is not IComplexProperty complex)
+        {
+            return value is null ? null : ((IProperty)member).GetValueComparer().Snapshot(value);
+        }
+
+        if (!complex.IsCollection)
+        {
+            return CopyItem(value);
+        }
+
+        var list = (IList)complex.GetCollectionAccessor()!.Create();
+        foreach (var item in (IEnumerable)value)
+        {
+            list.Add(item is null ? null : CopyItem(item));
+        }
+
+        return list;
+
+        object CopyItem(object item)
+        {
+            var copy = ShallowCopy(item);
+            foreach (var inner in complex.ComplexType.ValueMembers())
+            {
+                inner.Write(copy, inner.Copy(inner.Read(item)));
+            }
+
+            return copy;
+        }
+    }
+
+    internal static bool AreEqual(this IPropertyBase member, object? left, object? right) =>
+        member is IComplexProperty complex
+            ? Unpack(member, left).SequenceEqual(Unpack(member, right), EqualityComparer<object>.Create((a, b) =>
+                complex.ComplexType.ValueMembers().All(inner => inner.AreEqual(inner.Read(a!), inner.Read(b!)))))
+            : ((IProperty)member).GetValueComparer().Equals(left, right);
+
+    private static IEnumerable<object> Unpack(IPropertyBase member, object? value) =>
+        value is null ? [] : member.IsCollection ? ((IEnumerable)value).OfType<object>() : [value];
+}
+
+/// <summary>Identifies a row.</summary>
+internal readonly record struct KeyValue(IKey Key, object?[] Parts)
+{
+    public static KeyValue Of(IKey key, EntityEntry entry) => new(key, [.. key.Properties.Select(entry.ValueOf)]);
+
+    public static KeyValue Of(IForeignKey key, EntityEntry entry) =>
+        new(key.PrincipalKey, [.. key.Properties.Select(entry.ValueOf)]);
+
+    public bool Equals(KeyValue other) => Key == other.Key && Key.Properties.Zip(Parts, other.Parts)
+        .All(each => each.First.GetKeyValueComparer().Equals(each.Second, each.Third));
+
+    public override int GetHashCode() => Key.Properties
+        .Zip(Parts, (property, part) => part is null ? 0 : property.GetKeyValueComparer().GetHashCode(part))
+        .Aggregate(Key.GetHashCode(), HashCode.Combine);
+}

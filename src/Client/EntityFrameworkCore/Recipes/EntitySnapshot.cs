@@ -1,0 +1,78 @@
+using Microsoft.EntityFrameworkCore.ChangeTracking;
+using Microsoft.EntityFrameworkCore.Metadata;
+
+namespace GrainKeeper.Client.Recipes;
+
+/// <summary>The stored values and relations of an entity. Each difference from them is the program's change.</summary>
+internal sealed class EntitySnapshot(IEntityType type, object entity, Func<IPropertyBase, object?> read)
+{
+    internal EntitySnapshot(EntityEntry entry)
+        : this(entry.Metadata, entry.Entity, m => m.IsShadowProperty() ? entry.ValueOf(m) : m.Read(entry.Entity))
+    {
+    }
+
+    internal IEntityType Type { get; } = type;
+
+    internal object Entity { get; } = entity;
+
+    internal Dictionary<IPropertyBase, object?> Values { get; } =
+        type.ValueMembers().ToDictionary(member => member, member => member.Copy(read(member)));
+
+    internal Dictionary<INavigationBase, object[]> Relations { get; } =
+        type.AllNavigations().ToDictionary(navigation => navigation, navigation => navigation.Items(entity).ToArray());
+
+    /// <summary>The state that a save has refused. Later saves refuse only further changes.</summary>
+    internal EntitySnapshot? Refused { get; set; }
+
+    /// <summary>The members that the program has saved in its own transaction, which it may have rolled back.</summary>
+    internal IPropertyBase[] Unconfirmed { get; set; } = [];
+
+    internal KeyValue Key => Identify(Type.FindPrimaryKey()!);
+
+    internal IEnumerable<IPropertyBase> ChangedValues => Values.Keys.Where(HasChanged);
+
+    internal bool IsUnchanged => !ChangedValues.Any()
+        && Relations.All(each => each.Key.Items(Entity).SequenceEqual(each.Value, EntityMembers.Identity));
+
+    internal IEnumerable<(INavigationBase Navigation, object Item)> Removed =>
+        from each in Relations
+        from item in each.Value.Except(each.Key.Items(Entity), EntityMembers.Identity)
+        select (each.Key, item);
+
+    internal IEnumerable<(INavigationBase Navigation, object Item)> Added =>
+        from each in Relations
+        from item in each.Key.Items(Entity).Except(each.Value, EntityMembers.Identity)
+        select (each.Key, item);
+
+    internal bool HasChanged(IPropertyBase member) =>
+        !member.IsShadowProperty() && !member.AreEqual(member.Read(Entity), Values[member]);
+
+    internal KeyValue Identify(IKey key) => new(key, [.. key.Properties.Select(property => Values[property])]);
+
+    internal KeyValue Identify(IForeignKey key) =>
+        new(key.PrincipalKey, [.. key.Properties.Select(property => Values[property])]);
+
+    /// <summary>Changes the entity and its snapshot. A value that the program has changed stays.</summary>
+    internal void Assign(IPropertyBase member, object? value)
+    {
+        if (!HasChanged(member))
+        {
+            member.Write(Entity, member.Copy(value));
+            Refused?.Values[member] = value;
+        }
+
+        (Values[member], Unconfirmed) = (value, [.. Unconfirmed.Except([member])]);
+    }
+
+    /// <summary>Changes a relation of the entity and of its snapshot.</summary>
+    internal void Relate(INavigationBase navigation, Func<IEnumerable<object>, IEnumerable<object>> change)
+    {
+        if (!navigation.IsShadowProperty() && Relations.TryGetValue(navigation, out var old)
+            && !change(old).SequenceEqual(old, EntityMembers.Identity))
+        {
+            navigation.WriteItems(Entity, [.. change(navigation.Items(Entity))]);
+            Relations[navigation] = [.. change(old)];
+            Refused?.Relations[navigation] = [.. navigation.Items(Entity)];
+        }
+    }
+}
