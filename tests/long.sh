@@ -129,15 +129,20 @@ long_packages() {
   EARLIER=$earlier/artifacts/0.7.0/grainkeeper_0.7.0_amd64.deb step packaging/try artifacts/$version upgrade
 }
 
-# The commands of the manual against a real API server, also for an installed chart of the last release. Needs root.
+# The commands of the manual against a real API server, also for installed charts of earlier releases. Needs root.
 long_kubernetes() {
+  local release
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  git archive bc5ffb78 | tar -x -C "$earlier" || refuse "bc5ffb78 is missing: run git fetch --unshallow"
+  for release in dc0ac4fd bc5ffb78; do
+    mkdir "$earlier/$release"
+    git archive $release | tar -x -C "$earlier/$release" || refuse "$release is missing: run git fetch --unshallow"
+  done
   for project in src/Silo src/Console; do
     built $project
-    CI=true built "$earlier/$project"
+    CI=true built "$earlier/dc0ac4fd/$project"
+    CI=true built "$earlier/bc5ffb78/$project"
   done
-  packaging/kubernetes/try . "$earlier"
+  packaging/kubernetes/try . "$earlier/dc0ac4fd" "$earlier/bc5ffb78"
 }
 
 # Only shows that the benchmark of a .NET service, which is not in the solution, still works.

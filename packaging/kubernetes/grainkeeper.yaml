@@ -22,6 +22,7 @@ metadata:
     helm.sh/resource-policy: keep
     grainkeeper/servers: "3"
     grainkeeper/storage: "{\"className\":null,\"size\":\"10Gi\"}"
+    grainkeeper/revocation: "false"
     grainkeeper/ownLabel: "false"
     grainkeeper/settingsInPods: "false"
 data:
@@ -97,7 +98,7 @@ spec:
         app.kubernetes.io/name: grainkeeper
         grainkeeper/ensemble: grainkeeper
       annotations:
-        checksum/pod: 3674bd321ef6e082c982e2a4001e08825eebdf7c5338005755dd923a82e8551a
+        checksum/pod: be22b908a4e6c65fc391b7dc6cc4800c313030ca86074f3c71b7f7ab56c0539f
         checksum/settings: 01b5365abeae558224b8168c786a0fea7110e53169dc1f4a6505a28c484476c8
     spec:
       enableServiceLinks: false

@@ -25,6 +25,13 @@
     {{- $inKey := dig "data" "GRAINKEEPER_CLIENTPORT" "" $map | atoi | ne 0 -}}
     {{- $_ = set $v "plaintext" (or (empty $map) $inLine $inKey) -}}
   {{- end -}}
+  {{- if kindIs "invalid" $v.revocation -}}
+    {{- $state := dig "metadata" "annotations" "grainkeeper/revocation" "" $map -}}
+    {{- if not (or $map $set $v.tls.secretName) -}}
+      {{- $state = include "grainkeeper.hasOwnAuthority" (lookup "v1" "Secret" .Release.Namespace $v.secretName) -}}
+    {{- end -}}
+    {{- $_ = set $v "revocation" (eq $state "true") -}}
+  {{- end -}}
 
   {{- $claim := dig "spec" "volumeClaimTemplates" (list dict) $set | first -}}
   {{- $last := dig "metadata" "annotations" "grainkeeper/storage" "{}" $map | fromJson -}}
@@ -35,6 +42,19 @@
   {{- end -}}
   {{- $_ = include "grainkeeper.transition" (list $v $map $set .Release.Namespace) -}}
   {{- toJson $v -}}
+{{- end -}}
+
+{{/*
+Returns whether a Secret trusts only authorities of "gk certs". Other certificates may name a revocation list that the
+pods cannot download, and the servers would refuse them.
+*/}}
+{{- define "grainkeeper.hasOwnAuthority" -}}
+  {{- $all := regexFindAll "BEGIN CERTIFICATE-----[^-]+" (dig "data" "ca.pem" "" . | b64dec) -1 -}}
+  {{- $isOwn := not (empty $all) -}}
+  {{- range $all -}}
+    {{- $isOwn = splitList "-" . | last | nospace | b64dec | contains "GrainKeeper authority " | and $isOwn -}}
+  {{- end -}}
+  {{- $isOwn -}}
 {{- end -}}
 
 {{/*
@@ -211,6 +231,7 @@ GRAINKEEPER_SERVER_{{ . }}: {{ $.name }}-{{ . }}.{{ $.name }}-servers:2888:3888:
     "GATEWAY_PORTUNIFICATION" "false"
     "GATEWAY_ORLEANSCLIENTS" "false"
     "X509AUTHENTICATIONPROVIDER_SUPERUSER" "CN=admin" -}}
+  {{- if .revocation }}{{ $all = merge $all (dict "SSL_CRL" "true" "SSL_QUORUM_CRL" "true") }}{{ end -}}
   {{- $reserved := "^(ID|SERVER_.*|DYNAMICCONFIGFILE|DATALOGDIR|ADMIN_(SERVERPORT|ENABLESERVER|FORCEHTTPS))$" -}}
   {{- range $key, $value := .settings -}}
     {{- $name := upper $key | replace "." "_" | replace "__" "_" | trimPrefix "ZOOKEEPER_" -}}

@@ -15,6 +15,7 @@ metadata:
     helm.sh/resource-policy: keep
     grainkeeper/servers: {{ quote $v.servers }}
     grainkeeper/storage: {{ toJson $v.storage | quote }}
+    grainkeeper/revocation: {{ quote $v.revocation }}
     grainkeeper/ownLabel: {{ quote $v.ownLabel }}
     grainkeeper/settingsInPods: {{ quote $v.settingsInPods }}
 data:
