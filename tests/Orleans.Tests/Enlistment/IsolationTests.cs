@@ -89,7 +89,8 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
         await old.DisposeAsync();
         await using var bank = await new PurseCluster(servers, storage)
         {
-            Configure = silo => silo.UseGrainKeeperTransactions(o => o.Recover(_held))
+            Configure = silo => silo.ConfigureServices(s => s.AddTransient<ITransactionalStateFactory, OwnFactory>())
+                .UseGrainKeeperTransactions(o => o.Recover(_held))
                 .Configure<TransactionalStateOptions>(o => o.PrepareTimeout = TimeSpan.FromSeconds(2)),
         }.StartAsync();
 
@@ -245,6 +246,8 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
         await database.CreateCommand("create table total as select 0 as n").ExecuteNonQueryAsync();
         return database;
     }
+
+    private sealed class OwnFactory(IGrainContextAccessor accessor) : TransactionalStateFactory(accessor);
 
     /// <summary>A database that answers its caller and the worker when the test permits it.</summary>
     private sealed class HeldDatabase : ITransactionResource, IRecoverableDatabase

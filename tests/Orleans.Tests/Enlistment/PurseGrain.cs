@@ -3,6 +3,7 @@ using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
 using Npgsql;
 using Orleans.Concurrency;
+using Orleans.Transactions;
 using Orleans.Transactions.Abstractions;
 
 namespace GrainKeeper.Orleans.Tests.Enlistment;
@@ -74,6 +75,7 @@ public sealed class PurseGrain([TransactionalState(PurseGrain.State)] ITransacti
         await transaction.EnlistAsync(ServiceProvider.GetRequiredService<GrainTransactions>(), async () =>
         {
             Assert.Same(scheduler, TaskScheduler.Current);
+            Assert.NotEmpty(((TransactionalState<Coins>)coins).CurrentTransactionId);
             await Add(-amount);
             await payee.Add(amount);
         });

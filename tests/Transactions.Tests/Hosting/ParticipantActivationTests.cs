@@ -50,6 +50,20 @@ public sealed class ParticipantActivationTests
     }
 
     [Fact]
+    public void Read_and_next_transaction_of_a_locked_grain_wait_for_its_commit()
+    {
+        LockByFirst();
+        var read = new ActivationInput.Read(this);
+        Assert.Empty(_grain.Step(read).Concat(_grain.Grant(prepared: [new(First, default, default)]))
+            .Concat(_grain.Prepare(Second)).Concat(_grain.Commit(First)).OfType<ActivationEffect.Answer>());
+
+        var effects = _grain.Step(new ActivationInput.StorageAnswered(null));
+
+        Assert.Contains(new ActivationEffect.Answer(read), effects);
+        Assert.Equal(Second, _grain.Core.Holder);
+    }
+
+    [Fact]
     public void Silent_storage_fails_a_read_and_later_ends_the_activation()
     {
         _grain.Step(new ActivationInput.Read(this));
