@@ -45,7 +45,11 @@ internal sealed class EnlistedContextRun(DbContext context, EnlistedWorkOptions 
             context.ChangeTracker.Clear();
         }
 
-        await (context.Database.CurrentTransaction?.DisposeAsync() ?? default).ConfigureAwait(false);
+        if (context.Database.CurrentTransaction is { } used)
+        {
+            await used.DisposeAsync().ConfigureAwait(false);
+        }
+
         if (Interlocked.Exchange(ref _hasOpened, false))
         {
             await context.Database.CloseConnectionAsync().ConfigureAwait(false);
