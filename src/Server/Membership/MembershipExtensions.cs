@@ -5,7 +5,6 @@ using GrainKeeper.Grains.Migration;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Placement;
 using GrainKeeper.Silo.Configuration;
-using GrainKeeper.Silo.Transport;
 using Orleans.Configuration;
 
 namespace GrainKeeper.Silo.Membership;

@@ -42,6 +42,20 @@ public sealed class FullDisksTests
         Assert.Equal(leader, await cluster.WaitForLeaderAsync());
     }
 
+    [Fact]
+    public async Task Server_survives_a_failed_measurement_and_repeats_it()
+    {
+        var measurements = 0;
+        await using var cluster = new MiniCluster(1, null, withGrains: true, silo => silo.ConfigureServer(o => o with
+        {
+            ReadDisk = (_, _) => throw new FormatException($"measurement {Interlocked.Increment(ref measurements)}"),
+        }));
+        await cluster.StartAsync([.. cluster.Ids]);
+        await Eventually.Is(() => Volatile.Read(ref measurements) > 1, "a second measurement");
+        await using var client = await cluster.ConnectAsync(cluster.Ids);
+        Assert.Equal(ErrorCode.Ok, await ErrorAsync(client.CreateAsync("/a", "1")));
+    }
+
     private static async Task<ErrorCode> ErrorAsync(Task task)
     {
         try

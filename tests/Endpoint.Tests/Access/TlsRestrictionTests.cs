@@ -4,13 +4,16 @@ using System.Net.Sockets;
 using System.Security.Authentication;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Endpoint.Tests.Hosting;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Membership;
+using GrainKeeper.Silo.Standby;
 using GrainKeeper.Silo.Transport;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Http;
+using Microsoft.Extensions.Logging.Abstractions;
 using Microsoft.Extensions.Time.Testing;
 
 namespace GrainKeeper.Endpoint.Tests.Access;
@@ -57,6 +60,48 @@ public sealed class TlsRestrictionTests : IDisposable
         var restricted = PeerCertificates.Load(peer with { Restrictions = tls.Restrictions });
         Assert.Equal("CN=revoked is revoked", PeerTlsMiddleware.ProblemOf(restricted, revoked, null, null));
         Assert.Null(PeerTlsMiddleware.ProblemOf(PeerCertificates.Load(peer), revoked, null, null));
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Open_connection_survives_an_expired_list_and_a_failed_check_but_not_a_revocation()
+    {
+        using var client = _authority.Issue("CN=client");
+        var now = _clock.GetUtcNow();
+        var (expired, revoking) = (Trust(_authority.Revoke(now.AddDays(-2))), Trust(_authority.Revoke(now, client)));
+        var (checks, endedBy) = (0, new TaskCompletionSource<int>(TaskCreationOptions.RunContinuationsAsynchronously));
+        using var watch = new RevocationWatch(
+            () => ++checks switch { 1 => expired, 2 => throw new FormatException(), _ => revoking },
+            () => endedBy.SetResult(checks),
+            "a client",
+            NullLogger.Instance);
+
+        Assert.Null(Trust().Validate(client, null, watch));
+        Assert.Equal(3, await endedBy.Task.WaitAsync(TimeSpan.FromMinutes(1)));
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Connection_to_the_other_ensemble_ends_when_its_certificate_is_revoked()
+    {
+        var pem = _authority.IssuePem("CN=remote", IPAddress.Loopback);
+        var tls = new ClientTlsOptions(
+            Write("own.pem", pem), null, Write("remote.pem", _authority.Pem), null, ClientCertificateRule.Need);
+        await using var server = await EndpointServer.StartAsync(
+            c => c with { SecureClientPort = LoopbackPorts.Take(), Tls = tls });
+        await using var connection = new RemoteConnection(
+            new StandbyEnsemble("other", []) { ClusterId = "endpoint", UsesTls = true },
+            $"127.0.0.1:{server.SecurePort}",
+            tls with { TrustFile = Write("trust.pem", _authority.Pem), Restrictions = Revocation });
+        Assert.True(await AnswersAsync());
+
+        using var revoked = X509Certificate2.CreateFromPem(pem);
+        Write("trust.pem", _authority.Pem + _authority.Revoke(_clock.GetUtcNow(), revoked));
+        await Eventually.Is(async () => !await AnswersAsync(), "the connection ends");
+
+        async Task<bool> AnswersAsync() =>
+            await Record.ExceptionAsync(() => connection.AskAsync(1, "root", new byte[64]))
+                is null or RemoteRefusalException;
     }
 
     [Fact]
