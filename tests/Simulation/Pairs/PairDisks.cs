@@ -25,6 +25,9 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
     /// <summary>Whether a fault of several steps is in progress.</summary>
     public bool IsBusy { get; private set; }
 
+    /// <summary>Whether old disks may have outvoted a recovered server, which then stops too.</summary>
+    public bool HasOldMajority { get; private set; }
+
     /// <summary>Whether the restored copy is a plain one, whose trees are not of exactly the same moment.</summary>
     public bool HasTornCopy { get; private set; }
 
@@ -237,6 +240,7 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
         }
 
         StopAll(recovered.Home);
+        HasOldMajority = true;
         recovered.Release();
         world.Await(Property, () => recovered.IsAwake);
         foreach (var (server, disk) in old)
@@ -249,6 +253,7 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
         StopAll(recovered.Home).ForEach(s => s.Unmount());
         StartInAnyOrder(recovered.Home);
         world.Await("the recovered disks serve again", () => world.KnownTrees.All(t => t[0].IsHealthy));
+        HasOldMajority = false;
     }
 
     /// <returns>The servers in a random order.</returns>

@@ -322,6 +322,7 @@ public sealed class PairServer : SimServer
     public override string? FalseAlarm => base.FalseAlarm is { } alarm
         && !((_world.Used & (Features.ForeignDisk | Features.TrialDisk | Features.RestoredDisk)) != 0
             && alarm == ((Adapter)Replica!).Peer.Survey.Conflict)
+        && !(_world.Disks.HasOldMajority && Summary.Condition == ReplicaCondition.Foreign)
         ? alarm
         : null;
 
