@@ -146,7 +146,7 @@ internal sealed record HelloIdentity(string ClusterId, ServerId From, ServerId T
     /// <summary>Whether its server list may be that of a lost transaction, or of a trial.</summary>
     public bool HasOtherList { get; init; }
 
-    /// <summary>Whether its process has served after that loss. Version 0.6.0 also announces that of a trial.</summary>
+    /// <summary>Whether it has served at its address after that loss. Version 0.6.0 also announces a drill.</summary>
     public bool HasServed => Loss.Stage == LossStage.Recorded && Nonce.Span.EndsWith("SRV"u8);
 
     /// <summary>Writes <see cref="Loss"/> into a nonce, of which 13 bytes stay random, or 10 with that mark.</summary>

@@ -244,7 +244,7 @@ internal sealed class PeerAdmission(PeerTracker peers, AddressConflict conflict,
             if (IsElsewhere())
             {
                 var reason = $"the ensemble was recovered without this server {peer.From}, or that server belongs to "
-                    + "a trial. The list has another address for it: stop it (docs/use/recovery.md)";
+                    + "a drill. The list has another address for it: stop it (docs/use/recovery.md)";
                 await pipe.WriteRefusalAsync(reason, closed);
                 throw new HelloException(reason, refused: true);
             }
