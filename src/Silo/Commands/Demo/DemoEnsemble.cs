@@ -78,6 +78,9 @@ internal sealed class DemoEnsemble : IAsyncDisposable
             start.Environment["DOTNET_EnableDiagnostics"] = "0";
             var server = new DevServer(number, () => start, _log.WriteLine, () => { });
             _running.Add(number, (server, server.RunOnceAsync(CancellationToken.None)));
+
+            // After Ctrl-C, the demo's clients need a majority to close their sessions without a timeout.
+            Token.Register(() => server.AskAsync("resume"));
         }
 
         await UntilAsync(
