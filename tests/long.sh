@@ -85,6 +85,10 @@ long_samples() {
   step samples/Outbox/run
   built tests/ClusterBank
   step tests/ClusterBank/try
+  earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
+  git archive dc0ac4fd | tar -x -C "$earlier" || refuse "dc0ac4fd is missing: run git fetch --unshallow"
+  CI=true built "$earlier/tests/ClusterBank"
+  step tests/ClusterBank/try 180 "$earlier/tests/ClusterBank/bin/Release/net10.0/GrainKeeper.ClusterBank"
 }
 
 # A shop in the events of a year, for 20 minutes. GRAINKEEPER_SEED selects their order.

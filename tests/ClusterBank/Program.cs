@@ -11,6 +11,7 @@ using Orleans.Serialization;
 
 var builder = WebApplication.CreateSlimBuilder(args);
 var ledger = NpgsqlDataSource.Create(builder.Configuration["postgres"]!);
+var states = NpgsqlDataSource.Create(builder.Configuration["postgres"]!);
 builder.AddGrainKeeperClient();
 if (builder.Configuration.GetValue<int?>("port") is { } port)
 {
@@ -27,7 +28,7 @@ if (builder.Configuration.GetValue<int?>("port") is { } port)
             (o.ProbeTimeout, o.NumVotesForDeathDeclaration, o.ExtendProbeTimeoutDuringDegradation) =
             (TimeSpan.FromSeconds(3), 1, false)));
     builder.Services.AddGrainStorage(
-        "rows", (services, _) => new PostgresGrainStorage(ledger, services.GetRequiredService<Serializer>()));
+        "rows", (services, _) => new PostgresGrainStorage(states, services.GetRequiredService<Serializer>()));
 }
 else
 {

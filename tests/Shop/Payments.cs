@@ -20,6 +20,10 @@ internal sealed class Payments(
 {
     public const string Queue = "/queues/payments";
 
+    // The queue repeats a failed payment, and the checks read each reason in the log.
+    private static readonly EnlistedWorkOptions Options =
+        new() { MaxAttempts = 1, Settings = new() { LockWait = TimeSpan.FromSeconds(5) } };
+
     protected override async Task ExecuteAsync(CancellationToken stoppingToken)
     {
         var queue = new DistributedQueue(keeper, Queue) { ParallelConsumers = true };
@@ -44,25 +48,30 @@ internal sealed class Payments(
     {
         var order = JsonSerializer.Deserialize<Order>(item.Span)!;
         await using var connection = database.CreateConnection();
-        await using var transaction =
-            await keeper.Transactions.BeginAsync(new() { LockWait = TimeSpan.FromSeconds(5) }, lost);
-        await transaction.EnlistAsync(connection, cancellationToken: lost);
-        var inserted = await connection.ExecuteScalarAsync<int?>(
+        await keeper.Transactions.RunAsync(grains, connection, (_, _) => MoveAsync(connection, order), Options, lost);
+    }
+
+    private async Task MoveAsync(NpgsqlConnection db, Order order)
+    {
+        var inserted = await db.ExecuteScalarAsync<int?>(
             "insert into outbox select * from orders where id = @Id on conflict do nothing returning amount", order);
-        if (inserted is { } amount)
-        {
-            await transaction.EnlistAsync(grains, MoveAsync, lost);
-            await transaction.CommitOrThrowAsync(lost);
-        }
-        else
+        if (inserted is not { } amount)
         {
             log.LogWarning("Order {Id} is already charged", order.Id);
+            return;
         }
 
-        async Task MoveAsync()
+        var sale = new { Seller = order.Item % 4, Page = order.Id / 16 };
+        await factory.GetGrain<IAccount>(order.Account).Add(order, -amount);
+        await factory.GetGrain<IAccount>($"seller{sale.Seller}").Add(order, amount);
+
+        // Only the seller's grain protects these rows.
+        var sum = amount + await db.QuerySingleAsync<int>("select amount from revenues where seller = @Seller", sale);
+        if (await db.ExecuteScalarAsync("select 1 from pages where seller = @Seller and page = @Page", sale) is null)
         {
-            await factory.GetGrain<IAccount>(order.Account).Add(order, -amount);
-            await factory.GetGrain<IAccount>($"seller{order.Item % 4}").Add(order, amount);
+            await db.ExecuteAsync("insert into pages values (@Seller, @Page)", sale);
         }
+
+        await db.ExecuteAsync("update revenues set amount = @sum where seller = @Seller", new { sum, sale.Seller });
     }
 }

@@ -133,6 +133,11 @@ class Checks:
         expect_equal('orders', self.table('orders'), self.customers.amounts)
         expect_equal('rows of the outbox', self.table('outbox'), self.customers.amounts)
 
+    def payments_have_seen_earlier_rows(self):
+        revenues, paid = (self.sql(f'select sum(amount) from {table}') for table in ('revenues', 'outbox'))
+        assert revenues == paid, f'the revenues are {revenues}, but the payments {paid}'
+        assert not (twice := self.sql('select * from pages group by seller, page having count(*) > 1')), twice
+
     def failures_of_orders_were_transient(self):
         assert not self.customers.errors['HTTP 500'], self.customers.errors
 
@@ -252,6 +257,7 @@ class Checks:
         for check in (self.work_ends, self.orders_are_those_acknowledged, self.failures_of_orders_were_transient,
                       self.quota_has_refused_no_payment, self.items_arrive_twice_only_after_faults,
                       self.each_order_is_charged_once, self.stock_and_spending_add_up,
+                      self.payments_have_seen_earlier_rows,
                       self.receipts_and_invoices_add_up, self.each_period_is_billed_at_most_once,
                       self.only_needed_nodes_remain, self.nothing_is_locked, self.profiles_outlast_their_locks,
                       self.rows_of_locks_are_bounded, self.ensemble_is_ready_for_production, self.alarms_have_cleared):

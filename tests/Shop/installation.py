@@ -104,6 +104,8 @@ class Installation:
             create table customers (name text primary key, spent int);
             create table orders (id int primary key, amount int);
             create table outbox (id int primary key, amount int);
+            create table revenues as select seller, 0 as amount from generate_series(0, 3) seller;
+            create table pages (seller int, page int);
             create table receipts (id int);
             create table invoices (time bigint, amount int)''')
         self.found_ensemble()

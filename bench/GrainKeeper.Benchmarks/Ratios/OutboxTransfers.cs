@@ -27,6 +27,9 @@ internal sealed class OutboxTransfers(ConnectString servers, string postgres, bo
     private readonly string _service = $"{Random.Shared.Next():x}";
     private readonly Stack<IHost> _hosts = [];
 
+    /// <summary>Whether all transfers go to one grain.</summary>
+    public bool IsHot { get; init; }
+
     public async Task<Operation> StartAsync(int clients, CancellationToken token)
     {
         await using var create = _source.CreateCommand(
@@ -116,7 +119,7 @@ internal sealed class OutboxTransfers(ConnectString servers, string postgres, bo
     private async Task MoveAsync(int pair)
     {
         await Get<IGrainFactory>().GetGrain<IOrleansAccountGrain>($"{_service}-{pair}a").Add(-1);
-        await Get<IGrainFactory>().GetGrain<IOrleansAccountGrain>($"{_service}-{pair}b").Add(1);
+        await Get<IGrainFactory>().GetGrain<IOrleansAccountGrain>($"{_service}-{(IsHot ? 0 : pair)}b").Add(1);
     }
 
     private T Get<T>()

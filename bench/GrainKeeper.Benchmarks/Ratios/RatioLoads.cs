@@ -16,7 +16,8 @@ namespace GrainKeeper.Benchmarks.Ratios;
 /// <param name="postgres">The connection string of a superuser; null if no load needs it.</param>
 internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsyncDisposable
 {
-    public const string Kinds = "set, 2pc, 3pc, paxos; with --postgres bare, own, scope, local, guarded, outbox, dual; "
+    public const string Kinds = "set, 2pc, 3pc, paxos; with --postgres bare, own, scope, local, guarded, outbox, dual, "
+        + "hot-outbox; "
         + "on servers that were started with 'serve' new-grains, old-grains, orleans, eight-grains, eight-orleans, "
         + "hot-grains, hot-orleans";
 
@@ -44,6 +45,8 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
             await (_local ??= new(servers, postgres)).CreateAsync(kind == "guarded", clients, token),
         "outbox" or "dual" when postgres is not null =>
             await StartClusterAsync(new(servers, postgres, isAtomic: kind == "outbox"), clients, token),
+        "hot-outbox" when postgres is not null =>
+            await StartClusterAsync(new(servers, postgres, isAtomic: true) { IsHot = true }, clients, token),
         "new-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.NewPrefix, clients),
         "old-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.OldPrefix, clients),
         "orleans" => await _transfers.ByOrleansAsync(clients, token),
