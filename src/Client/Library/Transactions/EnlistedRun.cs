@@ -55,8 +55,14 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
 
     // The work may have run another transaction. A lost lock stays lost.
     private static bool CanPass(Exception error) =>
-        error is not (CommitInDoubtException or CommitUnknownException or { InnerException: LockLostException })
-        && (error.IsTransient || DatabaseErrors.CauseOf(error)?.IsTemporary() == true);
+        !IsFinal(error) && (error.IsTransient || CauseOf(error)?.IsTemporary() == true);
+
+    private static bool IsFinal(Exception? error) => error is not null
+        && (error is CommitInDoubtException or CommitUnknownException or LockLostException
+            || IsFinal(error.InnerException));
+
+    private static DbException? CauseOf(Exception error) =>
+        DatabaseErrors.CauseOf(error is CommitAbortedException ? error.InnerException : error);
 
     /// <summary>Returns null after a commit, or a temporary failure after which nothing has committed.</summary>
     private async Task<Exception?> TryAsync(
