@@ -42,52 +42,14 @@ internal sealed class DemoCommits(DemoEnsemble ensemble, bool showsLinks)
 
     public async Task RunAsync(CommitProtocol protocol, DemoFault fault)
     {
-        var (servers, crashes) = (ensemble.Running, fault == DemoFault.Crash);
-        var needed = DemoEnsemble.Majority + (crashes ? 1 : 0);
+        var servers = ensemble.Running;
+        var needed = DemoEnsemble.Majority + (fault == DemoFault.Crash ? 1 : 0);
         ThrowUnless(servers.Length >= needed, $"this transaction needs {needed} running servers; use 'start N'");
-        await MoveLeaderAsync(Trees[0], servers[0]);
-        await MoveLeaderAsync(Trees[1], servers[1]);
-
-        // Timelines are in memory. The last server is never killed, so the charts of its transactions stay complete.
-        await MoveLeaderAsync(TreeName.Root, crashes ? servers[2] : servers[^1]);
-        var settings = new TransactionSettings
+        for (var attempt = 1; !await TryRunAsync(protocol, fault, servers); attempt++)
         {
-            Protocol = protocol,
-            Timeout = DemoEnsemble.Limit,
-            BeginTimeout = DemoEnsemble.Limit,
-        };
-        var path = $"/order-{++_count}";
-        await using var client = new TransactionClient(ensemble.ClientOf(servers[0]));
-        await using var transaction = await client.BeginAsync(settings, ensemble.Token);
-        var create = TreeOperation.CreateText(path, "tea");
-        transaction.Tree(Trees[0], create)
-            .Tree(Trees[1], fault == DemoFault.No ? [create, new TreeOperation.Check("/coffee", -1)] : [create]);
-        Step(Introduce(protocol, fault, path, servers));
-        var outcome = await (crashes ? CrashAsync(transaction, servers[2]) : transaction.CommitAsync(ensemble.Token));
-
-        var commits = fault == DemoFault.None || (crashes && protocol != CommitProtocol.TwoPhase);
-        ThrowUnless(
-            commits ? outcome is TransactionOutcome.Committed : outcome is TransactionOutcome.Aborted,
-            $"the transaction must {(commits ? "commit" : "abort")}, but its outcome is {outcome}");
-        ThrowUnless(
-            fault != DemoFault.No || outcome is TransactionOutcome.Aborted { Votes: [{ Participant: "tree.stock" }] },
-            $"stock must vote No, but the outcome is {outcome}");
-        var lines = await ReadTimelineAsync(client, transaction.Id, fault == DemoFault.No ? 1 : Trees.Length);
-        foreach (var (tree, server) in Trees.Zip(servers))
-        {
-            await using var reader = await ensemble.ConnectAsync(server, tree);
-            var exists = await reader.ExistsAsync(path, null, ReadConsistency.Linearizable, ensemble.Token) is not null;
-            ThrowUnless(exists == commits, $"tree {tree} {(exists ? "has" : "lacks")} {path} after {outcome}");
-        }
-
-        Result(crashes ? DescribeRecovery(protocol, lines) : DescribeMessages(protocol, lines));
-        Result((commits ? $"COMMITTED: both trees have {path}." : $"ROLLED BACK: neither tree has {path}.")
-            + (Participants.Max(p => Find(lines, p, Unlocked)?.At - Find(lines, p, Locked)?.At) is { } held
-                ? $" Locks were held for {held} ms."
-                : null));
-        if (showsLinks)
-        {
-            Detail($"{ensemble.Options.DashboardOf(servers[0])}/#/transactions?id={transaction.Id}");
+            ThrowUnless(attempt < DemoEnsemble.MaxAttempts, $"elections have disturbed {attempt} transactions");
+            Step("An unplanned election has disturbed it, so the step is repeated.");
+            await ensemble.StartAsync([.. servers.Except(ensemble.Running)]);
         }
     }
 
@@ -107,7 +69,7 @@ internal sealed class DemoCommits(DemoEnsemble ensemble, bool showsLinks)
         };
     }
 
-    /// <summary>Lists the kinds of messages in order, without repetitions and the final cleanup.</summary>
+    /// <summary>Lists the kinds of messages in order, without repetitions, inquiries and the final cleanup.</summary>
     private static string DescribeMessages(CommitProtocol protocol, IReadOnlyList<TransactionLine> lines)
     {
         var sent =
@@ -119,17 +81,37 @@ internal sealed class DemoCommits(DemoEnsemble ensemble, bool showsLinks)
                 : words[0] == "Commit" && protocol == CommitProtocol.ThreePhase ? "DoCommit"
                 : words[0]
             where name != "Ack" || Participants.Contains(line.Party)
-            where name is not ("Done" or "Forget")
+            where name is not ("Done" or "Forget" or "Inquiry" or "Undecided")
             select (Name: name, line.Party, Receiver: parts[0]);
         return string.Join(
             " → ", sent.Distinct().CountBy(m => m.Name).Select(m => m.Value > 1 ? $"{m.Key} ×{m.Value}" : m.Key));
     }
 
-    private static string DescribeRecovery(CommitProtocol protocol, IReadOnlyList<TransactionLine> lines)
+    /// <summary>Returns the first decision, and checks that the participants have agreed before it.</summary>
+    private static TransactionLine FindDecision(
+        CommitProtocol protocol, IReadOnlyList<TransactionLine> lines, bool needsAllYes)
     {
         // A coordinator without a record sends Rollback without a decision of its own.
-        var first = lines.First(l => l.What.StartsWith("decides ", StringComparison.Ordinal)
+        var first = lines.FirstOrDefault(l => l.What.StartsWith("decides ", StringComparison.Ordinal)
             || (l.What.StartsWith('→') && l.What.EndsWith(": Rollback", StringComparison.Ordinal)));
+        ThrowUnless(first is not null, "no server has recorded a decision");
+        var consent = protocol switch
+        {
+            CommitProtocol.TwoPhase => "Vote Yes",
+            CommitProtocol.ThreePhase => "PreCommitAck",
+            _ => "Phase2a",
+        };
+        ThrowUnless(
+            !needsAllYes || Participants.All(p => HasSent(lines.TakeWhile(l => l != first), p, consent)),
+            $"server {first.Server} has decided before both trees had sent {consent}");
+        return first;
+    }
+
+    private static string DescribeRecovery(
+        CommitProtocol protocol, IReadOnlyList<TransactionLine> lines, TransactionLine first)
+    {
+        var message = protocol == CommitProtocol.TwoPhase ? "Rollback" : "Commit";
+        ThrowUnless(HasSent(lines, first.Party, message), $"{first.Party} has not sent {message}");
         ThrowUnless(
             Participants.Contains(first.Party) == (protocol == CommitProtocol.ThreePhase),
             $"the wrong role has decided: {first.Party} on server {first.Server}");
@@ -150,16 +132,82 @@ internal sealed class DemoCommits(DemoEnsemble ensemble, bool showsLinks)
     private static TransactionLine? Find(IEnumerable<TransactionLine> lines, string party, string text) =>
         lines.FirstOrDefault(l => l.Party == party && l.What.StartsWith(text, StringComparison.Ordinal));
 
-    private async Task<TransactionOutcome> CrashAsync(TransactionBuilder transaction, int coordinator)
+    private static bool HasSent(IEnumerable<TransactionLine> lines, string party, string message) => lines.Any(l =>
+        l.Party == party && l.What.StartsWith('→') && l.What.Contains($": {message}", StringComparison.Ordinal));
+
+    private static long LockTimeOf(IReadOnlyList<TransactionLine> lines, string party) =>
+        (Find(lines, party, Unlocked)?.At - Find(lines, party, Locked)?.At)
+            ?? throw new DemoException($"{party} has not taken and released its locks");
+
+    /// <returns>False if a leader has changed, for example after a stall. Another outcome is then correct.</returns>
+    private async Task<bool> TryRunAsync(CommitProtocol protocol, DemoFault fault, int[] servers)
     {
-        await ensemble.AskAsync(coordinator, $"crash {transaction.Id}");
+        // Timelines are in memory. The last server is never killed, so the charts of its transactions stay complete.
+        var crashes = fault == DemoFault.Crash;
+        var coordinator = crashes ? servers[2] : servers[^1];
+        Dictionary<string, int> epochs = [];
+        foreach (var (tree, server) in Trees.Zip(servers).Append((TreeName.Root, coordinator)))
+        {
+            epochs[tree] = await MoveLeaderAsync(tree, server);
+        }
+
+        var settings = new TransactionSettings
+        {
+            Protocol = protocol,
+            Timeout = DemoEnsemble.Limit,
+            BeginTimeout = DemoEnsemble.Limit,
+        };
+        var path = $"/order-{++_count}";
+        await using var client = new TransactionClient(ensemble.ClientOf(servers[0]));
+        await using var transaction = await client.BeginAsync(settings, ensemble.Token);
+        var create = TreeOperation.CreateText(path, "tea");
+        transaction.Tree(Trees[0], create)
+            .Tree(Trees[1], fault == DemoFault.No ? [create, new TreeOperation.Check("/coffee", -1)] : [create]);
+        Step(Introduce(protocol, fault, path, servers));
+        if (crashes)
+        {
+            await ensemble.AskAsync(coordinator, $"crash {transaction.Id}");
+        }
+
         var outcome = await transaction.CommitAsync(ensemble.Token);
-        var exit = ensemble.ExitOf(coordinator);
+        var hasCrashed = crashes && await ensemble.EndCrashAsync(coordinator);
+        foreach (var tree in hasCrashed ? Trees : AllTrees)
+        {
+            if ((await ensemble.AwaitLeaderAsync(tree)).Epoch != epochs[tree])
+            {
+                return false;
+            }
+        }
+
+        ThrowUnless(hasCrashed == crashes, $"server {coordinator} has not reached its crash; the outcome is {outcome}");
+        var commits = fault == DemoFault.None || (crashes && protocol != CommitProtocol.TwoPhase);
         ThrowUnless(
-            await Task.WhenAny(exit, Task.Delay(TimeSpan.FromSeconds(30), ensemble.Token)) == exit,
-            $"server {coordinator} has not reached its crash, and the outcome is {outcome}");
-        await ensemble.RemoveAsync(coordinator);
-        return outcome;
+            commits ? outcome is TransactionOutcome.Committed : outcome is TransactionOutcome.Aborted,
+            $"the transaction must {(commits ? "commit" : "abort")}, but its outcome is {outcome}");
+        ThrowUnless(
+            fault != DemoFault.No || outcome is TransactionOutcome.Aborted { Votes: [{ Participant: "tree.stock" }] },
+            $"stock must vote No, but the outcome is {outcome}");
+        var lines = await ReadTimelineAsync(client, transaction.Id, fault == DemoFault.No ? 1 : Trees.Length);
+        foreach (var (tree, server) in Trees.Zip(servers))
+        {
+            await using var reader = await ensemble.ConnectAsync(server, tree);
+            var exists = await reader.ExistsAsync(path, null, ReadConsistency.Linearizable, ensemble.Token) is not null;
+            ThrowUnless(exists == commits, $"tree {tree} {(exists ? "has" : "lacks")} {path} after {outcome}");
+        }
+
+        var decision = FindDecision(protocol, lines, needsAllYes: fault != DemoFault.No);
+        ThrowUnless(
+            fault != DemoFault.None || decision.Server == coordinator,
+            $"server {decision.Server} has decided instead of server {coordinator}");
+        Result(crashes ? DescribeRecovery(protocol, lines, decision) : DescribeMessages(protocol, lines));
+        Result((commits ? $"COMMITTED: both trees have {path}." : $"ROLLED BACK: neither tree has {path}.")
+            + (crashes ? $" Locks were held for {Participants.Max(p => LockTimeOf(lines, p))} ms." : null));
+        if (showsLinks)
+        {
+            Detail($"{ensemble.Options.DashboardOf(servers[0])}/#/transactions?id={transaction.Id}");
+        }
+
+        return true;
     }
 
     /// <summary>Waits until the first participants, which have not voted No, have acknowledged the decision.</summary>
@@ -170,16 +218,19 @@ internal sealed class DemoCommits(DemoEnsemble ensemble, bool showsLinks)
         {
             timeline = await client.ShowAsync(id, ensemble.Token);
             return !timeline.Problems.Keys.Intersect(ensemble.Running).Any()
-                && Participants[..count].All(p => timeline.Lines.Any(
-                    l => l.Party == p && l.What.StartsWith('→') && l.What.EndsWith(": Ack", StringComparison.Ordinal)));
+                && Participants[..count].All(p => HasSent(timeline.Lines, p, "Ack"));
         });
         return timeline!.Lines;
     }
 
-    private Task MoveLeaderAsync(string tree, int server) =>
-        ensemble.UntilAsync($"the transfer of tree {tree} to server {server}", async () =>
+    /// <returns>The epoch in which the server leads the tree.</returns>
+    private async Task<int> MoveLeaderAsync(string tree, int server)
+    {
+        (int Leader, int Epoch) present = default;
+        await ensemble.UntilAsync($"the transfer of tree {tree} to server {server}", async () =>
         {
-            if ((await ensemble.AwaitLeaderAsync(tree)).Leader == server)
+            present = await ensemble.AwaitLeaderAsync(tree);
+            if (present.Leader == server)
             {
                 return true;
             }
@@ -196,4 +247,6 @@ internal sealed class DemoCommits(DemoEnsemble ensemble, bool showsLinks)
 
             return false;
         });
+        return present.Epoch;
+    }
 }

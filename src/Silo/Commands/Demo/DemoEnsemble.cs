@@ -14,6 +14,9 @@ internal sealed class DemoEnsemble : IAsyncDisposable
     public const int Size = 5;
     public const int Majority = 3;
 
+    /// <summary>How often a step is tried if a busy machine keeps it from showing its result.</summary>
+    public const int MaxAttempts = 5;
+
     /// <summary>The limit of every wait.</summary>
     public static readonly TimeSpan Limit = TimeSpan.FromMinutes(3);
 
@@ -88,19 +91,18 @@ internal sealed class DemoEnsemble : IAsyncDisposable
             () => Task.FromResult(numbers.All(n => _running[n].Server.Status.Role != ServerRole.Stopped)));
     }
 
-    public Task KillAsync(int number)
+    public async Task KillAsync(int number)
     {
         _running[number].Server.Kill();
-        return RemoveAsync(number);
-    }
-
-    public Task ExitOf(int number) => _running[number].Exit;
-
-    /// <summary>Waits for the end of a server that was killed.</summary>
-    public async Task RemoveAsync(int number)
-    {
         await ExitOf(number).WaitAsync(Limit, CancellationToken.None);
         _running.Remove(number);
+    }
+
+    /// <summary>Withdraws the request for a crash, and returns whether the server has crashed before.</summary>
+    public async Task<bool> EndCrashAsync(int number)
+    {
+        await Task.WhenAny(_running[number].Server.AskAsync("resume"), ExitOf(number)).WaitAsync(Limit, Token);
+        return ExitOf(number).IsCompleted && _running.Remove(number);
     }
 
     /// <summary>Sends a request to a <see cref="DemoServer"/>.</summary>
@@ -197,6 +199,8 @@ internal sealed class DemoEnsemble : IAsyncDisposable
 
         Directory.Delete(Options.Directory, recursive: true);
     }
+
+    private Task<int> ExitOf(int number) => _running[number].Exit;
 
     private async Task CheckProcessesAsync()
     {

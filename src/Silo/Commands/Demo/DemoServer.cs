@@ -56,6 +56,7 @@ internal sealed class DemoServer(IServiceProvider services) : IParentRequestHand
                 await FreezeAsync();
                 break;
             case ["resume"]:
+                _crash = null;
                 _resumed.TrySetResult();
                 break;
         }

@@ -14,7 +14,6 @@ namespace GrainKeeper.Silo.Commands.Demo;
 internal sealed class DemoWrites(DemoEnsemble ensemble)
 {
     private const string Text = "hello";
-    private const int MaxAttempts = 5;
 
     /// <summary>How long the demo watches for something that must not happen.</summary>
     private static readonly TimeSpan Observation = TimeSpan.FromSeconds(2);
@@ -28,7 +27,7 @@ internal sealed class DemoWrites(DemoEnsemble ensemble)
         await using var client = await ensemble.ConnectAsync(followers[0]);
 
         // The trace is a sample, so it can lack messages of a write.
-        for (var attempt = 1; attempt <= MaxAttempts; attempt++)
+        for (var attempt = 1; attempt <= DemoEnsemble.MaxAttempts; attempt++)
         {
             var position = await BeginTraceAsync();
             var node = await client.CreateAsync($"/note-{++_count}", Text, ensemble.Token);
@@ -60,7 +59,7 @@ internal sealed class DemoWrites(DemoEnsemble ensemble)
             return node;
         }
 
-        throw new DemoException($"{MaxAttempts} writes succeeded, but the servers' traces lack some of their messages");
+        throw new DemoException($"{DemoEnsemble.MaxAttempts} writes succeeded, but their traces are incomplete");
     }
 
     /// <summary>Checks that a server has a write.</summary>
@@ -74,33 +73,10 @@ internal sealed class DemoWrites(DemoEnsemble ensemble)
     /// <summary>Writes while only the leader and one follower work, so that only the commit rule prevents it.</summary>
     public async Task WriteWithoutMajorityAsync()
     {
-        var (leader, _) = await ensemble.AwaitLeaderAsync();
-        int[] followers = [.. ensemble.Running.Where(n => n != leader)];
-        var path = $"/note-{++_count}";
-        await using var client = await ensemble.ConnectAsync(leader);
-        var position = await BeginTraceAsync();
-        Step($"Servers {Join(followers[1..])} freeze, and a client creates {path}.");
-        await AskFrozenAsync("freeze");
-        var write = client.CreateAsync(path, Text, ensemble.Token);
-
-        var events = await ReadTraceAsync(position, DemoEnsemble.Limit, all => write.IsCompleted
-            || Named(all, "PROPOSAL ").Any(e => e.What.Split(' ') is [.., var zxid, "create"]
-                && Named(all, $"ACK {zxid}").Length > 0));
-        ThrowUnless(events is not null, $"server {followers[0]} has not acknowledged {path}");
-        await Task.WhenAny(write, Task.Delay(Observation, ensemble.Token));
-        ensemble.Token.ThrowIfCancellationRequested();
-        ThrowUnless(!write.IsCompletedSuccessfully, $"server {leader} has committed {path} without a majority");
-        Result($"Only {Join([followers[0], leader])} have it. Without a majority, the write does not succeed.");
-        await AskFrozenAsync("resume");
-        await CheckAsync(followers[1], await write.WaitAsync(DemoEnsemble.Limit, ensemble.Token));
-        Result($"It commits when {Join(followers[1..])} resume, {Observation.TotalSeconds} s later.");
-
-        async Task AskFrozenAsync(string request)
+        for (var attempt = 1; !await TryWriteWithoutMajorityAsync(5 * attempt * Observation); attempt++)
         {
-            foreach (var number in followers[1..])
-            {
-                await ensemble.AskAsync(number, request);
-            }
+            ThrowUnless(attempt < DemoEnsemble.MaxAttempts, $"the traces show no ACK of {attempt} writes");
+            Step("The servers have traced no ACK of it, so the step is repeated.");
         }
     }
 
@@ -126,6 +102,48 @@ internal sealed class DemoWrites(DemoEnsemble ensemble)
 
     private static ProtocolEvent[] Named(IEnumerable<ProtocolEvent> events, string name) =>
         [.. events.Where(e => e.Tree == TreeName.Root && e.What.StartsWith(name, StringComparison.Ordinal))];
+
+    /// <returns>False if no ACK was traced within the limit, for example because of an election.</returns>
+    private async Task<bool> TryWriteWithoutMajorityAsync(TimeSpan limit)
+    {
+        var (leader, _) = await ensemble.AwaitLeaderAsync();
+        int[] followers = [.. ensemble.Running.Where(n => n != leader)];
+        var path = $"/note-{++_count}";
+        await using var client = await ensemble.ConnectAsync(leader);
+        var position = await BeginTraceAsync();
+        Step($"Servers {Join(followers[1..])} freeze, and a client creates {path}.");
+        await AskFrozenAsync("freeze");
+        var watch = Stopwatch.StartNew();
+        var write = client.CreateAsync(path, Text, ensemble.Token);
+
+        var events = await ReadTraceAsync(position, limit, all => write.IsCompleted
+            || Named(all, "PROPOSAL ").Any(e => e.What.Split(' ') is [.., var zxid, "create"]
+                && Named(all, $"ACK {zxid}").Length > 0));
+        await Task.WhenAny(write, Task.Delay(Observation, ensemble.Token));
+        ensemble.Token.ThrowIfCancellationRequested();
+        ThrowUnless(!write.IsCompletedSuccessfully, $"server {leader} has committed {path} without a majority");
+        await AskFrozenAsync("resume");
+        var node = await write.WaitAsync(DemoEnsemble.Limit, ensemble.Token);
+        watch.Stop();
+        await CheckAsync(followers[1], node);
+        if (Named(events ?? [], $"ACK {new Zxid(node.Stat.Czxid)}") is not [_, ..] acks)
+        {
+            return false;
+        }
+
+        ThrowUnless(acks.All(e => e.From == followers[0]), $"a frozen server has acknowledged {path}");
+        Result($"Only {Join([followers[0], leader])} have it. Without a majority, the write does not succeed.");
+        Result($"It commits when {Join(followers[1..])} resume, {watch.Elapsed.TotalSeconds:0} s later.");
+        return true;
+
+        async Task AskFrozenAsync(string request)
+        {
+            foreach (var number in followers[1..])
+            {
+                await ensemble.AskAsync(number, request);
+            }
+        }
+    }
 
     /// <summary>Makes all running servers record their messages, and returns the present position.</summary>
     private async Task<string?> BeginTraceAsync()
