@@ -1,13 +1,18 @@
 namespace GrainKeeper.Silo.Commands.Dev;
 
 /// <summary>
-/// Omits the servers' warnings about each other while all start or stop together. If the start takes
-/// long or fails, they may be the reason, and are printed after all. Thread-safe.
+/// Omits the warnings that a peer is slow while all servers start, and that it is down while all stop. If the start
+/// takes long or fails, they may be the reason, and are printed after all. Thread-safe.
 /// </summary>
 internal sealed class DevOutputFilter(TextWriter output, bool isEnabled)
 {
-    private static readonly string[] Expected =
-        [" WRN HelloListener: ", " WRN PeerDialer: ", " WRN PeerTracker: ", " not reported its data yet"];
+    private const string DownPeer = ") is down: ";
+    private static readonly string[] SlowPeer =
+    [
+        "refused: the connection ended ", "refused: the handshake took longer ", "the ensemble's secret in time",
+        "no answer that lists its silo as active ", "has not reported its data yet",
+    ];
+
     private readonly Lock _lock = new();
     private List<string>? _withheld = [];
     private bool _isStopping;
@@ -16,7 +21,10 @@ internal sealed class DevOutputFilter(TextWriter output, bool isEnabled)
     {
         lock (_lock)
         {
-            if (isEnabled && (_isStopping || _withheld is not null) && Array.Exists(Expected, line.Contains))
+            var isExpected = Array.Exists(SlowPeer, line.Contains)
+                ? _isStopping || _withheld is not null
+                : _isStopping && line.Contains(DownPeer, StringComparison.Ordinal);
+            if (isEnabled && isExpected)
             {
                 _withheld?.Add(line);
             }
