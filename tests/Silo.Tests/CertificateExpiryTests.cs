@@ -1,9 +1,13 @@
+using System.Net;
+using System.Net.Security;
+using System.Net.Sockets;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Silo.Commands;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Silo.Membership;
+using GrainKeeper.Silo.Standby;
 using GrainKeeper.Silo.Transport;
 using Microsoft.Extensions.Logging.Abstractions;
 using Microsoft.Extensions.Time.Testing;
@@ -145,6 +149,50 @@ public sealed class CertificateExpiryTests : IDisposable
             .Create(root, Today.AddDays(-9), Today.AddDays(9), [1]);
         Assert.Equal((2, null), (used.Authorities.Count, used.Trust.Validate(peer, null)));
         Assert.Contains("the revocation list of CN=authority has expired", files.Problem, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    [Trait("Tier", "Full")]
+    public async Task Connection_to_another_ensemble_uses_the_last_usable_certificate(bool isZooKeeper)
+    {
+        await File.WriteAllTextAsync(Own, Pem("CN=own", -9, 9));
+        await File.WriteAllTextAsync(Trust, Pem("CN=localhost", -9, 9));
+        var migration = new QuorumTls(new(Own, null, Trust, null, VerifyHostNames: true));
+        await using var pair = new RemoteEnsemble(new(Own, null, Trust, null, ClientCertificateRule.Need));
+        var other = new SslServerAuthenticationOptions
+        {
+            ServerCertificateContext = PeerCertificates.Load(new(Trust, null, Trust, null, false)).Own.Chain,
+            ClientCertificateRequired = true,
+            CertificateChainPolicy = new() { TrustMode = X509ChainTrustMode.CustomRootTrust },
+            RemoteCertificateValidationCallback = (_, shown, _, _) => shown is not null,
+        };
+        using var listener = new TcpListener(IPAddress.Loopback, 0);
+        listener.Start();
+        var port = ((IPEndPoint)listener.LocalEndpoint).Port;
+
+        await File.WriteAllTextAsync(Own, string.Empty);
+        var call = isZooKeeper
+            ? FollowAsync()
+            : pair.AskAsync(new("b", []) { UsesTls = true }, new(new(1), $"localhost:{port}"), "root", default);
+
+        using (var accepted = await listener.AcceptTcpClientAsync())
+        {
+            await using var secure = new SslStream(accepted.GetStream());
+            await secure.AuthenticateAsServerAsync(other);
+            Assert.Equal("CN=own", secure.RemoteCertificate?.Subject);
+        }
+
+        await Assert.ThrowsAnyAsync<IOException>(() => call);
+
+        async Task FollowAsync()
+        {
+            using var client = new TcpClient();
+            await client.ConnectAsync(IPAddress.Loopback, port);
+            await using var stream = await migration.AuthenticateAsync(client.GetStream(), "localhost", default);
+            await stream.ReadExactlyAsync(new byte[1]);
+        }
     }
 
     private static X509Certificate2 Certificate(string subject, int from, int until)

@@ -8,6 +8,7 @@ using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Transport;
 using Microsoft.AspNetCore.Connections;
+using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Silo.Membership;
 
@@ -174,6 +175,26 @@ public sealed class PeerCertificates
             KeepValidParts = KeepValidParts,
             WithNewTrust = used => new(options, used.Own),
         };
+
+    /// <summary>
+    /// For connections to another ensemble: returns a function that gives the last usable content of the files, or
+    /// throws if they never had one. It logs nothing, because this server's own ports use the same files.
+    /// </summary>
+    internal static Func<PeerCertificates> OpenForOtherEnsemble(PeerTlsOptions options)
+    {
+        var files = new Lazy<CertificateReloader<PeerCertificates>>(
+            () => Open(options, TimeProvider.System, NullLogger.Instance), LazyThreadSafetyMode.PublicationOnly);
+        try
+        {
+            _ = files.Value;
+        }
+        catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
+        {
+            // Most servers never open such a connection, so this must not prevent their start.
+        }
+
+        return () => files.Value.Current;
+    }
 
     /// <summary>See <see cref="CertificateReloader{T}.KeepValidParts"/>.</summary>
     internal static string? KeepValidParts(PeerCertificates used, PeerCertificates loaded)

@@ -6,17 +6,21 @@ using GrainKeeper.Silo.Configuration;
 namespace GrainKeeper.Silo.Membership;
 
 /// <summary>
-/// Encrypts connections to ZooKeeper's quorum ports with the certificate that this server presents to its own peers. The files are read for each connection.
+/// Encrypts connections to ZooKeeper's quorum ports with the certificate that this server presents to its own peers.
 /// </summary>
 internal sealed class QuorumTls(PeerTlsOptions options) : IQuorumTls
 {
+    private readonly Func<PeerCertificates> _files = PeerCertificates.OpenForOtherEnsemble(options);
+    private readonly bool _verifiesHost = options.VerifyHostNames;
+
     /// <inheritdoc/>
     public async Task<Stream> AuthenticateAsync(Stream stream, string host, CancellationToken cancellationToken)
     {
         string? problem = null;
-        var certificates = PeerCertificates.Load(options);
+        var certificates = _files();
         var secure = new SslStream(
-            stream, leaveInnerStreamOpen: false, (_, certificate, chain, _) => (problem = PeerTlsMiddleware.ProblemOf(certificates, certificate, chain, options.VerifyHostNames ? [host] : null)) is null);
+            stream, leaveInnerStreamOpen: false, (_, certificate, chain, _) => (problem =
+                PeerTlsMiddleware.ProblemOf(certificates, certificate, chain, _verifiesHost ? [host] : null)) is null);
         try
         {
             await secure.AuthenticateAsClientAsync(certificates.HandshakeWith(host), cancellationToken);

@@ -29,6 +29,7 @@ internal sealed class RemoteEnsemble(ClientTlsOptions? tls) : IRemoteEnsemble, I
     private const int ConnectionsPerServer = 8;
 
     private readonly ConcurrentDictionary<(string Address, int Index), RemoteConnection> _connections = [];
+    private readonly Func<PeerCertificates>? _files = tls is null ? null : Open(tls);
     private int _next;
 
     /// <inheritdoc/>
@@ -38,7 +39,7 @@ internal sealed class RemoteEnsemble(ClientTlsOptions? tls) : IRemoteEnsemble, I
     public async Task<ReadOnlyMemory<byte>> AskAsync(StandbyEnsemble ensemble, StandbyServer server, string tree, ReadOnlyMemory<byte> question)
     {
         var key = (server.Address, (int)((uint)Interlocked.Increment(ref _next) % ConnectionsPerServer));
-        var connection = _connections.GetOrAdd(key, _ => new RemoteConnection(ensemble, server.Address, tls));
+        var connection = _connections.GetOrAdd(key, _ => new RemoteConnection(ensemble, server.Address, _files));
         try
         {
             return await connection.AskAsync(server.Id.Value, tree, question);
@@ -62,10 +63,20 @@ internal sealed class RemoteEnsemble(ClientTlsOptions? tls) : IRemoteEnsemble, I
 
         _connections.Clear();
     }
+
+    private static Func<PeerCertificates> Open(ClientTlsOptions tls)
+    {
+        var (trust, password) = tls.TrustFile is null
+            ? (tls.CertificateFile, tls.CertificatePassword)
+            : (tls.TrustFile, tls.TrustPassword);
+        var files = new PeerTlsOptions(tls.CertificateFile, tls.CertificatePassword, trust, password, true);
+        return PeerCertificates.OpenForOtherEnsemble(files with { Restrictions = tls.Restrictions });
+    }
 }
 
 /// <summary>One connection for calls to a server of another ensemble. It opens with the first call.</summary>
-internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address, ClientTlsOptions? tls) : IAsyncDisposable
+internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address, Func<PeerCertificates>? files)
+    : IAsyncDisposable
 {
     private const int MaxFrameSize = 128 * 1024 * 1024;
     private static readonly TimeSpan ConnectTimeout = TimeSpan.FromSeconds(5);
@@ -187,22 +198,15 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
 
     private async Task<Stream> SecureAsync(Stream plain, string host, CancellationToken cancellationToken)
     {
-        if (tls is null)
+        if (files is null)
         {
             throw new IOException("the other ensemble's ports use TLS, and this server has no certificate: set ssl.keyStore.location and ssl.trustStore.location");
         }
 
-        var (trust, password) = tls.TrustFile is null
-            ? (tls.CertificateFile, tls.CertificatePassword)
-            : (tls.TrustFile, tls.TrustPassword);
-        var files = new PeerTlsOptions(tls.CertificateFile, tls.CertificatePassword, trust, password, true);
-
-        // The client ports log the problems of these files, and the next handshake reports a revocation.
-        var log = NullLogger.Instance;
-        var loaded = PeerCertificates.Open(files with { Restrictions = tls.Restrictions }, TimeProvider.System, log);
-        var watch = new RevocationWatch(() => loaded.Current.Trust, plain.Dispose, address, log);
+        // The next handshake reports a revocation.
+        var watch = new RevocationWatch(() => files().Trust, plain.Dispose, address, NullLogger.Instance);
         _ending.Token.Register(watch.Dispose);
-        var certificates = loaded.Current;
+        var certificates = files();
         string? problem = null;
         var secure = new SslStream(plain, leaveInnerStreamOpen: false, (_, certificate, chain, _) =>
         {
