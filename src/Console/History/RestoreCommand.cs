@@ -218,6 +218,10 @@ internal static class RestoreCommand
                 }
 
                 past.Apply(change);
+                if (change.Zxid <= at)
+                {
+                    nodes.GetValueOrDefault(SequenceNumbers.ParentOf(change.Path))?.ApplyToChild(change);
+                }
             }
 
             return 0;
@@ -237,6 +241,10 @@ internal static class RestoreCommand
         }
 
         var plan = new RestorePlan { Needed = { node } };
+        plan.Needed.UnionWith(nodes.Values
+            .Where(n => n.IsOnlyForLocks)
+            .Where(n => n.HasOlderAclThan(nodes.GetValueOrDefault(SequenceNumbers.ParentOf(n.Path))))
+            .Select(n => n.Path));
         plan.Skipped.AddRange(records);
 
         // Children are planned before their parents, because the ancestors of an ephemeral node cannot be deleted.

@@ -13,7 +13,7 @@ internal sealed class RestorePlan
     private readonly List<TreeOperation.Delete> _deleted = [];
     private readonly Dictionary<string, int> _deletedChildren = new(StringComparer.Ordinal);
 
-    /// <summary>The nodes that are created even if they existed only for locks: the named one, and parents.</summary>
+    /// <summary>The nodes that are created even if they existed only for locks.</summary>
     internal HashSet<string> Needed { get; } = new(StringComparer.Ordinal);
 
     internal int Created => _created.Count;
@@ -142,6 +142,8 @@ internal sealed class RestorePlan
 /// <param name="at">The zxid.</param>
 internal sealed class HistoricalNode(string path, long at)
 {
+    private long _aclZxid;
+
     internal string Path => path;
 
     /// <summary>Whether the node existed.</summary>
@@ -184,6 +186,14 @@ internal sealed class HistoricalNode(string path, long at)
     /// <summary>Whether ACLs may hide some of its changes.</summary>
     internal bool MayHaveGaps { get; private set; }
 
+    /// <summary>Whether its parent got another ACL later, which may forbid clients to create it again.</summary>
+    internal bool HasOlderAclThan(HistoricalNode? parent) =>
+        parent is { Acl: { } acl } && parent._aclZxid > _aclZxid && !acl.Equals(Acl);
+
+    /// <summary>Applies a child's change. The servers may keep a parent of data, with its sequence number.</summary>
+    internal void ApplyToChild(NodeChange change) => IsOnlyForLocks &=
+        change is not { Type: NodeChangeType.Created, CreatesPlaceholder: false, Kind: not NodeKind.Ephemeral };
+
     /// <summary>Applies the next change of the node.</summary>
     internal void Apply(NodeChange change)
     {
@@ -200,6 +210,7 @@ internal sealed class HistoricalNode(string path, long at)
         Exists = change.Type != NodeChangeType.Deleted;
         DataIsNull = change.Type == NodeChangeType.AclChanged ? DataIsNull : change.DataIsNull;
         DataZxid = change.Type == NodeChangeType.AclChanged ? DataZxid : change.Zxid;
+        _aclZxid = change.Type == NodeChangeType.DataChanged ? _aclZxid : change.Zxid;
         IsAclStored = change.IsAclStored;
         IsOnlyForLocks = change.CreatesPlaceholder;
         switch (change.Type)

@@ -9,7 +9,8 @@ namespace GrainKeeper.Console.Tests.Copies;
 public sealed class LockNodeCopyTests
 {
     private static readonly string[] _omitted = ["/top/a", "/top/a/unused", "/top/b/unused"];
-    private static readonly string[] _kept = ["/top/b/parent/data", "/top/c/written", "/top/d/created"];
+    private static readonly string[] _kept =
+        ["/top/b/parent/data", "/top/c/written", "/top/d/created", "/top/e/guarded", "/top/f"];
 
     [Theory]
     [InlineData("backup")]
@@ -25,7 +26,7 @@ public sealed class LockNodeCopyTests
             Replica = c.Replica with { ContainerCheckInterval = 3_600_000 },
         });
         await using var client = await GrainKeeperClient.ConnectAsync(silo.ClientOptions);
-        foreach (var name in "a/unused b/unused b/parent c/written d/created".Split(' '))
+        foreach (var name in "a/unused b/unused b/parent c/written d/created e/guarded f/gone".Split(' '))
         {
             await (await new DistributedLock(client, $"/top/{name}").AcquireAsync()).DisposeAsync();
         }
@@ -33,12 +34,18 @@ public sealed class LockNodeCopyTests
         await client.CreateAsync("/top/b/parent/data");
         await client.SetDataAsync("/top/c/written", "x");
         await client.CreateIfMissingAsync("/top/d/created");
+        await client.SetAclAsync("/top/e", AclList.ReadOnly);
+
+        // An ancestor whose last child was data stays for good.
+        await client.CreateAsync("/top/f/job");
+        await client.DeleteAsync("/top/f/gone");
+        await client.DeleteAsync("/top/f/job");
         var moment = $"0x{(await client.SetDataAsync("/", "x")).Mzxid:x}";
         var (backup, export) = (await RunAsync(silo, "backup -"), await RunAsync(silo, "export /top -"));
         using var http = new HttpClient();
         http.DefaultRequestHeaders.Add("Authorization", "digest super:password");
         using var snapshot = new ByteArrayContent(await http.GetByteArrayAsync(UriOf("snapshot")));
-        await client.DeleteSubtreeAsync("/top");
+        await RunAsync(silo, "deleteall /top --yes");
 
         Task restore = way switch
         {
