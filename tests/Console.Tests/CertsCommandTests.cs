@@ -126,6 +126,23 @@ public sealed class CertsCommandTests : IDisposable
         }
     }
 
+    [Theory]
+    [InlineData("--servers", true)]
+    [InlineData("--clients", false)]
+    public async Task Revocation_works_with_an_emptied_file_and_names_its_risks(string kind, bool canStop)
+    {
+        await DoneAsync("init", kind, "a");
+        var serial = SerialOf("a");
+        await File.WriteAllTextAsync(FileOf("a.pem"), string.Empty);
+
+        var (code, _, error) = await RunAsync("revoke", "a");
+
+        Assert.Equal((0, canStop), (code, error.Contains("the ensemble stops", StringComparison.Ordinal)));
+        Assert.Contains("revoke a copy with --file", error, StringComparison.Ordinal);
+        var list = CertificateRevocationListBuilder.LoadPem(await File.ReadAllTextAsync(FileOf("ca.pem")), out _);
+        Assert.True(list.RemoveEntry(serial));
+    }
+
     [Fact]
     public async Task Revocation_keeps_another_authority_and_refuses_its_certificates()
     {

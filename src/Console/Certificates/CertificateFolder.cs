@@ -99,7 +99,8 @@ internal sealed class CertificateFolder(string directory)
     {
         var folder = Path.Combine(Records, name);
         var recorded = (Directory.Exists(folder) ? Directory.GetFiles(folder, "*.crt") : []).Order();
-        return File.Exists(FileOf(name)) ? recorded.Prepend(FileOf(name)) : recorded;
+        using var present = TryRead(name);
+        return present is null ? recorded : recorded.Prepend(FileOf(name));
     }
 
     /// <summary>Adds certificates to the revocation list in the authority's file.</summary>

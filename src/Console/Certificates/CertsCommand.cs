@@ -16,6 +16,12 @@ internal static class CertsCommand
     /// <summary>Certificates that expire within this number of days should be renewed.</summary>
     private const int SoonDays = 30;
 
+    private const string RevokesServer = "install the new certificates of servers before the new ca.pem: the ensemble "
+        + "stops while a majority uses revoked ones";
+
+    private const string MayLackRecords =
+        "if a gk before 0.8.0 has replaced a certificate, that one stays valid: revoke a copy with --file";
+
     private static string? JavaPassword =>
         TlsOptions.Variable(TlsOptions.Password) is { Length: >= JavaKeyStore.MinPasswordLength } text ? text : null;
 
@@ -196,6 +202,10 @@ internal static class CertsCommand
                 throw new UsageException($"{files.AuthorityFile} has not issued {foreign}: name its issuer with --dir");
             }
 
+            var servers = chosen.Select(c => c.Certificate)
+                .Where(c => LocalCertificateAuthority.PurposeOf(c) == CertificatePurpose.Server);
+            await context.Terminal.WarnAsync(servers.Any() ? [RevokesServer] : []);
+            await context.Terminal.WarnAsync(parsed.GetValue(names) is { Length: > 0 } ? [MayLackRecords] : []);
             var question = $"this permanently revokes {string.Join(", ", chosen.Select(c => c.File))}";
             if (!await Confirmation.AskIfPossibleAsync(context.Terminal, parsed.GetValue(yes), question, token))
             {
