@@ -46,7 +46,7 @@ public static class ClientJson
         T value,
         JsonTypeInfo<T> typeInfo,
         CancellationToken cancellationToken = default) =>
-        client.PutDataAsync(path, JsonCodec.Of(client).Encode(path, value, new(typeInfo)), cancellationToken);
+        client.PutDataAsync(path, JsonCodec.Of(client).Encode(client, path, value, new(typeInfo)), cancellationToken);
 
     /// <summary>
     /// Replaces a node's value by a function of it, and returns the new value. After a concurrent change the function
@@ -79,7 +79,7 @@ public static class ClientJson
         this IGrainKeeperClient client, string path, T value, CancellationToken cancellationToken = default)
     {
         var codec = JsonCodec.Of(client);
-        return client.PutDataAsync(path, codec.Encode(path, value, codec.FormatOf<T>()), cancellationToken);
+        return client.PutDataAsync(path, codec.Encode(client, path, value, codec.FormatOf<T>()), cancellationToken);
     }
 
     /// <summary>Stores and returns a function of a node's value, or of the default. Repeats on conflicts.</summary>
@@ -108,7 +108,7 @@ public static class ClientJson
         CancellationToken cancellationToken)
     {
         var caller = CallerScheduler.Capture();
-        var refusesLoss = !JsonCodec.Of(client).HasOptions;
+        var refusesLoss = JsonCodec.Of(client).Options is null;
         for (var attempt = 1; attempt <= MaxAttempts; attempt++)
         {
             var node = await FindAsync(client, path, ReadConsistency.Linearizable, cancellationToken).OnPool();

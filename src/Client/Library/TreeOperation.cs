@@ -35,10 +35,7 @@ public abstract record TreeOperation
         new(path, default, mode) { Json = OperationValue.Of(path, value, typeInfo) };
 
     /// <summary>Creates a node that holds JSON.</summary>
-    /// <remarks>
-    /// A client with <see cref="GrainKeeperClientOptions.JsonOptions"/> encodes the value again when it receives the
-    /// operation. Do not change the value until then.
-    /// </remarks>
+    /// <remarks>Create a client with <see cref="GrainKeeperClientOptions.JsonOptions"/> before this call.</remarks>
     [RequiresUnreferencedCode(ClientJson.Reflection), RequiresDynamicCode(ClientJson.Reflection)]
     public static Create CreateJson<T>(string path, T value, CreateMode mode = CreateMode.Persistent) =>
         new(path, default, mode) { Json = OperationValue.Of(path, value) };
@@ -52,10 +49,7 @@ public abstract record TreeOperation
         new(path, default, version) { Json = OperationValue.Of(path, value, typeInfo) };
 
     /// <summary>Replaces a node's data by JSON. The version −1 matches any.</summary>
-    /// <remarks>
-    /// A client with <see cref="GrainKeeperClientOptions.JsonOptions"/> encodes the value again when it receives the
-    /// operation. Do not change the value until then.
-    /// </remarks>
+    /// <remarks>Create a client with <see cref="GrainKeeperClientOptions.JsonOptions"/> before this call.</remarks>
     [RequiresUnreferencedCode(ClientJson.Reflection), RequiresDynamicCode(ClientJson.Reflection)]
     public static SetData SetJson<T>(string path, T value, int version = -1) =>
         new(path, default, version) { Json = OperationValue.Of(path, value) };

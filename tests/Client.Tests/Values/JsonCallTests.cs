@@ -1,4 +1,5 @@
 using System.Net;
+using System.Reflection;
 using System.Text.Json;
 using System.Text.Json.Serialization;
 using System.Text.Json.Serialization.Metadata;
@@ -81,15 +82,55 @@ public sealed class JsonCallTests : RecipeTest
     }
 
     [Fact]
-    public async Task Operation_that_cannot_be_encoded_sends_nothing_unless_its_data_is_replaced()
+    public void Operation_that_no_client_can_encode_throws_at_once()
+    {
+        Assert.Throws<ArgumentException>(() => TreeOperation.CreateJson("/a", double.NaN));
+        Assert.Throws<NotSupportedException>(() => TreeOperation.SetJson("/a", typeof(int)));
+    }
+
+    [Fact]
+    public async Task Option_applies_through_a_decorator_and_to_the_value_at_the_creation_of_an_operation()
+    {
+        var client = DispatchProxy.Create<IGrainKeeperClient, Decorator>();
+        ((Decorator)client).Inner = await ConnectAsync(LoopbackReplica.Options("one:1") with { JsonOptions = new() });
+        var value = new Login { Name = "first" };
+
+        var create = TreeOperation.CreateJson("/a", value);
+        value.Name = "second";
+        await client.MultiOrThrowAsync([create, create with { Path = "/c", Data = "1"u8.ToArray() }]);
+        await client.PutJsonAsync("/b", value);
+
+        Assert.Equal("""{"Name":"first"}""", await client.GetTextAsync("/a"));
+        Assert.Equal("""{"Name":"second"}""", await client.GetTextAsync("/b"));
+        Assert.Equal("1", await client.GetTextAsync("/c"));
+    }
+
+    [Fact]
+    public async Task Field_that_JSON_cannot_write_is_omitted_alone_and_its_data_is_a_loss()
     {
         var client = await ConnectAsync();
-        var create = TreeOperation.CreateJson("/a", double.NaN);
 
-        await Assert.ThrowsAsync<ArgumentException>(() => client.MultiAsync([create]));
-        await client.MultiOrThrowAsync([create with { Data = "1"u8.ToArray() }]);
+        await SoonAsync(Task.Run(() => client.PutJsonAsync("/a", new Worker { Count = 1, Kind = typeof(int) })));
+        await client.UpdateJsonAsync<Worker>("/a", worker => new() { Count = worker!.Count + 1 });
+        await AssertRefusedAsync("Kind", client.UpdateJsonAsync<Worker>("/a", _ => new() { Kind = typeof(int) }));
 
-        Assert.Equal("1", await client.GetTextAsync("/a"));
+        Assert.Equal("""{"count":2,"kind":null}""", await client.GetTextAsync("/a"));
+    }
+
+    [Fact]
+    public async Task Member_keeps_its_first_value_if_the_type_filters_or_changes_its_source()
+    {
+        var client = await ConnectAsync();
+        await client.PutJsonAsync("/a", new Batch([1, 2, 3], [4, 5], new(2020, 1, 1)));
+
+        await client.UpdateJsonAsync<Batch>("/a", batch =>
+        {
+            batch!.Advance();
+            return batch;
+        });
+
+        var read = await client.GetJsonAsync<Batch>("/a");
+        Assert.Equal((2, 3, 9, 10), (read.Open.Count, read.InitialCount, read.Sum, read.Limit.Day));
     }
 
     [Fact]
@@ -123,6 +164,43 @@ public sealed class JsonCallTests : RecipeTest
 
     private static async Task AssertRefusedAsync(string member, Task update) => Assert.Contains(
         member, (await Assert.ThrowsAsync<JsonException>(() => update)).Message, StringComparison.Ordinal);
+
+    /// <summary>Forwards only the members that a decorator must implement.</summary>
+    public class Decorator : DispatchProxy
+    {
+        public IGrainKeeperClient? Inner { get; set; }
+
+        protected override object? Invoke(MethodInfo? targetMethod, object?[]? args) =>
+            targetMethod!.Name == nameof(Inner.Unwrap) ? null : targetMethod.Invoke(Inner, args);
+    }
+
+    private sealed class Worker
+    {
+        public readonly TaskCompletionSource<int> Done = new();
+        public int Count;
+        public Type? Kind;
+    }
+
+    private sealed class Batch(List<int> open, int[] top, DateOnly due)
+    {
+        public List<int> Open { get; } = open;
+
+        public int[] Top { get; } = [.. top.Take(1)];
+
+        public DateOnly Due { get; private set; } = due;
+
+        public int InitialCount { get; } = open.Count;
+
+        public int Sum { get; } = top.Sum();
+
+        public DateOnly Limit { get; } = due.AddDays(9);
+
+        public void Advance()
+        {
+            Open.RemoveAt(0);
+            Due = Due.AddDays(1);
+        }
+    }
 
     private sealed class Guarded
     {

@@ -1,6 +1,9 @@
 using System.Diagnostics.CodeAnalysis;
+using System.Globalization;
+using System.Net;
 using System.Reflection;
 using System.Text.Json;
+using System.Text.Json.Serialization;
 using System.Text.Json.Serialization.Metadata;
 using GrainKeeper.Contracts.Values;
 
@@ -13,6 +16,9 @@ namespace GrainKeeper.Client.Json;
 [RequiresUnreferencedCode(ClientJson.Reflection), RequiresDynamicCode(ClientJson.Reflection)]
 internal static class DefaultJson
 {
+    private static readonly Type[] Unwritable =
+        [typeof(MemberInfo), typeof(IPAddress), typeof(IPEndPoint), typeof(CultureInfo)];
+
     private static JsonSerializerOptions? _options;
 
     /// <summary>Returns the format of a type.</summary>
@@ -39,20 +45,34 @@ internal static class DefaultJson
             IncludeFields = true,
             TypeInfoResolver = new DefaultJsonTypeInfoResolver
             {
-                Modifiers = { OmitCallbacks, type => new MemberSetters(type).Add(), ReportSubclasses },
+                Modifiers = { OmitUnwritableFields, type => new MemberSetters(type).Add(), ReportSubclasses },
             },
         };
         options.MakeReadOnly();
         return options;
     }
 
-    // JSON cannot write a delegate, so each write would need an exception and the fallback.
-    private static void OmitCallbacks(JsonTypeInfo type)
+    // Each write would otherwise need an exception and the fallback, or wait for the result of a task.
+    private static void OmitUnwritableFields(JsonTypeInfo type)
     {
-        foreach (var field in type.Properties.Where(p => p.PropertyType.IsAssignableTo(typeof(Delegate))
-            && p is { AttributeProvider: FieldInfo, CustomConverter: null, AssociatedParameter: null }))
+        foreach (var property in type.Properties)
         {
-            field.ShouldSerialize = (_, _) => false;
+            if (property is not { AttributeProvider: FieldInfo field, CustomConverter: null, AssociatedParameter: null }
+                || field.IsDefined(typeof(JsonIncludeAttribute)) || JsonShapes.IsIgnored(field))
+            {
+                continue;
+            }
+
+            var item = CollectionAccess.ItemTypeOf(field.FieldType) ?? field.FieldType;
+            if (item.IsAssignableTo(typeof(Delegate)) || item.IsAssignableTo(typeof(Stream)) || item == typeof(nint)
+                || (!item.IsEnum && item.Namespace?.StartsWith("System.Threading", StringComparison.Ordinal) == true))
+            {
+                property.ShouldSerialize = (_, _) => false;
+            }
+            else if (field.FieldType.IsVariableBoundArray || Array.Exists(Unwritable, item.IsAssignableTo))
+            {
+                property.ShouldSerialize = JsonShapes.OnlyWithoutData;
+            }
         }
     }
 

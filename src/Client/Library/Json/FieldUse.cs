@@ -29,6 +29,12 @@ internal static class FieldUse
 {
     private const int MaxNestedTypes = 100;
 
+    // Prefixes of the methods of .NET's collections, and of LINQ.
+    private static readonly string[] Changes =
+        ["Add", "Insert", "Remove", "Clear", "Enqueue", "Dequeue", "TryDequeue", "Push", "Pop", "TryPop", "set_Item"];
+
+    private static readonly string[] Filters = ["Where", "Take", "Skip", "Distinct", "Except"];
+
     /// <summary>Returns a field itself, or that of an automatic property; otherwise null.</summary>
     public static FieldInfo? OwnFieldOf(MemberInfo member) => member as FieldInfo ?? (JsonShapes.IsStored(member)
         ? member.DeclaringType!.GetField($"<{member.Name}>k__BackingField", ValueShape.Declared)
@@ -60,7 +66,8 @@ internal static class FieldUse
 
         var code = CodeIn(used);
         if (!all.TrueForAll(c => c == used || (inputs.Count == 0 && CodeIn(c).SequenceEqual(code)))
-            || IsEmptyCollection(field, code) || (code.Exists(YieldsMutable) && CanChange(field, member)))
+            || IsEmptyCollection(field, code) || (code.Exists(YieldsMutable) && CanChange(field, member))
+            || inputs.Any(input => IsChangedByOwner(input, type.Type)))
         {
             return FieldOrigin.Stored;
         }
@@ -90,7 +97,8 @@ internal static class FieldUse
             List<HashSet<JsonPropertyInfo>?> sources =
             [
                 .. steps.Where(s => s.Is("ldarg") && s.Operand > 0)
-                    .Select(s => Parameter(p => p.AssociatedParameter!.Position == s.Operand - 1)),
+                    .Select(s => Parameter(p => p.AssociatedParameter!.Position == s.Operand - 1
+                        && !IsFiltered(p, constructor))),
                 .. variables.Where(s => s.Is("ldloc") && !IsBuffer(constructor, s))
                     .Select(s => locals.GetValueOrDefault(s.Operand, [])),
                 .. FieldsIn(code, type.Type).Where(f => !Names(end, f)).Select(f =>
@@ -126,6 +134,39 @@ internal static class FieldUse
         HashSet<JsonPropertyInfo>? Parameter(Predicate<JsonPropertyInfo> match) =>
             parameters.Find(match) is { } parameter ? [parameter] : null;
     }
+
+    // A read does not get the first argument then, so a formula of it would give another result.
+    private static bool IsFiltered(JsonPropertyInfo input, ConstructorInfo constructor) =>
+        input.PropertyType != typeof(string) && FieldsBehind(input).SelectMany(field => Assignments(constructor, field))
+            .Any(steps => steps.Exists(step => step.Member?.DeclaringType == typeof(Enumerable) && Is(step, Filters)));
+
+    // The type's own method changes the input, but cannot change the result. So that records the first state.
+    private static bool IsChangedByOwner(JsonPropertyInfo input, Type owner)
+    {
+        var (property, fields) = (input.AttributeProvider as PropertyInfo, FieldsBehind(input));
+        var methods = owner.GetMethods(BindingFlags.Instance | BindingFlags.Public | BindingFlags.NonPublic)
+            .Where(method => !method.IsSpecialName && !ValueShape.IsOfLibrary(method.DeclaringType!)).Select(Of);
+
+        // A method that creates a collection may change only that one.
+        return methods.Any(code => fields.Exists(field =>
+            code.Exists(step => Names(step, field) || Names(step, property?.GetMethod) || IsAssignment(step, field))
+            && code.Exists(step => IsAssignment(step, field) || (Is(step, Changes)
+                && step.Member!.DeclaringType is { Namespace: "System.Collections.Generic" } collection
+                && collection.IsAssignableFrom(field.FieldType) && !code.Exists(other => Creates(other, field))))));
+
+        static bool Creates(Instruction step, FieldInfo field) => step.Member?.Name is "ToList" or "ToDictionary"
+            or "ToHashSet" || (step.Is("newobj") && field.FieldType.IsAssignableFrom(step.Member!.DeclaringType));
+
+        bool IsAssignment(Instruction step, FieldInfo field) =>
+            !field.IsInitOnly && (Names(step, property?.SetMethod) || (step.Is("stfld") && Names(step, field)));
+    }
+
+    private static List<FieldInfo> FieldsBehind(JsonPropertyInfo input) => input.AttributeProvider is FieldInfo field
+        ? [field]
+        : FieldsIn(OfGetter((PropertyInfo)input.AttributeProvider!), input.DeclaringType);
+
+    private static bool Is(Instruction step, string[] prefixes) => step.Member is MethodInfo method
+        && Array.Exists(prefixes, prefix => method.Name.StartsWith(prefix, StringComparison.Ordinal));
 
     // The compiler uses one variable for all interpolated strings of a method.
     private static bool IsBuffer(MethodBase method, Instruction load) =>

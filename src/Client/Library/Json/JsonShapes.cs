@@ -22,6 +22,10 @@ internal static class JsonShapes
     [FeatureGuard(typeof(RequiresDynamicCodeAttribute))]
     public static bool CanListFields => true;
 
+    /// <summary>Omits data that JSON cannot write. Unlike the program's own omissions, this one is a loss.</summary>
+    public static Func<object, object?, bool> OnlyWithoutData { get; } =
+        (_, value) => value is null or (ICollection { Count: 0 } and not Array { Rank: > 1 });
+
     /// <summary>Returns the shapes of a contract's type and of its parts.</summary>
     public static Func<Type, ValueShape> Of(JsonTypeInfo contract) => Known.GetOrAdd(
         contract,
@@ -175,13 +179,14 @@ internal static class JsonShapes
             return new(name, get, ReferenceEquals);
         }
 
+        var isWanted = property.ShouldSerialize == OnlyWithoutData ? null : property.ShouldSerialize;
         var omitsNull = options.DefaultIgnoreCondition != JsonIgnoreCondition.Never;
         var omitsCycles = isRead && options.ReferenceHandler == ReferenceHandler.IgnoreCycles;
         var isFilled = isRead || JsonObjectCreationHandling.Populate == (property.ObjectCreationHandling
             ?? Find(options, property.DeclaringType)?.PreferredPropertyObjectCreationHandling
             ?? options.PreferredObjectCreationHandling);
         return new(name, isFilled ? get : owner => Snapshot(get(owner)), (original, copy) =>
-            property.ShouldSerialize?.Invoke(original, get(original)) != false
+            isWanted?.Invoke(original, get(original)) != false
             && !(omitsNull && get(original) is null) && !(omitsCycles && get(copy) is null));
     }
 

@@ -1,5 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.ExceptionServices;
+using System.Text.Json;
 using System.Text.Json.Serialization.Metadata;
 
 namespace GrainKeeper.Client.Json;
@@ -7,52 +8,71 @@ namespace GrainKeeper.Client.Json;
 /// <summary>The typed value of a <see cref="TreeOperation"/>, which is created before its client is known.</summary>
 internal sealed class OperationValue
 {
-    private Func<JsonCodec, byte[]>? _encode;
-    private ExceptionDispatchInfo? _failure;
-    private byte[] _data = [];
+    private Func<JsonSerializerOptions, byte[]>? _encode;
+    private Encoded _default;
     private string? _warning;
 
     /// <summary>The data for a client without options. Throws if the value cannot be encoded without them.</summary>
-    public byte[] Data
-    {
-        get
-        {
-            _failure?.Throw();
-            return _data;
-        }
-    }
+    public byte[] Data => _default.GetData();
 
     /// <summary>Encodes a value with a contract, which applies to all clients.</summary>
-    public static OperationValue Of<T>(string path, T value, JsonTypeInfo<T> contract) =>
-        new() { _data = JsonCodec.Default.Encode(path, value, new(contract), out var warning), _warning = warning };
+    public static OperationValue Of<T>(string path, T value, JsonTypeInfo<T> contract) => new()
+    {
+        _default = new(JsonCodec.Default.Encode(path, value, new(contract), out var warning)),
+        _warning = warning,
+    };
 
-    /// <summary>Encodes a value in the default format, and keeps it for a client with options.</summary>
+    /// <summary>
+    /// Encodes a value for all known clients at once, because the program may change it. Throws if none can send it.
+    /// </summary>
     [RequiresUnreferencedCode(ClientJson.Reflection), RequiresDynamicCode(ClientJson.Reflection)]
     public static OperationValue Of<T>(string path, T value)
     {
-        var result = new OperationValue { _encode = codec => codec.FormatOf<T>().Encode(value) };
-        try
+        var result = new OperationValue();
+        result._default = Try(() => JsonCodec.Default.Encode(path, value, DefaultJson.Of<T>(), out result._warning));
+        var known = KnownOptions.All;
+        var early = known.Select(options => Try(() => Encode(options))).ToArray();
+        if (Array.TrueForAll(early, each => each.Failure is not null))
         {
-            result._data = JsonCodec.Default.Encode(path, value, DefaultJson.Of<T>(), out result._warning);
-        }
-        catch (Exception e) when (e is not OutOfMemoryException)
-        {
-            // The client may have a converter for it.
-            result._failure = ExceptionDispatchInfo.Capture(e);
+            result._default.Failure?.Throw();
         }
 
+        result._encode = options => known.IndexOf(options) is >= 0 and var i ? early[i].GetData() : Encode(options);
         return result;
+
+        byte[] Encode(JsonSerializerOptions options) => JsonCodec.FormatOf<T>(options).Encode(value);
     }
 
     /// <summary>Returns the data that a client sends.</summary>
     public byte[] DataFor(JsonCodec codec)
     {
-        if (codec.HasOptions)
+        if (codec.Options is { } options)
         {
-            return _encode?.Invoke(codec) ?? Data;
+            return _encode?.Invoke(options) ?? Data;
         }
 
         codec.Warn(Interlocked.Exchange(ref _warning, null));
         return Data;
+    }
+
+    private static Encoded Try(Func<byte[]> encode)
+    {
+        try
+        {
+            return new(encode());
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            return new([], ExceptionDispatchInfo.Capture(e));
+        }
+    }
+
+    private readonly record struct Encoded(byte[] Bytes, ExceptionDispatchInfo? Failure = null)
+    {
+        public byte[] GetData()
+        {
+            Failure?.Throw();
+            return Bytes;
+        }
     }
 }

@@ -1,0 +1,25 @@
+using System.Collections.Immutable;
+using System.Text.Json;
+
+namespace GrainKeeper.Client.Json;
+
+/// <summary>The JSON options of the process's latest clients, for calls that do not know their client.</summary>
+internal static class KnownOptions
+{
+    // Each one costs an encoding for each tree operation.
+    private const int MaxCount = 4;
+
+    private static ImmutableArray<JsonSerializerOptions> _all = [];
+
+    /// <summary>The options. Empty in a program that does not use the client option.</summary>
+    public static ImmutableArray<JsonSerializerOptions> All => _all;
+
+    /// <summary>Notes the options of a new client. Thread-safe.</summary>
+    public static void Add(JsonSerializerOptions? options)
+    {
+        if (options is not null)
+        {
+            ImmutableInterlocked.Update(ref _all, all => [options, .. all.Remove(options).Take(MaxCount - 1)]);
+        }
+    }
+}
