@@ -595,6 +595,14 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
 
             _ = transaction is null ? DeleteLaterAsync(id) : DeleteInGroupAsync(id);
         }
+        else if (isFirst && _resources.Exists(r => r is IOrderingResource))
+        {
+            // Their next transactions need not wait for a worker of the databases that have committed.
+            string[] finished = [.. _resources.Select(r => r.DatabaseId)
+                .Except(_resources.Where((r, i) => !committed[i] || r is IOrderingResource).Select(r => r.DatabaseId))];
+            _ = finished is [] ? null : client.TransactionCleaner
+                .RunAsync(id, (store, record, end) => store.MarkFinishedAsync(record, finished, end));
+        }
 
         EndTrace(nameof(TransactionOutcome.Committed));
 

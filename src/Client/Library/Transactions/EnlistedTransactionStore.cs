@@ -132,6 +132,16 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         }
     }
 
+    /// <summary>Records that databases have committed. Throws if another program changes the record first.</summary>
+    public async Task MarkFinishedAsync(string id, string[] databases, CancellationToken token)
+    {
+        if (await ReadAsync(id, token).OnPool() is { State: EnlistedTransactionState.Committed } found)
+        {
+            var all = found.Record.Databases.Select(d => databases.Contains(d.Id) ? d with { IsFinished = true } : d);
+            await WriteAsync(id, found.Record with { Databases = [.. all] }, found.Version, token).OnPool();
+        }
+    }
+
     /// <summary>Returns the operations that replace the content of a record while the transaction is open.</summary>
     public static IReadOnlyList<TreeOperation> Amend(string id, EnlistedTransactionRecord record) =>
         [new TreeOperation.Check($"{PathOf(id)}/{Owner}", -1), new TreeOperation.SetData(PathOf(id), record.Encode())];

@@ -28,8 +28,8 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
 
     public string DatabaseId => grains.Name;
 
-    // As in Orleans' own transactions.
-    private static TimeSpan LockTimeout => Debugger.IsAttached ? TimeSpan.FromMinutes(30) : TimeSpan.FromSeconds(10);
+    /// <summary>As in Orleans' own transactions. A lock lasts this long even if a silo's option is shorter.</summary>
+    public static TimeSpan LockTimeout => Debugger.IsAttached ? TimeSpan.FromMinutes(30) : TimeSpan.FromSeconds(10);
 
     /// <summary>Returns the transaction's resource for a service, and enlists it at the first call.</summary>
     public static ClusterResource Of(TransactionBuilder transaction, GrainTransactions grains)

@@ -50,7 +50,8 @@ internal sealed class EnlistedStateDriver(
     public async Task<bool> WaitForPredecessorsAsync(Guid id, string record, long since)
     {
         var branch = OnLocked(id, record, since);
-        var limit = Math.Min(silo.Options.Value.LockTimeout.TotalMilliseconds, Timeout.TotalMilliseconds);
+        TimeSpan[] lockTimeouts = [silo.Options.Value.LockTimeout, ClusterResource.LockTimeout];
+        var limit = Math.Min(lockTimeouts.Max().TotalMilliseconds, Timeout.TotalMilliseconds);
         var (began, hasWaited) = (Now, false);
         for (; _core.FindPredecessor() is { } earlier; hasWaited = true)
         {
@@ -87,7 +88,7 @@ internal sealed class EnlistedStateDriver(
         if (access.Writes == 0)
         {
             _core.Release(id);
-            await Readers.AdmitAsync(time, isEnlisted: true);
+            await Readers.AdmitAsync(id, time, isEnlisted: true);
             RequireYes(id, await WaitForVoteAsync(Resource.CommitReadOnly(name, id, access, time)));
             return 0;
         }

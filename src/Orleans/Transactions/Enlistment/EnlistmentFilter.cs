@@ -49,7 +49,7 @@ internal sealed class EnlistmentFilter(IServiceProvider services) : IIncomingGra
             && request.GetArgument(2) is AccessCounter { Writes: 0 }
             && states.TryGetValue((string)request.GetArgument(0)!, out var read))
         {
-            return AdmitAndInvokeAsync(context, read.Readers, (DateTime)request.GetArgument(3)!);
+            return AdmitAndInvokeAsync(context, read.Readers);
         }
 
         return request.TransactionInfo is { } info && FindRecord(info) is { } record
@@ -111,9 +111,10 @@ internal sealed class EnlistmentFilter(IServiceProvider services) : IIncomingGra
             ? mark[id.Length..]
             : null;
 
-    private static async Task AdmitAndInvokeAsync(IIncomingGrainCallContext context, SharedLock readers, DateTime time)
+    private static async Task AdmitAndInvokeAsync(IIncomingGrainCallContext context, SharedLock readers)
     {
-        await readers.AdmitAsync(time, isEnlisted: false);
+        var (id, time) = ((Guid)context.Request.GetArgument(1)!, (DateTime)context.Request.GetArgument(3)!);
+        await readers.AdmitAsync(id, time, isEnlisted: false);
         await context.Invoke();
     }
 

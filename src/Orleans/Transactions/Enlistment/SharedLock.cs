@@ -20,6 +20,9 @@ internal sealed class SharedLock(IGrainContext grain, string name, SiloEnlistmen
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(2);
     private static int _hasWarned;
 
+    // The readers whose timestamps are final. A call filter may still delay their commits, so none overtakes them.
+    private readonly HashSet<Guid> _admitted = [];
+
     // The highest timestamp that has overtaken other readers, and how many of these wait for the commit queue.
     private DateTime _passed;
     private int _late;
@@ -29,10 +32,10 @@ internal sealed class SharedLock(IGrainContext grain, string name, SiloEnlistmen
 
     private object Lock => field ??= Get(Queue, "RWLock")!;
 
-    private ICollection Holders => (Get(Lock, "currentGroup") as IDictionary)?.Values ?? Array.Empty<object>();
+    private IDictionary Holders => Get(Lock, "currentGroup") as IDictionary ?? new Hashtable();
 
     /// <summary>Must complete before Orleans receives the commit of a reader, with this timestamp.</summary>
-    public Task AdmitAsync(DateTime time, bool isEnlisted) => TryAsync(async () =>
+    public Task AdmitAsync(Guid id, DateTime time, bool isEnlisted) => TryAsync(async () =>
     {
         // Orleans would abort a reader that arrives behind a later one. The queue needs no running transaction to end.
         var until = Environment.TickCount64 + silo.Options.Value.PrepareTimeout.TotalMilliseconds;
@@ -43,7 +46,16 @@ internal sealed class SharedLock(IGrainContext grain, string name, SiloEnlistmen
             _late--;
         }
 
-        if (Holders.Count > 1)
+        var holders = Holders;
+        _admitted.RemoveWhere(reader => !holders.Contains(reader));
+        if (holders[id] is { } own && _admitted.Add(id))
+        {
+            // Orleans caches the lowest timestamp, and does not expect a lower one.
+            FieldOf(Lock, "cachedMin").SetValue(Lock, DateTime.MaxValue);
+            FieldOf(own, Timestamp).SetValue(own, time);
+        }
+
+        if (holders.Count > 1)
         {
             _ = TryAsync(() => OvertakeAsync(time, isEnlisted ? TimeSpan.Zero : PlainWait));
         }
@@ -71,9 +83,10 @@ internal sealed class SharedLock(IGrainContext grain, string name, SiloEnlistmen
             await Task.Delay(Pause);
         }
 
-        foreach (var holder in Holders)
+        foreach (var holder in Holders.Values)
         {
-            if ($"{Get(holder, "Role")}" == "NotYetDetermined" && (DateTime)Get(holder, Timestamp)! <= time)
+            if ($"{Get(holder, "Role")}" == "NotYetDetermined" && (DateTime)Get(holder, Timestamp)! <= time
+                && !_admitted.Contains((Guid)Get(holder, "TransactionId")!))
             {
                 FieldOf(holder, Timestamp).SetValue(holder, time.AddTicks(1));
                 _passed = time > _passed ? time : _passed;
