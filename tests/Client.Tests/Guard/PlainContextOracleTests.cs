@@ -10,7 +10,7 @@ namespace GrainKeeper.Client.Tests.Guard;
 [Trait("Tier", "Full")]
 public sealed class PlainContextOracleTests(ITestOutputHelper output) : RecipeTest
 {
-    private const int Seeds = 1000;
+    private const int Seeds = 1500;
 
     internal enum Outcome
     {
@@ -34,7 +34,7 @@ public sealed class PlainContextOracleTests(ITestOutputHelper output) : RecipeTe
         var groups = results.ToLookup(result => result.Outcome, result => result.Text);
         output.WriteLine(string.Join(", ", groups.Select(group => $"{group.Key}: {group.Count()}")));
         Assert.False(groups[Outcome.Wrong].Any(), groups[Outcome.Wrong].MinBy(text => text.Length));
-        Assert.InRange(groups[Outcome.Same].Count(), Seeds / 4, Seeds);
+        Assert.InRange(groups[Outcome.Same].Count(), Seeds / 3, Seeds);
     }
 
     [Fact]
@@ -107,45 +107,84 @@ public sealed class PlainContextOracleTests(ITestOutputHelper output) : RecipeTe
     }
 
     [Theory]
-    [InlineData("before")]
-    [InlineData("in the work")]
-    [InlineData("reloaded")]
-    public async Task Update_keeps_the_commits_of_other_callers(string read)
+    [InlineData(false)]
+    [InlineData(true)]
+    public Task Earlier_entity_replaces_that_of_the_last_work(bool reloads) => AssertSameAsync(async (p, db) =>
     {
-        const string Deposit = "UPDATE Account SET Balance = Balance + 1, Limits_Week = Limits_Week + 1, Notes = '[]'";
-        using var p = await StartAsync(await ConnectAsync());
-        var account = p.Db.Find<Account>(1)!;
-        await p.RunAsync(() => account = read == "in the work" ? p.Db.Find<Account>(1)! : account);
-        p.Execute(Deposit);
-        await (read == "reloaded" ? p.Db.Entry(account).ReloadAsync() : Task.CompletedTask);
-
-        foreach (var name in new[] { "second", "third", "third" })
-        {
-            p.Execute(Deposit);
-            account.Name = name;
-            p.Db.Update(account);
-            Assert.True(await p.Db.SaveChangesAsync() > 0);
-        }
-
-        var row = p.Db.Set<Account>().AsNoTracking().Single(a => a.Id == 1);
-        Assert.Equal(("third", 4, 4), (row.Name, row.Balance, row.Limits.Week));
-        Assert.Empty(row.Notes);
-    }
+        var account = db.Find<Account>(1)!;
+        await p.RunAsync(() => db.Find<Account>(1)!.Balance += 100);
+        p.Execute("UPDATE Account SET Balance = Balance + 1");
+        await (reloads ? db.Entry(account).ReloadAsync() : Task.CompletedTask);
+        account.Name = "second";
+        db.Update(account);
+    });
 
     [Fact]
-    public async Task Update_is_refused_only_if_it_would_undo_the_SQL_of_a_work()
+    public Task Update_writes_all_columns_of_its_entity_but_not_of_related_ones() => AssertSameAsync(async (p, db) =>
     {
-        using var p = await StartAsync(await ConnectAsync());
-        var (first, second) = (p.Db.Find<Line>(1)!, p.Db.Find<Line>(2)!);
-        await p.RunAsync(
-            () => p.Db.Set<Line>().Where(l => l.Id == 1).ExecuteUpdate(s => s.SetProperty(l => l.Price, 7)));
-        var rows = p.Rows;
+        var order = db.Orders.Include(o => o.Lines).Single(o => o.Id == 1);
+        await p.RunAsync(() => db.Set<Line>().ExecuteUpdate(s => s.SetProperty(l => l.Price, 7)));
+        p.Execute("UPDATE Orders SET Total = 7");
+        db.Update(order);
+    });
 
-        Assert.Equal(1, await p.Db.Update(second).Context.SaveChangesAsync());
-        await RefusedAsync("read it again", () => p.Db.Update(first).Context.SaveChangesAsync());
+    [Fact]
+    public Task Owned_object_can_be_replaced_by_an_equal_one() => AssertSameAsync(async (p, db) =>
+    {
+        var order = db.Find<Order>(1)!;
+        await p.RunAsync(() => db.Add(new Tag()));
+        (order.Total, order.Address) = (1, new());
+        db.Entry(order).State = EntityState.Modified;
+    });
 
-        Assert.Equal(rows, p.Rows);
-    }
+    [Theory]
+    [InlineData("attached")]
+    [InlineData("rolled back")]
+    [InlineData("SQL before")]
+    [InlineData("SQL in the work")]
+    public Task Update_writes_values_that_only_seem_stored(string cause) => AssertSameAsync(async (p, db) =>
+    {
+        var tag = cause == "attached" ? db.Attach(new Tag { Id = 1, Rank = 5 }).Entity : db.Find<Tag>(1)!;
+        if (cause == "rolled back")
+        {
+            await using var transaction = await db.Database.BeginTransactionAsync();
+            tag.Rank = 5;
+            await db.SaveChangesAsync();
+        }
+
+        ExecuteIf("SQL before");
+        await p.RunAsync(() => ExecuteIf("SQL in the work"));
+        db.Update(tag);
+
+        int ExecuteIf(string name) =>
+            cause == name ? db.Set<Tag>().ExecuteUpdate(s => s.SetProperty(t => t.Rank, 7)) : 0;
+    });
+
+    [Fact]
+    public Task Column_that_the_program_marks_is_written() => AssertSameAsync(async (p, db) =>
+    {
+        var line = db.Find<Line>(1)!;
+        await p.RunAsync(() => db.Add(new Tag()));
+        p.Execute("UPDATE Line SET Price = 7");
+        db.Attach(line).Property(l => l.Price).IsModified = true;
+    });
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public Task Earlier_collection_gets_the_items_of_a_work(bool attachesFirst) => AssertSameAsync(async (p, db) =>
+    {
+        var order = db.Orders.Include(o => o.Lines).Include(o => o.Tags).Single(o => o.Id == 1);
+        for (var round = 0; round < 2; round++)
+        {
+            await p.RunAsync(() => db.Find<Order>(1)!.Lines.Add(new() { Price = 100 }));
+            await p.RunAsync(() => db.Find<Order>(1)!.Tags.Add(new()));
+            await p.RunAsync(() => db.Add(new Line { OrderId = 1, Price = 1000 }));
+            db.AttachRange(attachesFirst ? [order] : []);
+            order.Total += order.Lines.Sum(line => line.Price) + order.Tags.Count;
+            await db.Update(order).Context.SaveChangesAsync();
+        }
+    });
 
     internal static async Task<(Outcome, int, string)> CompareAsync(GrainKeeperClient client, int seed)
     {

@@ -19,26 +19,35 @@ internal sealed class DetachedEntities
     private readonly List<object> _unknown = [];
     private readonly HashSet<(EntitySnapshot Dependent, IForeignKey Key)> _moved = [];
 
+    // What updated entities refer to. Update continues with these.
+    private readonly HashSet<object> _related = new(EntityMembers.Identity);
+
     // The entities of the last work stay tracked, but no lock protects them.
     private readonly Dictionary<object, EntitySnapshot> _unlocked = new(EntityMembers.Identity);
     private readonly DbContext _context;
     private readonly SavedRows _saved;
+    private readonly LaterItems _later;
     private bool _isInWork;
-    private int _omitted;
 
     // It stays, because a second assignment of the same value cannot be noticed.
     private IEntityType? _changedType;
 
     internal DetachedEntities(DbContext context)
     {
-        (_context, _saved) = (context, new(this));
+        (_context, _later) = (context, new(this));
+        _saved = new(this, _later);
         context.ChangeTracker.Tracking += NoteTracking;
         context.ChangeTracker.Tracked +=
             (_, e) => _reattached.GetValueOrDefault(e.Entry.Entity)?.RestoreOriginalValues();
         context.ChangeTracker.DetectedAllChanges += (_, _) => _reached.Clear();
+        context.ChangeTracker.StateChanged += (_, e) =>
+        {
+            if (_isInWork && e is { OldState: EntityState.Modified, NewState: EntityState.Unchanged })
+            {
+                _saved.NoteAccepted(e.Entry);
+            }
+        };
     }
-
-    internal UnchangedColumns Columns { get; } = new();
 
     private bool IsEmpty => _unlocked.Count == 0 && !_entities.Any();
 
@@ -66,7 +75,7 @@ internal sealed class DetachedEntities
         _isInWork = false;
         var tracked = new TrackedEntities(_context);
         tracked.All.ForEach(entry => _unlocked[entry.Entity] = new(entry));
-        _saved.Apply(Untracked(tracked));
+        _saved.Apply(tracked, Untracked(tracked));
     }
 
     internal void RollBackWork(ReadEntities read)
@@ -92,10 +101,8 @@ internal sealed class DetachedEntities
         Refuse(_unknown.Select(tracked.Find).FirstOrDefault(entry => entry?.State == EntityState.Unchanged)?.Metadata);
     }
 
-    /// <param name="token">Null in a synchronous save.</param>
-    internal async Task BeginSaveAsync(CancellationToken? token)
+    internal void BeginSave()
     {
-        _omitted = 0;
         if (IsEmpty)
         {
             return;
@@ -108,25 +115,21 @@ internal sealed class DetachedEntities
             Refuse(FindChange(tracked));
             foreach (var entry in tracked.All.FindAll(e => e.State == EntityState.Modified))
             {
-                if (FindAny(entry.Entity) is { } stored
-                    && !await Columns.OmitAsync(entry, stored, token).ConfigureAwait(false))
+                if (_reattached.GetValueOrDefault(entry.Entity) is { IsRelated: true })
                 {
-                    Refuse(entry.Metadata);
+                    UnchangedColumns.Omit(entry, Find(entry.Entity)!);
                 }
-
-                _omitted += entry.State == EntityState.Unchanged ? 1 : 0;
             }
         }
 
         _saved.Begin(tracked);
     }
 
-    /// <returns>The number of updated entities that needed no statement.</returns>
-    internal int EndSave()
+    internal void EndSave()
     {
         if (IsEmpty)
         {
-            return 0;
+            return;
         }
 
         var tracked = new TrackedEntities(_context);
@@ -135,10 +138,8 @@ internal sealed class DetachedEntities
         {
             tracked.All.ForEach(AcceptSave);
             ForgetReattached();
-            _saved.Apply(Untracked(tracked));
+            _saved.Apply(tracked, Untracked(tracked));
         }
-
-        return _omitted;
     }
 
     private static void Refuse(IEntityType? type)
@@ -152,11 +153,18 @@ internal sealed class DetachedEntities
 
     private void Take(IEnumerable<EntityEntry> watched)
     {
-        watched.ToList().ForEach(entry => Watch(new(entry) { Unconfirmed = FindAny(entry.Entity)?.Unconfirmed ?? [] }));
+        watched.ToList().ForEach(entry => Watch(new(entry) { Loaded = LoadedOf(entry) }));
         _context.ChangeTracker.Clear();
         _unlocked.Clear();
         ForgetReattached();
     }
+
+    private INavigationBase[] LoadedOf(EntityEntry entry) => TrackedEntities.WithoutDetection(_context, () => (
+        from navigation in entry.Metadata.AllNavigations()
+        where navigation.IsCollection && !navigation.IsShadowProperty() && entry.State != EntityState.Detached
+        where entry.Collection(navigation).IsLoaded || Find(entry.Entity)?.Loaded.Contains(navigation) == true
+            || (!_unlocked.ContainsKey(entry.Entity) && navigation.Items(entry.Entity).Any())
+        select navigation).ToArray());
 
     private EntitySnapshot? FindAny(object entity) => Find(entity) ?? _unlocked.GetValueOrDefault(entity);
 
@@ -167,13 +175,7 @@ internal sealed class DetachedEntities
             return;
         }
 
-        var saved = new EntitySnapshot(entry) { Unconfirmed = old.Unconfirmed };
-        if (_context.Database.CurrentTransaction is not null || System.Transactions.Transaction.Current is not null)
-        {
-            var changed = old.Values.Keys.Where(m => !m.AreEqual(old.Values[m], saved.Values.GetValueOrDefault(m)));
-            saved.Unconfirmed = [.. old.Unconfirmed.Union(changed)];
-        }
-
+        var saved = new EntitySnapshot(entry) { Loaded = old.Loaded };
         if (Contains(entry.Entity))
         {
             Watch(saved);
@@ -202,8 +204,10 @@ internal sealed class DetachedEntities
     {
         _reattached.Clear();
         _reached.Clear();
+        _related.Clear();
         _unknown.Clear();
         _moved.Clear();
+        _later.ForgetAttached();
     }
 
     private IEnumerable<EntitySnapshot> Untracked(TrackedEntities tracked) =>
@@ -230,7 +234,16 @@ internal sealed class DetachedEntities
         }
         else
         {
-            var reattached = _reattached[entity] = new(e.Entry, stored, e.State, isReached);
+            DetachRivals(stored);
+            AcceptEqualParts(stored);
+            _later.PrepareAttachment(_context, stored);
+            var reattached = _reattached[entity] = new(e.Entry, stored, e.State, isReached)
+            {
+                IsRelated = e.State == EntityState.Modified && _related.Contains(entity),
+            };
+            _related.UnionWith(e.State == EntityState.Modified
+                ? stored.Relations.Keys.SelectMany(navigation => navigation.Items(entity))
+                : []);
             _reached.UnionWith(reattached.Added.Select(each => each.Item).Concat(stored.Relations.Values
                 .SelectMany(items => items).Where(item => Find(item)?.ChangedValues.Any() == true)));
             _moved.UnionWith(
@@ -238,6 +251,39 @@ internal sealed class DetachedEntities
                 from dependent in stored.Relations[navigation].Select(Find).OfType<EntitySnapshot>()
                 where navigation.ForeignKey.Properties.Any(dependent.HasChanged)
                 select (dependent, navigation.ForeignKey));
+        }
+    }
+
+    // EF Core refuses a second entity of a row. Those of the last work can leave, unless the program has used them.
+    private void DetachRivals(EntitySnapshot stored)
+    {
+        if (_reattached.Count > 0 || _unlocked.Count == 0)
+        {
+            return;
+        }
+
+        var tracked = TrackedEntities.WithoutDetection(_context, () => new TrackedEntities(_context));
+        if (tracked.Find(stored.Key) is not null && tracked.All.TrueForAll(
+            entry => entry.State == EntityState.Unchanged && FindAny(entry.Entity) is { IsUnchanged: true }))
+        {
+            tracked.All.ForEach(entry => Watch(new(entry) { Loaded = LoadedOf(entry) }));
+            tracked.All.ForEach(entry => entry.State = EntityState.Detached);
+            _unlocked.Clear();
+        }
+    }
+
+    // An owned object that replaces an equal one needs no write.
+    private void AcceptEqualParts(EntitySnapshot owner)
+    {
+        foreach (var navigation in owner.Type.OwnedNavigations().Where(navigation => !navigation.IsCollection))
+        {
+            if (owner.Relations[navigation] is [var old] && Find(old) is { Relations.Count: 0 } stored
+                && navigation.Read(owner.Entity) is { } part && !Contains(part)
+                && new EntitySnapshot(stored.Type, part, m => stored.Values[m]) is { IsUnchanged: true } same)
+            {
+                Watch(same);
+                owner.Relations[navigation] = [part];
+            }
         }
     }
 
@@ -297,7 +343,7 @@ internal sealed class DetachedEntities
                 {
                     _reattached.GetValueOrDefault(entry.Entity)?.MarkStored();
                 }
-                else if (isJson && entry.State == EntityState.Modified && FindAny(entry.Entity)?.Unconfirmed is [])
+                else if (isJson && entry.State == EntityState.Modified)
                 {
                     entry.State = EntityState.Unchanged;
                 }

@@ -127,10 +127,26 @@ internal readonly record struct KeyValue(IKey Key, object?[] Parts)
     public static KeyValue Of(IForeignKey key, EntityEntry entry) =>
         new(key.PrincipalKey, [.. key.Properties.Select(entry.ValueOf)]);
 
-    public bool Equals(KeyValue other) => Key == other.Key && Key.Properties.Zip(Parts, other.Parts)
-        .All(each => each.First.GetKeyValueComparer().Equals(each.Second, each.Third));
+    public bool Equals(KeyValue other)
+    {
+        var isEqual = Key == other.Key;
+        for (var i = 0; isEqual && i < Parts.Length; i++)
+        {
+            isEqual = Key.Properties[i].GetKeyValueComparer().Equals(Parts[i], other.Parts[i]);
+        }
 
-    public override int GetHashCode() => Key.Properties
-        .Zip(Parts, (property, part) => part is null ? 0 : property.GetKeyValueComparer().GetHashCode(part))
-        .Aggregate(Key.GetHashCode(), HashCode.Combine);
+        return isEqual;
+    }
+
+    public override int GetHashCode()
+    {
+        var hash = Key.GetHashCode();
+        for (var i = 0; i < Parts.Length; i++)
+        {
+            var comparer = Key.Properties[i].GetKeyValueComparer();
+            hash = HashCode.Combine(hash, Parts[i] is { } part ? comparer.GetHashCode(part) : 0);
+        }
+
+        return hash;
+    }
 }

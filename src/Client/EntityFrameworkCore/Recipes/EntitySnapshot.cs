@@ -6,6 +6,8 @@ namespace GrainKeeper.Client.Recipes;
 /// <summary>The stored values and relations of an entity. Each difference from them is the program's change.</summary>
 internal sealed class EntitySnapshot(IEntityType type, object entity, Func<IPropertyBase, object?> read)
 {
+    private KeyValue? _key;
+
     internal EntitySnapshot(EntityEntry entry)
         : this(entry.Metadata, entry.Entity, m => m.IsShadowProperty() ? entry.ValueOf(m) : m.Read(entry.Entity))
     {
@@ -24,10 +26,12 @@ internal sealed class EntitySnapshot(IEntityType type, object entity, Func<IProp
     /// <summary>The state that a save has refused. Later saves refuse only further changes.</summary>
     internal EntitySnapshot? Refused { get; set; }
 
-    /// <summary>The members that the program has saved in its own transaction, which it may have rolled back.</summary>
-    internal IPropertyBase[] Unconfirmed { get; set; } = [];
+    /// <summary>The collections that get later items. Others would only grow with each call.</summary>
+    internal INavigationBase[] Loaded { get; init; } = [];
 
-    internal KeyValue Key => Identify(Type.FindPrimaryKey()!);
+    internal List<LaterItem> Later { get; } = [];
+
+    internal KeyValue Key => _key ??= Identify(Type.FindPrimaryKey()!);
 
     internal IEnumerable<IPropertyBase> ChangedValues => Values.Keys.Where(HasChanged);
 
@@ -61,7 +65,7 @@ internal sealed class EntitySnapshot(IEntityType type, object entity, Func<IProp
             Refused?.Values[member] = value;
         }
 
-        (Values[member], Unconfirmed) = (value, [.. Unconfirmed.Except([member])]);
+        Values[member] = value;
     }
 
     /// <summary>Changes a relation of the entity and of its snapshot.</summary>

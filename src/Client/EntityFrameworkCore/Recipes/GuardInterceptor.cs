@@ -44,14 +44,14 @@ internal sealed class GuardInterceptor : IDbCommandInterceptor, IDbTransactionIn
         WaitAsync(Of(eventData)?.BeforeAsync(command, eventData, new(cancellationToken)), result);
 
     public int NonQueryExecuted(DbCommand command, CommandExecutedEventData eventData, int result) =>
-        Wait(ExecutedAsync(eventData, default), result);
+        Wait(Of(eventData)?.AfterAsync(eventData, commits: true, default), result);
 
     public ValueTask<int> NonQueryExecutedAsync(
         DbCommand command,
         CommandExecutedEventData eventData,
         int result,
         CancellationToken cancellationToken = default) =>
-        WaitAsync(ExecutedAsync(eventData, new(cancellationToken)), result);
+        WaitAsync(Of(eventData)?.AfterAsync(eventData, commits: true, new(cancellationToken)), result);
 
     public void CommandFailed(DbCommand command, CommandErrorEventData eventData) =>
         FailAsync(eventData, eventData.Exception, default).GetAwaiter().GetResult();
@@ -67,15 +67,21 @@ internal sealed class GuardInterceptor : IDbCommandInterceptor, IDbTransactionIn
         DbCommand command, CommandEndEventData eventData, CancellationToken cancellationToken = default) =>
         FailAsync(eventData, null, new(cancellationToken));
 
-    public InterceptionResult<int> SavingChanges(DbContextEventData eventData, InterceptionResult<int> result) =>
-        Wait(GuardedContext.Of(eventData.Context)?.SavingAsync(null), result);
+    public InterceptionResult<int> SavingChanges(DbContextEventData eventData, InterceptionResult<int> result)
+    {
+        GuardedContext.Of(eventData.Context)?.Saving();
+        return result;
+    }
 
     public ValueTask<InterceptionResult<int>> SavingChangesAsync(
         DbContextEventData eventData, InterceptionResult<int> result, CancellationToken cancellationToken = default) =>
-        WaitAsync(GuardedContext.Of(eventData.Context)?.SavingAsync(cancellationToken), result);
+        new(SavingChanges(eventData, result));
 
-    public int SavedChanges(SaveChangesCompletedEventData eventData, int result) =>
-        result + (GuardedContext.Of(eventData.Context)?.Detached?.EndSave() ?? 0);
+    public int SavedChanges(SaveChangesCompletedEventData eventData, int result)
+    {
+        GuardedContext.Of(eventData.Context)?.Detached?.EndSave();
+        return result;
+    }
 
     public ValueTask<int> SavedChangesAsync(
         SaveChangesCompletedEventData eventData, int result, CancellationToken cancellationToken = default) =>
@@ -161,12 +167,6 @@ internal sealed class GuardInterceptor : IDbCommandInterceptor, IDbTransactionIn
 
     private static GuardedContext? Of(DbContextEventData data) =>
         GuardedContext.Of(data.Context) is { Holdings.Count: > 0 } guard ? guard : null;
-
-    private static Task? ExecutedAsync(CommandExecutedEventData data, DatabaseCalls calls)
-    {
-        GuardedContext.Of(data.Context)?.Detached?.Columns.NoteSql(data.Context!.Model, data.Command.CommandText);
-        return Of(data)?.AfterAsync(data, commits: true, calls);
-    }
 
     private static async Task FailAsync(DbContextEventData data, Exception? error, DatabaseCalls calls)
     {

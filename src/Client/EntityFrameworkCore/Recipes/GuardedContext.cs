@@ -55,10 +55,10 @@ internal sealed class GuardedContext(DbContext context)
         Holdings.Add(held);
     }
 
-    internal Task? SavingAsync(CancellationToken? token)
+    internal void Saving()
     {
         _savesAlone = context.Database.CurrentTransaction is null;
-        return Detached?.BeginSaveAsync(token);
+        Detached?.BeginSave();
     }
 
     internal Task BegunAsync(DbTransaction transaction, Guid id, DatabaseCalls calls)

@@ -48,6 +48,9 @@ internal sealed class ReattachedEntity
 
     internal List<(INavigationBase Navigation, object Item)> Added { get; }
 
+    /// <summary>Whether <c>Update</c> has reached it from another entity.</summary>
+    internal bool IsRelated { get; init; }
+
     internal static bool SavesRemoval(
         TrackedEntities tracked, EntityEntry entry, EntitySnapshot stored, INavigationBase navigation, object item)
     {

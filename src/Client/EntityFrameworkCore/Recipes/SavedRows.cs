@@ -6,15 +6,17 @@ namespace GrainKeeper.Client.Recipes;
 
 /// <summary>
 /// Copies what a context saves to the detached entities of the same rows. Without the guard a row has one entity, so
-/// the program expects these values there. Collections get no new entities, which would link all copies of a row.
+/// the program expects these values there.
 /// </summary>
-internal sealed class SavedRows(DetachedEntities detached)
+internal sealed class SavedRows(DetachedEntities detached, LaterItems later)
 {
     private readonly List<Action<ILookup<KeyValue, EntitySnapshot>>> _steps = [];
     private readonly HashSet<KeyValue> _deleted = [];
     private readonly HashSet<(ISkipNavigation, KeyValue, KeyValue)> _unlinked = [];
     private readonly List<object> _removed = [];
+    private readonly List<object> _written = [];
     private List<Change> _changes = [];
+    private bool _hasMoved;
 
     /// <summary>Precedes a save. Deletions come first, because a new entity can replace one with its key.</summary>
     internal void Begin(TrackedEntities tracked) => _changes =
@@ -46,10 +48,11 @@ internal sealed class SavedRows(DetachedEntities detached)
             var links = TrackedEntities.LinksOf(row.Type, row.Identify);
             if (change.Deleted is null)
             {
+                _hasMoved |= change.IsUpdate && change.Written.OfType<IProperty>().Any(p => p.IsForeignKey());
+                _written.Add(row.Entity);
                 _deleted.Remove(row.Key);
                 _unlinked.ExceptWith(links);
-                _steps.Add(copies => copies[row.Key].Where(copy => copy.Type == row.Type).ToList()
-                    .ForEach(copy => CopyValues(change, row, copy)));
+                AddCopyStep(change, row);
             }
             else
             {
@@ -70,15 +73,24 @@ internal sealed class SavedRows(DetachedEntities detached)
         _changes = [];
     }
 
-    internal void Apply(IEnumerable<EntitySnapshot> snapshots)
+    /// <summary>Notes changes that the program has accepted without a save. A later update writes them.</summary>
+    internal void NoteAccepted(EntityEntry entry)
+    {
+        if (_changes.Count == 0)
+        {
+            AddCopyStep(new(entry), new(entry));
+        }
+    }
+
+    internal void Apply(TrackedEntities tracked, IEnumerable<EntitySnapshot> snapshots)
     {
         if (_steps.Count + _deleted.Count > 0)
         {
             var all = snapshots.ToList();
             var copies = all.SelectMany(copy => copy.Type.GetKeys(), (copy, key) => (copy, key))
-                .ToLookup(each => each.copy.Identify(each.key), each => each.copy);
+                .ToLookup(e => e.key == e.copy.Key.Key ? e.copy.Key : e.copy.Identify(e.key), e => e.copy);
             _steps.ForEach(step => step(copies));
-            foreach (var copy in all.Where(copy => !_deleted.Contains(copy.Key)))
+            foreach (var copy in all.Where(copy => (_hasMoved || _removed.Count > 0) && !_deleted.Contains(copy.Key)))
             {
                 foreach (var navigation in copy.Type.AllNavigations())
                 {
@@ -89,6 +101,8 @@ internal sealed class SavedRows(DetachedEntities detached)
                     }
                 }
             }
+
+            later.Add(tracked, _written.Select(tracked.Find).OfType<EntityEntry>(), copies);
         }
 
         _removed.ForEach(detached.Forget);
@@ -97,13 +111,18 @@ internal sealed class SavedRows(DetachedEntities detached)
 
     internal void Clear()
     {
+        (_changes, _hasMoved) = ([], false);
         _steps.Clear();
         _removed.Clear();
+        _written.Clear();
         _deleted.Clear();
         _unlinked.Clear();
     }
 
-    private static void CopyValues(Change change, EntitySnapshot row, EntitySnapshot copy)
+    private void AddCopyStep(Change change, EntitySnapshot row) => _steps.Add(copies =>
+        copies[row.Key].Where(copy => copy.Type == row.Type).ToList().ForEach(copy => CopyValues(change, row, copy)));
+
+    private void CopyValues(Change change, EntitySnapshot row, EntitySnapshot copy)
     {
         var references = row.Type.GetNavigations().Where(navigation => navigation.IsOnDependent)
             .ToDictionary(navigation => navigation, navigation => copy.Identify(navigation.ForeignKey));
@@ -112,6 +131,7 @@ internal sealed class SavedRows(DetachedEntities detached)
             // A copy that has missed another caller's write must still fail the check of its concurrency token.
             if (!change.Tokens.TryGetValue(member, out var token) || member.AreEqual(token, copy.Values[member]))
             {
+                _hasMoved |= member is IProperty property && property.IsForeignKey();
                 copy.Assign(member, row.Values[member]);
             }
         }

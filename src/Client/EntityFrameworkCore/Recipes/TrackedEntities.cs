@@ -13,6 +13,21 @@ internal sealed class TrackedEntities(DbContext context)
 
     internal List<EntityEntry> All { get; } = [.. context.ChangeTracker.Entries()];
 
+    /// <summary>Reads the change tracker without changing it.</summary>
+    internal static T WithoutDetection<T>(DbContext context, Func<T> read)
+    {
+        var wasEnabled = context.ChangeTracker.AutoDetectChangesEnabled;
+        context.ChangeTracker.AutoDetectChangesEnabled = false;
+        try
+        {
+            return read();
+        }
+        finally
+        {
+            context.ChangeTracker.AutoDetectChangesEnabled = wasEnabled;
+        }
+    }
+
     /// <summary>Returns the many-to-many relations that a join entity stores, in both directions.</summary>
     internal static IEnumerable<(ISkipNavigation, KeyValue, KeyValue)> LinksOf(
         IEntityType type, Func<IForeignKey, KeyValue> identify) =>
