@@ -11,6 +11,7 @@ public sealed class DevOutputFilterTests
     [Theory]
     [InlineData(Slow, true, "run")]
     [InlineData(Slow, false, "start run")]
+    [InlineData("PeerTracker: Server 1 is connected, but has answered no grain call for 6 s.", true, "run")]
     [InlineData("PeerTracker: Server 3 (generation 1) is down: it has closed the connection.", true, "start run")]
     [InlineData(Refused + "it has another ensemble secret (secretFile differs).", true, "start run stop")]
     [InlineData("HelloListener: Server 2 runs with another server list", true, "start run stop")]

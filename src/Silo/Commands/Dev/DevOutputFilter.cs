@@ -10,7 +10,7 @@ internal sealed class DevOutputFilter(TextWriter output, bool isEnabled)
     private static readonly string[] SlowPeer =
     [
         "refused: the connection ended ", "refused: the handshake took longer ", "the ensemble's secret in time",
-        "no answer that lists its silo as active ", "has not reported its data yet",
+        "no answer that lists its silo as active ", "has not reported its data yet", "has answered no grain call ",
     ];
 
     private readonly Lock _lock = new();
