@@ -104,19 +104,20 @@ internal static class OriginFiles
     public static void WriteSite(IFileSystem files, string directory, LossSite site) =>
         SmallFiles.Site.Write(files, directory, $"{site.Loss} {Uri.EscapeDataString(site.Address)}");
 
-    /// <summary>Reads where the last loss was served; null if the file is missing or damaged.</summary>
+    /// <summary>Reads where the last loss was served; null if the file is missing.</summary>
     public static LossSite? FindSite(IFileSystem files, string directory)
     {
         try
         {
-            return SmallFiles.Site.Read(files, directory)?.Split(' ') is [var first, var address]
+            var text = SmallFiles.Site.Read(files, directory);
+            return text?.Split(' ') is [var first, var address]
                 && int.TryParse(first, NumberStyles.None, CultureInfo.InvariantCulture, out var epoch)
                     ? new(new(epoch), Uri.UnescapeDataString(address))
-                    : null;
+                    : text is null ? null : LossSite.Unreadable;
         }
         catch (Exception e) when (e is StorageException or IOException)
         {
-            return null;
+            return LossSite.Unreadable;
         }
     }
 

@@ -15,7 +15,7 @@ internal static class SmallFiles
     public static readonly SmallFile History = Add(FileNames.HistoryId, "GKHISTORY1 ", Line, Absent, Refuse);
     public static readonly SmallFile Loss = Add(FileNames.Loss, "GKRECOVERY1 ", Line, Absent, Refuse);
     public static readonly SmallFile Branch = Add("branch", "GKBRANCH1 ", Line, Absent, Absent);
-    public static readonly SmallFile Site = Add("site", "GKSITE1 ", Line, Absent, Absent);
+    public static readonly SmallFile Site = Add("site", "GKSITE1 ", Line, Absent, Present);
     public static readonly SmallFile Foreign = Add(FileNames.Foreign, "GKFOREIGN1 ", Line, Absent, Refuse);
     public static readonly SmallFile Voter = Add(FileNames.Voter, "GKVOTER1", Mark, Absent, Absent);
     public static readonly SmallFile Lost = Add(FileNames.Lost, "GKLOST1", Mark, Absent, Present);

@@ -29,6 +29,20 @@ public sealed class OriginFilesTests
     }
 
     [Fact]
+    public void Recovery_with_a_damaged_site_still_stops_older_data()
+    {
+        var loss = new LossRecord(new HistoryId(0xabc), new Epoch(900), LossStage.Recorded);
+        ServerEntry[] list = [new(new(1), "a", 1, 2, MemberRole.Participant)];
+        Assert.False(IsFinal());
+
+        OriginFiles.WriteSite(_files, "/data", LossSite.Of(loss, new(1), list)!);
+        _files.FlipBit("/data/site", 10);
+        Assert.True(IsFinal());
+
+        bool IsFinal() => LossSite.Announce(loss, OriginFiles.FindSite(_files, "/data"), new(1), list).IsFinal;
+    }
+
+    [Fact]
     public void Loss_survives_a_power_failure()
     {
         var loss = new LossRecord(new HistoryId(0xabc), new Epoch(221_000_000), LossStage.Declared) { Tag = new(7) };

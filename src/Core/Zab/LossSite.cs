@@ -10,6 +10,9 @@ namespace GrainKeeper.Core.Zab;
 /// <param name="Address">The server's host and silo port. If it is listed as 0.0.0.0: those of all servers.</param>
 internal sealed record LossSite(Epoch Loss, string Address)
 {
+    /// <summary>A damaged file. It counts as served here: a stop needs one command, old data loses writes.</summary>
+    public static LossSite Unreadable { get; } = new(Epoch.None, string.Empty);
+
     /// <summary>Returns what a server must store before it serves its root tree; null without a loss.</summary>
     public static LossSite? Of(LossRecord loss, ServerId self, IReadOnlyList<ServerEntry> list)
     {
@@ -21,5 +24,7 @@ internal sealed record LossSite(Epoch Loss, string Address)
     /// <summary>Returns the record for peers. A final one stops older data, so it must have been served here.</summary>
     public static LossRecord Announce(
         LossRecord loss, LossSite? stored, ServerId self, IReadOnlyList<ServerEntry> list) =>
-        loss.IsFinal && stored != Of(loss, self, list) ? loss with { Stage = LossStage.Declared } : loss;
+        loss.IsFinal && stored != Unreadable && stored != Of(loss, self, list)
+            ? loss with { Stage = LossStage.Declared }
+            : loss;
 }
