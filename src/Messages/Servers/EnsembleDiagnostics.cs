@@ -209,7 +209,7 @@ internal static class EnsembleDiagnostics
             ? new Finding(
                 HealthLevel.Down,
                 $"Enough servers are available, but server {unable.Id} cannot lead: {unable.Current!.LeadershipObstacle}.",
-                "Start the server that led last. Until then writes are not possible; no data is lost.")
+                "Start the server that led last. Until then writes are not possible.")
             : leaderlessFor is null
             ? new Finding(
                 HealthLevel.Down,

@@ -71,7 +71,7 @@ public sealed class EnsembleDiagnosticsTests
             """
             No leader yet: the election is in progress.
             Down: Enough servers are available, but server 2 cannot lead: witness 3 has dropped transactions.
-            → Start the server that led last. Until then writes are not possible; no data is lost.
+            → Start the server that led last. Until then writes are not possible.
             """,
             Report(3, Away(1), unable with { Status = unable.Status! with { LeadershipObstacle = "witness 3 has dropped transactions" } }, Looking(3)));
 
