@@ -89,10 +89,11 @@ public sealed class TlsRestrictionTests : IDisposable
             Write("own.pem", pem), null, Write("remote.pem", _authority.Pem), null, ClientCertificateRule.Need);
         await using var server = await EndpointServer.StartAsync(
             c => c with { SecureClientPort = LoopbackPorts.Take(), Tls = tls });
+        var files = new PeerTlsOptions(tls.CertificateFile, null, Write("trust.pem", _authority.Pem), null, true);
         await using var connection = new RemoteConnection(
             new StandbyEnsemble("other", []) { ClusterId = "endpoint", UsesTls = true },
             $"127.0.0.1:{server.SecurePort}",
-            tls with { TrustFile = Write("trust.pem", _authority.Pem), Restrictions = Revocation });
+            PeerCertificates.OpenForOtherEnsemble(files with { Restrictions = Revocation }));
         Assert.True(await AnswersAsync());
 
         using var revoked = X509Certificate2.CreateFromPem(pem);
