@@ -9,11 +9,13 @@ namespace GrainKeeper.Simulation.Tests;
 /// <summary>Runs the simulator over many seeds. A failure names the seed and the command that repeats it.</summary>
 public sealed class SeedTests(ITestOutputHelper output)
 {
-    [Fact]
+    [Theory]
+    [InlineData(1)]
+    [InlineData(1 + (DefaultSeeds.Whole / 2))]
     [Trait("Tier", "Full")]
-    public void Ensemble_properties_hold_for_all_seeds_despite_faults()
+    public void Ensemble_properties_hold_for_all_seeds_despite_faults(int first)
     {
-        var seen = Hold(first: 1, DefaultSeeds.Whole, bare: false);
+        var seen = Hold(first, DefaultSeeds.Whole / 2, bare: false);
         Assert.True(seen.AcknowledgedWrites > 50 * seen.Runs, "clients had writes acknowledged");
         Assert.True(seen.UnknownWrites > 5 * seen.Runs / 2, "some answers were lost");
         Assert.True(seen.RepeatsAnswered > 5 * seen.Runs / 2, "writes were sent again and answered");
