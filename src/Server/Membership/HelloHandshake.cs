@@ -3,6 +3,7 @@ using System.Net;
 using System.Security.Cryptography;
 using System.Text;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Silo.Configuration;
@@ -20,10 +21,11 @@ internal static class HelloHandshake
     /// <exception cref="HelloException">One side refuses the other, or the received data is not a valid hello.</exception>
     public static async Task<HelloIdentity> DialAsync(HelloPipe pipe, HelloAuthenticator role, ServerId peer, CancellationToken cancellationToken)
     {
-        var own = role.IdentityFor(peer).Encode();
+        var self = role.IdentityFor(peer);
+        var own = self.Encode();
         await pipe.WritePrefaceAsync(HelloProtocol.Version, cancellationToken);
         await pipe.WriteAsync(HelloFrameType.Hello, own, cancellationToken);
-        var body = await ExpectAsync(pipe, HelloFrameType.Welcome, cancellationToken);
+        var (facts, body) = await ExpectAfterFactsAsync(pipe, HelloFrameType.Welcome, cancellationToken);
         if (body.Length <= HelloProtocol.ProofBytes)
         {
             throw new HelloException("the peer's welcome is malformed");
@@ -32,9 +34,11 @@ internal static class HelloHandshake
         var identity = body[..^HelloProtocol.ProofBytes];
         var listener = HelloIdentity.Decode(identity);
         await RefuseUnless(pipe, () => role.Check(listener, peer), cancellationToken);
+        identity = Cover(identity, facts);
         await RefuseUnless(pipe, () => Verify(body.AsSpan()[^HelloProtocol.ProofBytes..], role.Proof(byDialer: false, own, identity)), cancellationToken);
+        own = Cover(own, await SendFactsAsync(pipe, self, listener, cancellationToken));
         await pipe.WriteAsync(HelloFrameType.Proof, role.Proof(byDialer: true, own, identity), cancellationToken);
-        return listener;
+        return WithFacts(listener, facts);
     }
 
     /// <summary>Performs the listener's side, after the preface.</summary>
@@ -46,11 +50,14 @@ internal static class HelloHandshake
         var theirs = await ExpectAsync(pipe, HelloFrameType.Hello, cancellationToken);
         var dialer = HelloIdentity.Decode(theirs);
         await RefuseUnless(pipe, () => role.Check(dialer, expected: null), cancellationToken);
-        var own = role.IdentityFor(dialer.From).Encode();
-        await pipe.WriteAsync(HelloFrameType.Welcome, (byte[])[.. own, .. role.Proof(byDialer: false, theirs, own)], cancellationToken);
-        var proof = await ExpectAsync(pipe, HelloFrameType.Proof, cancellationToken);
+        var self = role.IdentityFor(dialer.From, dialer.ExchangesFacts);
+        var own = Cover(self.Encode(), await SendFactsAsync(pipe, self, dialer, cancellationToken));
+        byte[] welcome = [.. self.Encode(), .. role.Proof(byDialer: false, theirs, own)];
+        await pipe.WriteAsync(HelloFrameType.Welcome, welcome, cancellationToken);
+        var (facts, proof) = await ExpectAfterFactsAsync(pipe, HelloFrameType.Proof, cancellationToken);
+        theirs = Cover(theirs, facts);
         await RefuseUnless(pipe, () => Verify(proof, role.Proof(byDialer: true, theirs, own)), cancellationToken);
-        return dialer;
+        return WithFacts(dialer, facts);
     }
 
     /// <summary>Performs the dialer's side for an Orleans connection to the silo that announces an address.</summary>
@@ -94,9 +101,42 @@ internal static class HelloHandshake
     private static byte[] ChallengeOf(EndPoint target, byte[] nonce) =>
         [.. Encoding.ASCII.GetBytes($"\0{target}\0"), .. nonce];
 
-    private static async Task<byte[]> ExpectAsync(HelloPipe pipe, HelloFrameType type, CancellationToken cancellationToken)
+    // Returns the bytes of one side that a proof covers. An identity has a known length, so they have one meaning.
+    private static byte[] Cover(byte[] identity, byte[]? facts) =>
+        facts is null ? identity : [.. identity, (byte)HelloFrameType.Facts, .. facts];
+
+    private static HelloIdentity WithFacts(HelloIdentity peer, byte[]? facts) =>
+        facts is null ? peer : peer with { Facts = HelloFacts.Decode(facts) };
+
+    private static async Task<byte[]?> SendFactsAsync(
+        HelloPipe pipe, HelloIdentity self, HelloIdentity peer, CancellationToken cancellationToken)
     {
-        var frame = await pipe.ReadAsync(cancellationToken) ?? throw new HelloException("the connection ended during the handshake");
+        if (!peer.ExchangesFacts)
+        {
+            return null;
+        }
+
+        var facts = self.Facts.Encode();
+        await pipe.WriteAsync(HelloFrameType.Facts, facts, cancellationToken);
+        return facts;
+    }
+
+    private static async Task<(byte[]? Facts, byte[] Body)> ExpectAfterFactsAsync(
+        HelloPipe pipe, HelloFrameType type, CancellationToken cancellationToken)
+    {
+        var frame = await pipe.ReadAsync(cancellationToken);
+        return frame is (HelloFrameType.Facts, var facts)
+            ? (facts, await ExpectAsync(pipe, type, cancellationToken))
+            : (null, Expect(frame, type));
+    }
+
+    private static async Task<byte[]> ExpectAsync(
+        HelloPipe pipe, HelloFrameType type, CancellationToken cancellationToken) =>
+        Expect(await pipe.ReadAsync(cancellationToken), type);
+
+    private static byte[] Expect((HelloFrameType Type, byte[] Body)? received, HelloFrameType type)
+    {
+        var frame = received ?? throw new HelloException("the connection ended during the handshake");
         if (frame.Type == type)
         {
             return frame.Body;
@@ -156,12 +196,22 @@ internal sealed class HelloAuthenticator(ServerConfiguration configuration, Ense
 
     public SiloAddress Silo => silo;
 
-    public HelloIdentity IdentityFor(ServerId peer)
+    /// <summary>Returns this server's identity for one connection.</summary>
+    /// <param name="peer">The other side.</param>
+    /// <param name="exchangesFacts">Whether the other side does; null for a dialer, which cannot know.</param>
+    public HelloIdentity IdentityFor(ServerId peer, bool? exchangesFacts = null)
     {
-        var nonce = RandomNumberGenerator.GetBytes(HelloProtocol.NonceBytes);
-        HelloProtocol.NonceMark.CopyTo(nonce);
-        HelloIdentity.WriteLoss(nonce, ensemble.Loss.Announce());
-        return new(configuration.ClusterId, configuration.Self, peer, silo, ListDigest, nonce);
+        var loss = ensemble.Loss.Announce();
+        var hasServed = loss.Stage == LossStage.Recorded;
+        var facts = new HelloFacts { Features = PeerFeature.All, Loss = loss, HasServed = hasServed };
+        var nonce = exchangesFacts == true
+            ? RandomNumberGenerator.GetBytes(HelloProtocol.NonceBytes)
+            : OlderHello.CreateNonce(facts);
+        return new(configuration.ClusterId, configuration.Self, peer, silo, ListDigest, nonce)
+        {
+            ExchangesFacts = exchangesFacts ?? true,
+            Facts = facts,
+        };
     }
 
     /// <summary>Verifies that the other side is an acceptable peer.</summary>

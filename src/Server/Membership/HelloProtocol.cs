@@ -1,7 +1,6 @@
 using System.Buffers.Binary;
 using System.Text;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Silo.Membership;
 
@@ -58,12 +57,6 @@ internal static class HelloProtocol
     public static readonly TimeSpan LastRedial = TimeSpan.FromMilliseconds(500);
 
     public static ReadOnlySpan<byte> Magic => "GKHL"u8;
-
-    /// <summary>
-    /// Starts the nonce of a server whose Orleans connections prove the secret (since 0.5.0). A flag would arrive too
-    /// late, because silos call each other before they are active.
-    /// </summary>
-    public static ReadOnlySpan<byte> NonceMark => "GKPROVES"u8;
 }
 
 /// <summary>A hello connection cannot be used: the received data is not a valid hello, or one side refuses the other.</summary>
@@ -91,18 +84,14 @@ internal enum HelloFrameType : byte
 
     /// <summary>
     /// The sender's silo is active and accepts calls. The first byte of the body is the version of the streams between replicas; servers of version
-    /// 0.1.0 omit it and are refused. The second byte contains the <see cref="PeerFeature"/>s; servers of version
-    /// 0.2.0 omit it.
+    /// 0.1.0 omit it and are refused. The second byte is the <see cref="OlderHello.FeatureByte"/>.
     /// </summary>
     Active = 4,
 
     /// <summary>The sender is about to stop.</summary>
     Leaving = 5,
 
-    /// <summary>
-    /// A keep-alive. Before a <see cref="ServerList"/> it contains the identity of the sender's history (8 bytes),
-    /// which version 0.3.0 neither sends nor reads.
-    /// </summary>
+    /// <summary>A keep-alive.</summary>
     Ping = 6,
 
     /// <summary>The sender refuses the connection. Contains the reason.</summary>
@@ -116,6 +105,12 @@ internal enum HelloFrameType : byte
 
     /// <summary>The sender has declared the receiver's silo dead.</summary>
     Evicted = 10,
+
+    /// <summary>The sender's <see cref="HelloFacts"/>, before the frame with its proof. Since 0.8.0.</summary>
+    Facts = 11,
+
+    /// <summary>The identity of the sender's history (8 bytes), before a <see cref="ServerList"/>.</summary>
+    Origin = 12,
 }
 
 /// <summary>The identity that one side of a hello claims.</summary>
@@ -129,42 +124,21 @@ internal sealed record HelloIdentity(string ClusterId, ServerId From, ServerId T
 {
     private const int MaxSiloBytes = 80;
     private const int LongIds = 4;
-    private const int LossOffset = 8;
 
-    /// <summary>Whether the server's Orleans connections prove the secret.</summary>
-    public bool ProvesSecret => Nonce.Span.StartsWith(HelloProtocol.NonceMark);
+    /// <summary>Whether it sends and reads <see cref="HelloFrameType.Facts"/> on this connection.</summary>
+    public bool ExchangesFacts { get; init; }
 
-    /// <summary>
-    /// The server's last loss, which follows the mark in the nonce, so that the proofs cover it. Up to 0.5.0 these
-    /// bytes are random, and name no existing history.
-    /// </summary>
-    public LossRecord Loss => new(
-        new HistoryId(BinaryPrimitives.ReadInt64LittleEndian(Nonce.Span[(LossOffset + 5)..])),
-        new Epoch(BinaryPrimitives.ReadInt32LittleEndian(Nonce.Span[(LossOffset + 1)..])),
-        (LossStage)Nonce.Span[LossOffset]);
+    /// <summary>What it states about itself. They are not a part of the encoded identity.</summary>
+    public HelloFacts Facts { get => field ?? OlderHello.ReadNonce(Nonce.Span); init; }
 
     /// <summary>Whether its server list may be that of a lost transaction, or of a trial.</summary>
     public bool HasOtherList { get; init; }
-
-    /// <summary>Whether it has served at its address after that loss. Version 0.6.0 also announces a drill.</summary>
-    public bool HasServed => Loss.Stage == LossStage.Recorded && Nonce.Span.EndsWith("SRV"u8);
-
-    /// <summary>Writes <see cref="Loss"/> into a nonce, of which 13 bytes stay random, or 10 with that mark.</summary>
-    public static void WriteLoss(Span<byte> nonce, LossRecord loss)
-    {
-        (loss.IsFinal ? "SRV"u8 : []).CopyTo(nonce[^3..]);
-        Span<byte> history = stackalloc byte[sizeof(long)];
-        BinaryPrimitives.WriteInt64LittleEndian(history, loss.History.Value);
-        nonce[LossOffset] = (byte)loss.Stage;
-        BinaryPrimitives.WriteInt32LittleEndian(nonce[(LossOffset + 1)..], loss.Epoch.Value);
-        history[..(HistoryId.Bits / 8)].CopyTo(nonce[(LossOffset + 5)..]);
-    }
 
     /// <summary>Returns the bytes that are sent and that the proofs cover.</summary>
     public byte[] Encode()
     {
         var cluster = Encoding.UTF8.GetBytes(ClusterId);
-        var silo = Encoding.ASCII.GetBytes(Silo.ToParsableString());
+        var silo = Encoding.ASCII.GetBytes(ExchangesFacts ? OlderHello.OfferFacts(Silo) : Silo.ToParsableString());
         var isShort = From.IsShort && To.IsShort;
         var bytes = new byte[1 + cluster.Length + 2 + (isShort ? 0 : LongIds) + 1 + silo.Length + 8 + HelloProtocol.NonceBytes];
         var rest = bytes.AsSpan();
@@ -212,13 +186,16 @@ internal sealed record HelloIdentity(string ClusterId, ServerId From, ServerId T
             rest = rest[LongIds..];
         }
 
-        var silo = ParseSilo(Encoding.ASCII.GetString(ReadText(ref rest, MaxSiloBytes)));
+        var silo = Encoding.ASCII.GetString(ReadText(ref rest, MaxSiloBytes));
         if (rest.Length != 8 + HelloProtocol.NonceBytes)
         {
             throw Malformed();
         }
 
-        return new HelloIdentity(cluster, from, to, silo, BinaryPrimitives.ReadUInt64BigEndian(rest), rest[8..].ToArray());
+        return new(cluster, from, to, ParseSilo(silo), BinaryPrimitives.ReadUInt64BigEndian(rest), rest[8..].ToArray())
+        {
+            ExchangesFacts = OlderHello.OffersFacts(silo),
+        };
     }
 
     private static HelloException Malformed() => new("the peer's identity is malformed");

@@ -22,10 +22,11 @@ internal sealed class HelloSession
     private readonly PeerTracker _peers;
     private readonly HelloConnection _connection;
     private readonly PeerSocket _socket;
+    private readonly HelloIdentity _peer;
     private HistoryId? _origin;
-    private bool _hasOtherList;
 
-    private HelloSession(PeerTracker peers, HelloConnection connection, PeerSocket socket) => (_peers, _connection, _socket) = (peers, connection, socket);
+    private HelloSession(PeerTracker peers, HelloConnection connection, PeerSocket socket, HelloIdentity peer) =>
+        (_peers, _connection, _socket, _peer) = (peers, connection, socket, peer);
 
     /// <summary>Runs until the connection ends.</summary>
     /// <param name="context">The connection.</param>
@@ -50,7 +51,7 @@ internal sealed class HelloSession
 
         (context as DirectConnection)?.ConfigureForPeer();
         var socket = peers.Transport.PeerOf(identity.From).AddSocket(identity.Silo.Generation, context.Transport.Output, context.Abort);
-        await new HelloSession(peers, connection, socket) { _hasOtherList = identity.HasOtherList }.RunAsync(context);
+        await new HelloSession(peers, connection, socket, identity).RunAsync(context);
     }
 
     private async Task RunAsync(ConnectionContext context)
@@ -96,10 +97,10 @@ internal sealed class HelloSession
     /// <returns>The reason when the connection must end; otherwise null.</returns>
     private async ValueTask<string?> HandleAsync(byte type, ReadOnlyMemory<byte> body)
     {
-        switch ((HelloFrameType)type)
+        switch (OlderHello.ReadType(type, body.Length))
         {
             case HelloFrameType.Active when body.Span is [>= PeerTransport.Version, .. var rest]:
-                var features = rest.IsEmpty ? PeerFeature.None : (PeerFeature)rest[0];
+                var features = _peer.Facts.Features ?? OlderHello.ReadFeatures(rest);
                 if (!features.HasFlag(PeerFeature.Extensions)
                     && _peers.Ensemble.Quorum.Members.Any(m => m.Role == MemberRole.Witness))
                 {
@@ -112,9 +113,11 @@ internal sealed class HelloSession
             case HelloFrameType.Active:
                 throw Refuse(TooOld);
             case HelloFrameType.Ping:
-                _origin = BinaryPrimitives.TryReadInt64BigEndian(body.Span, out var id) ? new HistoryId(id) : _origin;
                 return null;
-            case HelloFrameType.ServerList when _hasOtherList:
+            case HelloFrameType.Origin when BinaryPrimitives.TryReadInt64BigEndian(body.Span, out var id):
+                _origin = new HistoryId(id);
+                return null;
+            case HelloFrameType.ServerList when _peer.HasOtherList:
                 return null;
             case HelloFrameType.ServerList:
                 // Runs on another thread, because storing the server list writes a file, and the receiving thread must not block.
@@ -167,7 +170,7 @@ internal sealed class HelloSession
 
                 if (!isActive && _peers.SelfActive.IsCompleted)
                 {
-                    Send(HelloFrameType.Active, [PeerTransport.Version, (byte)PeerFeature.All]);
+                    Send(HelloFrameType.Active, [PeerTransport.Version, OlderHello.FeatureByte]);
                     _socket.Peer.SetActive(_socket, isPeer: false);
                     isActive = true;
                 }
@@ -179,7 +182,7 @@ internal sealed class HelloSession
                     sentList = _peers.Ensemble.List.Version;
                     var origin = new byte[sizeof(long)];
                     BinaryPrimitives.WriteInt64BigEndian(origin, _peers.Ensemble.ReadOrigin().Value);
-                    Send(HelloFrameType.Ping, origin);
+                    Send(OlderHello.OriginFrameFor(_peer), origin);
                     Send(HelloFrameType.ServerList, _peers.Ensemble.Text.Span);
                 }
 
@@ -227,14 +230,14 @@ internal sealed class PeerAdmission(PeerTracker peers, AddressConflict conflict,
     private async Task<HelloIdentity> CompareLossesAsync(
         HelloPipe pipe, HelloIdentity peer, bool dialled, CancellationToken closed)
     {
-        var own = peers.Ensemble.Loss.Read();
-        var isOther = peer.Loss.History != HistoryId.None
-            && (peer.Loss.History == own.History || peer.Loss.History == peers.Ensemble.ReadOrigin())
-            && (peer.Loss.Epoch != own.Epoch || peer.Loss.Stage == LossStage.Abandoned);
-        var succeeds = isOther && dialled && peer.HasServed && peer.Loss.Epoch > own.Epoch;
+        var (own, theirs) = (peers.Ensemble.Loss.Read(), peer.Facts.Loss);
+        var isOther = theirs.History != HistoryId.None
+            && (theirs.History == own.History || theirs.History == peers.Ensemble.ReadOrigin())
+            && (theirs.Epoch != own.Epoch || theirs.Stage == LossStage.Abandoned);
+        var succeeds = isOther && dialled && peer.Facts.HasServed && theirs.Epoch > own.Epoch;
         if (succeeds)
         {
-            peers.Ensemble.Loss.Report(new ZabInput.LossReported(peer.From, peer.Loss));
+            peers.Ensemble.Loss.Report(new ZabInput.LossReported(peer.From, theirs));
         }
 
         if (!dialled && (own.IsFinal || isOther) && peers.Ensemble.List.Find(peer.From) is not null && IsElsewhere())
@@ -254,7 +257,7 @@ internal sealed class PeerAdmission(PeerTracker peers, AddressConflict conflict,
 
         // A server of another history or of an earlier version may be a replacement, but displaces none.
         bool IsElsewhere() => peers.FindDialled(peer.From) is { } listed
-            ? !listed.Equals(peer.Silo) && (isOther || peer.Loss.History != own.History)
+            ? !listed.Equals(peer.Silo) && (isOther || theirs.History != own.History)
             : isOther;
     }
 }

@@ -226,7 +226,7 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
 
             var connection = new HelloConnection(identity.From, identity.Silo, dialled, abort, certificate)
             {
-                ProvesSecret = identity.ProvesSecret,
+                ProvesSecret = identity.Facts.ProvesSecret,
                 DialledAt = dialled ? remote : null,
             };
             peer.Route = dialled || !identity.Silo.Equals(peer.Route?.Silo) ? connection : peer.Route;
@@ -645,7 +645,7 @@ internal sealed class HelloConnection(ServerId peer, SiloAddress silo, bool dial
     /// <summary>The address at which this server has reached the peer; null if the peer has dialed.</summary>
     public EndPoint? DialledAt { get; init; }
 
-    /// <inheritdoc cref="HelloIdentity.ProvesSecret"/>
+    /// <inheritdoc cref="HelloFacts.ProvesSecret"/>
     public bool ProvesSecret { get; init; }
 
     public bool Active { get; set; }

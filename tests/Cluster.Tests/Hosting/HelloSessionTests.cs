@@ -172,7 +172,9 @@ public sealed class HelloSessionTests
     [InlineData(5, 0, false)]
     [InlineData(0, 6, true)]
     [InlineData(5, null, true)]
-    public async Task Server_list_of_another_history_is_ignored(int own, int? other, bool isLearned)
+    [InlineData(5, 5, true, false)]
+    [InlineData(5, 6, false, false)]
+    public async Task Server_list_of_another_history_is_ignored(int own, int? other, bool isLearned, bool isOld = true)
     {
         await using var peers = Peers();
         peers.Ensemble.ReadOrigin = () => new HistoryId(own);
@@ -180,7 +182,7 @@ public sealed class HelloSessionTests
         var list = "server.1=a:1:2:participant\nserver.2=b:1:2:participant\nversion=7"u8.ToArray();
 
         byte[] origin = other is { } id ? [0, 0, 0, 0, 0, 0, 0, (byte)id] : [];
-        await peer.WriteAsync(HelloFrameType.Ping, origin, CancellationToken.None);
+        await peer.WriteAsync(isOld ? HelloFrameType.Ping : HelloFrameType.Origin, origin, CancellationToken.None);
         await peer.WriteAsync(HelloFrameType.ServerList, list, CancellationToken.None);
         await sent.CompleteAsync();
         await session.WaitAsync(Timeout);
@@ -200,17 +202,17 @@ public sealed class HelloSessionTests
         stored.Directory = () => cluster.ConfigurationOf(1).DataDirectory;
         Assert.False(stored.Announce().IsFinal);
         stored.OnServing();
-        var (nonce, here, there) = (new byte[HelloProtocol.NonceBytes], new Pipe(), new Pipe());
-        HelloIdentity.WriteLoss(nonce, new LossRecord(loss.History, default, default));
+        var (here, there) = (new Pipe(), new Pipe());
+        var facts = new HelloFacts { Loss = new(loss.History, default, default) };
         var context = new DefaultConnectionContext("hello") { Transport = new DuplexPipe(here.Reader, there.Writer) };
 
         var refusal = await Assert.ThrowsAsync<HelloException>(() => recovered.GetRequiredService<PeerAdmission>()
-            .RunAsync(context, new HelloPipe(context.Transport), Identity() with { Nonce = nonce }, dialled: false));
+            .RunAsync(context, new HelloPipe(context.Transport), Identity() with { Facts = facts }, dialled: false));
 
         Assert.Contains("recovered without this server 2", refusal.Message, StringComparison.Ordinal);
         var role = recovered.GetRequiredService<Lazy<HelloAuthenticator>>().Value;
-        Assert.Equal(loss, role.IdentityFor(new(2)).Loss);
-        Assert.True(role.IdentityFor(new(2)).HasServed);
+        Assert.Equal(loss, role.IdentityFor(new(2)).Facts.Loss);
+        Assert.True(role.IdentityFor(new(2)).Facts.HasServed);
     }
 
     // Returns the session, the peer's end of its connection, and the pipe that the peer writes to.

@@ -1,0 +1,189 @@
+using System.IO.Pipelines;
+using System.Net;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
+using GrainKeeper.Grains.Ensembles;
+using GrainKeeper.Silo.Membership;
+using GrainKeeper.Silo.Transport;
+using Orleans.Runtime;
+
+namespace GrainKeeper.Cluster.Tests.Hosting;
+
+/// <summary>Tests the facts of a handshake, between servers of this version and with those of 0.7.0.</summary>
+public sealed class HelloFactsTests : IAsyncLifetime, IAsyncDisposable
+{
+    private const string Frame = "0104000000FF000000" + "020D000000" + "05000000000000008403000004" + "030100000001";
+    private const string NonceOf070 = "474B50524F564553" + "0484030000050000000000" + "00112233445566778899" + "535256";
+
+    private static readonly HelloFacts Served =
+        new() { Features = (PeerFeature)0xFF, Loss = new(new(5), new(900), LossStage.Recorded), HasServed = true };
+
+    private readonly MiniCluster _cluster = new(2);
+    private readonly CancellationTokenSource _limit = new(TimeSpan.FromSeconds(60));
+
+    public enum Damage
+    {
+        None,
+        OfferRemoved,
+        FactsRemoved,
+        FactsChanged,
+    }
+
+    [Fact]
+    public void Frame_keeps_its_bytes()
+    {
+        Assert.Equal(Frame, Convert.ToHexString(Served.Encode()));
+        Assert.Equal(Served, HelloFacts.Decode(Convert.FromHexString(Frame)));
+    }
+
+    [Fact]
+    public void Fields_and_features_of_a_later_version_are_skipped()
+    {
+        var later = "0105000000FF00004077" + Frame[18..] + "C802000000ABCD";
+
+        Assert.Equal(Served, HelloFacts.Decode(Convert.FromHexString(later)));
+    }
+
+    [Theory]
+    [InlineData("01")]
+    [InlineData("0101000000FF")]
+    [InlineData("C8FFFFFF7F")]
+    [InlineData("C8FFFFFFFF")]
+    [InlineData("030100000002")]
+    [InlineData("030100000000" + "030100000001")]
+    [InlineData("020D000000" + "05000000000000008403000063")]
+    public void Invalid_fields_are_refused(string frame) =>
+        Assert.Throws<HelloException>(() => HelloFacts.Decode(Convert.FromHexString(frame)));
+
+    [Fact]
+    public void Nonce_for_earlier_versions_keeps_the_bytes_of_0_7_0()
+    {
+        var nonce = Convert.ToHexString(OlderHello.CreateNonce(Served));
+
+        Assert.Equal((NonceOf070[..38], NonceOf070[^6..]), (nonce[..38], nonce[^6..]));
+        Assert.Equal(Served with { Features = null }, OlderHello.ReadNonce(Convert.FromHexString(NonceOf070)));
+        Assert.False(OlderHello.ReadNonce(Convert.FromHexString(NonceOf070[..^6] + "000000")).HasServed);
+    }
+
+    [Fact]
+    public async Task Servers_of_this_version_know_all_facts_after_the_handshake()
+    {
+        var (dialed, accepted) = Connect(Damage.None, Damage.None);
+
+        Assert.Equal((FactsOf(2), FactsOf(1)), ((await dialed).Facts, (await accepted).Facts));
+        Assert.False((await dialed).Nonce.Span.StartsWith("GKPROVES"u8));
+    }
+
+    [Theory]
+    [InlineData(Damage.OfferRemoved, Damage.None)]
+    [InlineData(Damage.FactsRemoved, Damage.None)]
+    [InlineData(Damage.FactsChanged, Damage.None)]
+    [InlineData(Damage.None, Damage.FactsRemoved)]
+    [InlineData(Damage.None, Damage.FactsChanged)]
+    public async Task Handshake_fails_if_the_network_changes_or_removes_facts(Damage toListener, Damage toDialer)
+    {
+        var (dialed, accepted) = Connect(toListener, toDialer);
+
+        await Assert.ThrowsAsync<HelloException>(() => accepted);
+        if (toListener is Damage.None or Damage.OfferRemoved)
+        {
+            await Assert.ThrowsAsync<HelloException>(() => dialed);
+        }
+    }
+
+    [Fact]
+    public async Task Dialer_of_0_7_0_gets_only_the_frames_that_it_knows()
+    {
+        var (older, newer) = CreatePipes();
+        var accepted = HelloHandshake.AcceptAsync(newer, Role(2), HelloProtocol.Version, _limit.Token);
+        var hello = OlderIdentity(1, 2);
+
+        await older.WriteAsync(HelloFrameType.Hello, hello, _limit.Token);
+        var (type, welcome) = (await older.ReadAsync(_limit.Token))!.Value;
+        await older.WriteAsync(HelloFrameType.Proof, Role(1).Proof(true, hello, welcome[..^32]), _limit.Token);
+
+        Assert.Equal(HelloFrameType.Welcome, type);
+        Assert.Equal(Role(1).Proof(false, hello, welcome[..^32]), welcome[^32..]);
+        Assert.Equal(FactsOf(2) with { Features = null }, OlderHello.ReadNonce(welcome.AsSpan(^64..^32)));
+        Assert.Equal(Served with { Features = null }, (await accepted).Facts);
+        Assert.False((await accepted).ExchangesFacts);
+    }
+
+    [Fact]
+    public async Task Listener_of_0_7_0_gets_only_the_frames_that_it_knows()
+    {
+        var (older, newer) = CreatePipes();
+        var dialed = HelloHandshake.DialAsync(newer, Role(1), new(2), _limit.Token);
+        var own = OlderIdentity(2, 1);
+
+        var version = await older.TryReadPrefaceAsync(_limit.Token);
+        var (first, hello) = (await older.ReadAsync(_limit.Token))!.Value;
+        byte[] welcome = [.. own, .. Role(2).Proof(false, hello, own)];
+        await older.WriteAsync(HelloFrameType.Welcome, welcome, _limit.Token);
+        var (second, proof) = (await older.ReadAsync(_limit.Token))!.Value;
+
+        Assert.Equal((2, HelloFrameType.Hello, HelloFrameType.Proof), ((int?)version, first, second));
+        Assert.Equal(Role(2).Proof(true, hello, own), proof);
+        Assert.Equal(FactsOf(1) with { Features = null }, OlderHello.ReadNonce(hello.AsSpan(^32)));
+        Assert.Equal((Served with { Features = null }, false), ((await dialed).Facts, (await dialed).ExchangesFacts));
+    }
+
+    public Task InitializeAsync() => Task.CompletedTask;
+
+    public async ValueTask DisposeAsync()
+    {
+        await _limit.CancelAsync();
+        await _cluster.DisposeAsync();
+        _limit.Dispose();
+    }
+
+    Task IAsyncLifetime.DisposeAsync() => DisposeAsync().AsTask();
+
+    private static HelloFacts FactsOf(int server) =>
+        new() { Features = PeerFeature.All, Loss = new(new(server), new(100 * server), LossStage.Declared) };
+
+    private static byte[] OlderIdentity(byte from, byte to) =>
+        [7, .. "members"u8, from, to, 13, .. "127.0.0.1:9@7"u8, .. new byte[8], .. Convert.FromHexString(NonceOf070)];
+
+    private static (HelloPipe, HelloPipe) CreatePipes()
+    {
+        var (here, there) = (new Pipe(), new Pipe());
+        return (new(new DuplexPipe(here.Reader, there.Writer)), new(new DuplexPipe(there.Reader, here.Writer)));
+    }
+
+    private HelloAuthenticator Role(int server)
+    {
+        var own = _cluster.ConfigurationOf(server);
+        var ensemble = new EnsembleDirectory(own.Servers, own.Quorum, null);
+        ensemble.Loss.Read = () => FactsOf(server).Loss;
+        return new(own, ensemble, SiloAddress.New(IPAddress.Loopback, own.SelfEntry.SiloPort, 7));
+    }
+
+    private (Task<HelloIdentity> Dialed, Task<HelloIdentity> Accepted) Connect(Damage toListener, Damage toDialer)
+    {
+        var ((dialer, nearDialer), (listener, nearListener)) = (CreatePipes(), CreatePipes());
+        _ = RelayAsync(nearDialer, nearListener, toListener);
+        _ = RelayAsync(nearListener, nearDialer, toDialer);
+        return (
+            HelloHandshake.DialAsync(dialer, Role(1), new(2), _limit.Token),
+            HelloHandshake.AcceptAsync(listener, Role(2), HelloProtocol.Version, _limit.Token));
+    }
+
+    private async Task RelayAsync(HelloPipe from, HelloPipe to, Damage damage)
+    {
+        var limit = _limit.Token;
+        await from.TryReadPrefaceAsync(limit);
+        while (await from.ReadAsync(limit) is var (type, body))
+        {
+            var relayed = (type, damage) switch
+            {
+                (HelloFrameType.Hello, Damage.OfferRemoved) =>
+                    (HelloIdentity.Decode(body) with { ExchangesFacts = false }).Encode(),
+                (HelloFrameType.Facts, Damage.FactsRemoved) => null,
+                (HelloFrameType.Facts, Damage.FactsChanged) => Served.Encode(),
+                _ => body,
+            };
+            await (relayed is null ? Task.CompletedTask : to.WriteAsync(type, relayed, limit));
+        }
+    }
+}
