@@ -148,7 +148,7 @@ internal static class StandbyCommands
 
             // A promotion needs no consent once all trees have caught up with the last copy.
             var (complete, until) = (own.Leader, Environment.TickCount64 + (long)_catchUp.TotalMilliseconds);
-            while (own.Servers.Any(s => s.Report?.Inconsistency == MixedHistories.NewerTree)
+            while (own.Servers.Any(s => RefusalCodec.ReadReport(s.Report?.Inconsistency) == RefusalKind.NewerTree)
                 && Environment.TickCount64 < until)
             {
                 await Task.Delay(_pause, token);

@@ -35,7 +35,7 @@ public sealed record TimelineEntry(
         TimelineKind.Forced => $"forces {detail}",
         TimelineKind.Logged => $"durable: {detail}",
         TimelineKind.Appended => $"notes {detail}",
-        TimelineKind.Decided => $"decides {detail}",
+        TimelineKind.Decided => $"{TransactionReportCodec.Decides}{detail}",
         _ => detail,
     };
 

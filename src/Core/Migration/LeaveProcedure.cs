@@ -28,12 +28,16 @@ public sealed class LeaveProcedure
     /// <summary>At the end: why it is not certain that the copies may be deleted; null if they may.</summary>
     public string? Obstacle { get; private set; }
 
+    /// <summary>Whether the obstacle is that ZooKeeper commits nothing.</summary>
+    internal bool IsSourceStalled { get; private set; }
+
     /// <summary>Continues after <see cref="Step"/>.</summary>
     public void Next(bool hasSucceeded)
     {
         Invariant.That(Step != LeaveStep.End, "the procedure has ended");
+        IsSourceStalled = !hasSucceeded && Step == LeaveStep.CheckCommits;
         Obstacle = hasSucceeded ? null
-            : Step == LeaveStep.CheckCommits ? NoLeader
+            : IsSourceStalled ? NoLeader
             : "a majority of the new servers must run: start them, and repeat the command";
         _index++;
     }

@@ -173,7 +173,7 @@ public abstract record StandbyQuestion(long Pair, int Generation)
     private static int Number(ref CompactReader reader, string what) => (int)Math.Min(reader.Unsigned32(what), int.MaxValue);
 }
 
-/// <summary>The refusals of the other ensemble on which a decision depends.</summary>
+/// <summary>The refusals in a pair on which a decision depends.</summary>
 internal enum RefusalKind
 {
     /// <summary>The reason is only for the operator.</summary>
@@ -187,22 +187,32 @@ internal enum RefusalKind
 
     /// <summary>Its version cannot read a request for permission that states an epoch.</summary>
     EpochNotSupported,
+
+    /// <summary>Its version does not know the command.</summary>
+    UnknownRequest,
+
+    /// <summary>It cannot ask the leader of a tree.</summary>
+    NoLeader,
+
+    /// <summary>Its trees have different histories.</summary>
+    MixedHistories,
+
+    /// <summary>The same, until the other trees have caught up with a full copy.</summary>
+    NewerTree,
 }
 
 /// <summary>The response to a <see cref="StandbyQuestion"/>.</summary>
 public abstract record StandbyAnswer
 {
-    private const string HasLeft = " has left the pair";
-
     private StandbyAnswer()
     {
     }
 
     /// <summary>The response of a server that does not know the pair. Its text is part of the protocol.</summary>
-    public static Refused NotInPair { get; } = new(0, null, "this ensemble does not belong to the pair");
+    public static Refused NotInPair { get; } = new(0, null, RefusalCodec.NotInPair);
 
     /// <summary>Returns the reason in a detached standby's refusals. The text is part of the protocol.</summary>
-    internal static string DescribeDetached(StandbyEnsemble standby) => standby.Name + HasLeft;
+    internal static string DescribeDetached(StandbyEnsemble standby) => standby.Name + RefusalCodec.Detached;
 
     /// <summary>This server cannot serve the request, or cannot serve it now.</summary>
     /// <param name="Generation">The highest generation that this server knows; 0 if it belongs to no pair or to a different pair.</param>
@@ -210,12 +220,7 @@ public abstract record StandbyAnswer
     /// <param name="Reason">The reason.</param>
     public sealed record Refused(int Generation, ServerId? Leader, string Reason) : StandbyAnswer
     {
-        /// <summary>The kind. The protocol has only the text, so this is the one place that reads it.</summary>
-        internal RefusalKind Kind => this == NotInPair ? RefusalKind.NotInPair
-            : Reason.EndsWith(HasLeft, StringComparison.Ordinal) ? RefusalKind.Detached
-            : Reason.StartsWith(StandbyQuestion.Permission.UnknownEpoch, StringComparison.Ordinal)
-                ? RefusalKind.EpochNotSupported
-                : RefusalKind.Other;
+        internal RefusalKind Kind => RefusalCodec.Read(this);
     }
 
     /// <summary>The committed transactions that directly follow the requested zxid.</summary>

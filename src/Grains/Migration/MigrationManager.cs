@@ -212,14 +212,14 @@ internal sealed class MigrationManager(
         }
 
         // If some of the new servers are down, LeaveAsync cannot confirm that they have left, and ZooKeeper may still rely on their copies.
-        var obstacle = present.HasJoined ? await LeaveAsync(present) : null;
-        if (obstacle == LeaveProcedure.NoLeader)
+        var left = present.HasJoined ? await LeaveAsync(present) : null;
+        if (left is { IsSourceStalled: true, Obstacle: { } obstacle })
         {
             return obstacle;
         }
 
         await AdoptAsync(r => r?.FollowAgain(
-            present.HasJoined && obstacle is null,
+            left is { Obstacle: null },
             hasCredentials ? (request.UsesTls, request.User, request.Password) : null));
         return string.Empty;
     }
@@ -339,7 +339,8 @@ internal sealed class MigrationManager(
             return "the migration is complete: 'gk migrate back' returns to ZooKeeper";
         }
 
-        if (store.Record is { IsActive: true, HasJoined: true } record && await LeaveAsync(record) is { } obstacle)
+        if (store.Record is { IsActive: true, HasJoined: true } record
+            && await LeaveAsync(record) is { Obstacle: { } obstacle })
         {
             return obstacle;
         }
@@ -350,8 +351,8 @@ internal sealed class MigrationManager(
             : string.Empty;
     }
 
-    /// <summary>Runs a <see cref="LeaveProcedure"/>, and returns its obstacle.</summary>
-    private async Task<string?> LeaveAsync(MigrationRecord record)
+    /// <summary>Runs a <see cref="LeaveProcedure"/> to its end.</summary>
+    private async Task<LeaveProcedure> LeaveAsync(MigrationRecord record)
     {
         var procedure = new LeaveProcedure();
         while (procedure.Step != LeaveStep.End)
@@ -369,7 +370,7 @@ internal sealed class MigrationManager(
             });
         }
 
-        return procedure.Obstacle;
+        return procedure;
     }
 
     /// <summary>Whether ZooKeeper has committed all its proposals, and none of them was the reconfiguration that ends its ensemble.</summary>

@@ -99,7 +99,7 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
         switch (transactionLogEvent)
         {
             case TransactionLogEvent.RequestCompleted requestCompleted:
-                NoteLimit(requestCompleted.Reason);
+                NoteLimit(requestCompleted.Limit, requestCompleted.Reason);
                 Answer(requestCompleted.Ticket, new TransactionLogResponse(requestCompleted.Result, requestCompleted.Reason));
                 break;
             case TransactionLogEvent.RecordsRead read:
@@ -198,9 +198,9 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
         }
     }
 
-    private void NoteLimit(string reason)
+    private void NoteLimit(string? key, string reason)
     {
-        if (TransactionLogLimits.FindNamed(reason) is not { } key)
+        if (key is null)
         {
             return;
         }

@@ -135,7 +135,7 @@ internal sealed class RootStandby
             }
         }
         catch (IOException e)
-            when (tree.IsRoot && e.Message.Contains(StandbyAnswer.NotInPair.Reason, StringComparison.Ordinal))
+            when (tree.IsRoot && RefusalCodec.ReadCallError(e.Message) == RefusalKind.NotInPair)
         {
             // An ensemble that has left the pair has no key to sign this. A forged refusal only makes a promotion
             // require the operator's statement, or lets an administrator end the pair without one.

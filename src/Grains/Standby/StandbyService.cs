@@ -153,7 +153,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
         StandbyAction.HoldCopies => CheckTreesAsync(replica, request.Number),
         StandbyAction.Seal => replica.Standby.CommandAsync(new StandbyCommand.Seal(), CallTimeout),
         StandbyAction.AcceptTrees => replica.Standby.CommandAsync(new StandbyCommand.AcceptTrees(), CallTimeout),
-        _ => Task.FromResult<string?>($"{StandbyCommand.UnknownRequest} {(int)request.Action}"),
+        _ => Task.FromResult<string?>($"{RefusalCodec.UnknownRequest} {(int)request.Action}"),
     };
 
     /// <inheritdoc cref="StandbyCommand.CheckTrees"/>
@@ -204,8 +204,8 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
                 TreesStep.SendToLeaders(var trees, var command) => (await AskLeadersAsync(trees, command))
                     .Select(r => r.Refusal).Where(r => r.Length > 0)
                     .MinBy(r => (
-                        r.StartsWith(StandbyCommand.UnknownRequest, StringComparison.Ordinal),
-                        r.EndsWith(PairProcedure.NoLeader, StringComparison.Ordinal))),
+                        RefusalCodec.ReadReport(r) == RefusalKind.UnknownRequest,
+                        RefusalCodec.ReadReport(r) == RefusalKind.NoLeader)),
                 TreesStep.CheckCopies(var trees) =>
                     (await AskLeadersAsync(trees, null)).All(r => r.IsCaughtUp) ? null : "a tree is behind",
                 _ => throw new UnreachableException($"unknown step {step}"),
@@ -239,7 +239,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
     {
         if (_trees.Standby.State.Record is not { } record || _trees.Find(tree) is not { Replica.Leader: { } leader } host)
         {
-            return new StandbyReport { Refusal = $"tree '{tree}' {PairProcedure.NoLeader}" };
+            return new StandbyReport { Refusal = $"tree '{tree}' {RefusalCodec.NoLeader}" };
         }
 
         var request = new StandbyRequest { Action = action, Number = number, Signature = StandbyEnvelope.SignRequest(record.Key.Span, host.Context.PairIdentity, (int)action, number) };

@@ -148,7 +148,7 @@ internal sealed class MigrationOperator(MigrationSimulation world, List<Migratin
             procedure.Next(procedure.Step != LeaveStep.CheckCommits || IsCommitting);
         }
 
-        if (procedure.Obstacle == LeaveProcedure.NoLeader)
+        if (procedure.IsSourceStalled)
         {
             return procedure.Obstacle;
         }

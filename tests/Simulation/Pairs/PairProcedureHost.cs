@@ -82,7 +82,7 @@ public sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, Pa
         }
         else
         {
-            Answer(StandbyCommand.UnknownRequest);
+            Answer(RefusalCodec.UnknownRequest);
         }
 
         void Answer(string? problem)

@@ -1,4 +1,3 @@
-using System.Text.RegularExpressions;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Contracts.Transactions;
@@ -9,7 +8,7 @@ namespace GrainKeeper.Client.Transactions;
 /// A transaction has aborted. Nothing has changed, so the work can be repeated in a new transaction. But if the program
 /// has ended the transaction of a connection itself, <see cref="GrainKeeperException.IsNotApplied"/> is false.
 /// </summary>
-public sealed partial class CommitAbortedException : GrainKeeperException
+public sealed class CommitAbortedException : GrainKeeperException
 {
     /// <summary>Creates the exception.</summary>
     /// <param name="outcome">The outcome.</param>
@@ -30,23 +29,14 @@ public sealed partial class CommitAbortedException : GrainKeeperException
 
     private static string Describe(TransactionOutcome.Aborted outcome, Exception? inner) =>
         $"transaction {outcome.Id} has aborted: "
-        + (inner is LockLostException && !outcome.Reason.Contains(" is not held", StringComparison.Ordinal)
+        + (inner is LockLostException && !NoVoteCodec.NamesLostLock(outcome.Reason)
             ? $"{inner.Message} ({outcome.Reason})"
             : outcome.Reason);
 
-    // Servers of all versions end a tree's reason with the code of the operation that has failed.
-    private static bool IsPermanent(TransactionNo vote) => vote.Participant.Split('.')[0] switch
-    {
-        _ when vote.Cause != NoVoteCause.Other => vote.Cause == NoVoteCause.Refusal,
-        "tree" => Enum.TryParse<ErrorCode>(vote.Reason.Split(": ")[^1], out var code)
-            && !WithMessage(code, vote.Reason).IsTransient,
-        "postgres" => FailedStatement().IsMatch(vote.Reason),
-        _ => false,
-    };
-
-    // An unexpected number of rows, or the SQLSTATE of wrong data, a constraint, wrong SQL or RAISE.
-    [GeneratedRegex(@"^statement \d+ affected |^(statement \d+: )?(2[123]|42|P0)\w{3}: ")]
-    private static partial Regex FailedStatement();
+    private static bool IsPermanent(TransactionNo vote) =>
+        vote.Cause != NoVoteCause.Other ? vote.Cause == NoVoteCause.Refusal
+        : NoVoteCodec.ReadError(vote) is { } code ? !WithMessage(code, vote.Reason).IsTransient
+        : NoVoteCodec.IsFailedStatement(vote);
 }
 
 /// <summary>

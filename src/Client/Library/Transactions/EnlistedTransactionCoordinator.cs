@@ -819,7 +819,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
             && operations[result.FailedAt] is TreeOperation.Check check && Required.Paths.Contains(check.Path))
         {
             return new TransactionNo(
-                "tree." + client.Tree, $"the required lock {check.Path} is not held in this tree: acquire it again")
+                "tree." + client.Tree, $"{NoVoteCodec.DescribeNotHeld(check.Path)} in this tree: acquire it again")
             {
                 Cause = NoVoteCause.Refusal,
             };

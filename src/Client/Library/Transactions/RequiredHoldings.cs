@@ -1,6 +1,5 @@
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Core.AtomicCommit;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;
@@ -76,12 +75,12 @@ internal sealed class RequiredHoldings
     /// <summary>Returns the loss of a holding that explains an abort; null if all are still held.</summary>
     public LockLostException? FindLoss(TransactionOutcome.Aborted aborted) =>
         (All.FirstOrDefault(h => HasFailedCheck(h, aborted)) ?? All.FirstOrDefault(h => h.HasEnded)) is { } lost
-            ? new LockLostException($"the required lock {lost.Path} is not held: acquire it again")
+            ? new LockLostException($"{NoVoteCodec.DescribeNotHeld(lost.Path)}: acquire it again")
             : null;
 
     /// <summary>Names a lost holding in the reason of an abort. The servers report only a failed check.</summary>
     public TransactionOutcome.Aborted Explain(TransactionOutcome.Aborted aborted) =>
-        aborted.Votes is [var vote] && vote.Reason.StartsWith("operation ", StringComparison.Ordinal)
+        aborted.Votes is [var vote] && NoVoteCodec.IsFailedOperation(vote)
         && All.Any(h => HasFailedCheck(h, aborted))
             ? aborted with { Reason = FindLoss(aborted)!.Message }
             : aborted;
@@ -111,15 +110,9 @@ internal sealed class RequiredHoldings
         }
     }
 
-    // The servers may notice the loss before the holder. They also name its path in a conflict, which is no loss.
+    // The servers may notice the loss before the holder.
     private bool HasFailedCheck(Holding held, TransactionOutcome.Aborted aborted) =>
-        aborted.Reason.Contains($"{held.Path}: ", StringComparison.Ordinal)
-        || aborted.Reason.Contains($"{held.Path} is not held", StringComparison.Ordinal)
-        || aborted.Votes.Any(vote => IsTruncatedCheck(held, vote.Reason));
-
-    private bool IsTruncatedCheck(Holding held, string reason) => reason.Length == TransactionVote.MaxReasonLength
-        && reason.StartsWith($"operation {All.TakeWhile(h => h != held).Count() + 1} on ", StringComparison.Ordinal)
-        && $"{held.Path}:".Contains(reason[(reason.Length / 2)..], StringComparison.Ordinal);
+        NoVoteCodec.HasFailedCheck(aborted, held.Path, All.TakeWhile(h => h != held).Count());
 
     private async Task<string?> PrepareUnclaimedAsync(
         IClaimableResource resource, string branch, CancellationToken token)

@@ -3,7 +3,6 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.TwoPhase;
 
 namespace GrainKeeper.Console.Commands.Tx;
 
@@ -112,7 +111,7 @@ internal static class TxResolveCommand
 
     /// <summary>Returns the line of a timeline in which a party makes the opposite decision, or null.</summary>
     internal static TransactionLine? FindOtherDecision(IEnumerable<TransactionLine> lines, Decision decision) =>
-        lines.FirstOrDefault(l => l.What.StartsWith($"decides {(decision == Decision.Commit ? Decision.Abort : Decision.Commit)}", StringComparison.Ordinal));
+        lines.FirstOrDefault(l => TransactionReportCodec.ReadDecision(l.What) is { } made && made != decision);
 
     /// <summary>Writes the decision for a program's own connections. Workers carry it out.</summary>
     private static async Task<int> ResolveRecordAsync(
@@ -187,7 +186,7 @@ internal static class TxResolveCommand
 
         return reported switch
         {
-            TransactionOutcome.InDoubt { Reason: TwoPhaseCoordinator.LostDecision } => null,
+            TransactionOutcome.InDoubt doubt when TransactionReportCodec.IsDecisionLost(doubt.Reason) => null,
             TransactionOutcome.InDoubt => "its coordinator is active: wait for its decision",
             TransactionOutcome.Committed when resolveArguments.Decision == Decision.Abort => "its coordinator has committed it; the participants will receive the decision",
             TransactionOutcome.Aborted when resolveArguments.Decision == Decision.Commit => "its coordinator has aborted it; the participants will receive the decision",

@@ -14,18 +14,17 @@ public static class MixedHistories
     internal const string Fuzzy = "has a full copy, but not all writes that were made during the copy";
 
     /// <summary>The inconsistency of a server with a <see cref="FullCopyMark"/>.</summary>
-    internal const string NewerTree = Prefix + "one tree was copied as a whole, and may be newer than the others, "
-        + "so transactions over trees may be partially applied";
+    internal const string NewerTree = RefusalCodec.NewerTree;
 
     /// <summary>The remedy for a tree that waits after a promotion.</summary>
     internal const string Remedy = "To serve these trees, run 'gk standby promote --accept-mixed-trees'";
 
     /// <summary>The start of <see cref="StandbyStatus.Inconsistency"/> in this case. Part of the protocol.</summary>
-    private const string Prefix = "the trees have different histories: ";
+    private const string Prefix = RefusalCodec.MixedHistories;
 
     /// <summary>Whether an inconsistency is of this kind.</summary>
     public static bool IsDescribedBy(string? inconsistency) =>
-        inconsistency?.StartsWith(Prefix, StringComparison.Ordinal) == true;
+        RefusalCodec.ReadReport(inconsistency) is RefusalKind.MixedHistories or RefusalKind.NewerTree;
 
     /// <summary>Returns the first such inconsistency among one server's replicas, or null.</summary>
     public static string? Find(IEnumerable<StandbyStatus?> trees) =>

@@ -43,7 +43,7 @@ internal sealed class PairServerLists(
         {
             probe.Awaited--;
             probe.Agreed += answer is StandbyAnswer.Permitted ? 1 : 0;
-            probe.Refusal ??= answer != StandbyAnswer.NotInPair ? (answer as StandbyAnswer.Refused)?.Reason : null;
+            probe.Refusal ??= answer is StandbyAnswer.Refused { Kind: not RefusalKind.NotInPair } no ? no.Reason : null;
         });
     }
 

@@ -87,9 +87,6 @@ public abstract record StandbyCommand
 
     /// <summary>On the root tree's leader: add the consent to the record of the last promotion.</summary>
     internal sealed record AcceptTrees : StandbyCommand;
-
-    /// <summary>The start of a server's refusal of a command that it does not know. Part of the protocol.</summary>
-    internal const string UnknownRequest = "this server does not know request";
 }
 
 /// <summary>The state of a pair, as seen by one server's replica of the root tree. This state determines whether the other trees serve clients.</summary>

@@ -212,7 +212,8 @@ internal sealed class StandbyCoordinator
                 break;
             case ReplicaInput.RemoteAnswered answered:
                 Leadership?.DropUnusedCopier();
-                if (_calls.OnAnswered(answered.Ticket, answered.Answer) == StandbyAnswer.NotInPair)
+                if (_calls.OnAnswered(answered.Ticket, answered.Answer)
+                    is StandbyAnswer.Refused { Kind: RefusalKind.NotInPair })
                 {
                     _claims.Send();
                 }

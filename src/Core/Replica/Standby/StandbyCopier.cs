@@ -314,7 +314,7 @@ internal sealed class StandbyCopier(
     {
         _fetcher.Reset();
         _notBefore = _now.Monotonic + RetryDelay;
-        if (answer == StandbyAnswer.NotInPair)
+        if (answer is StandbyAnswer.Refused { Kind: RefusalKind.NotInPair })
         {
             IsAbandoned = true;
             Problem = $"{_record!.Remote.Name} does not know this pair: "

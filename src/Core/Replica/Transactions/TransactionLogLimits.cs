@@ -6,8 +6,8 @@ namespace GrainKeeper.Core.Replica.Transactions;
 /// </summary>
 internal static class TransactionLogLimits
 {
-    private const string Roles = "transactions.maxRecords";
-    private const string Bytes = "transactions.maxRecordBytes";
+    public const string Roles = "transactions.maxRecords";
+    public const string Bytes = "transactions.maxRecordBytes";
 
     /// <summary>The leader also counts its uncommitted records, and records expire all the time.</summary>
     private const double NearlyFull = 0.9;
@@ -16,11 +16,5 @@ internal static class TransactionLogLimits
     public static string? FindReached(RecordTableSize table, ReplicaOptions options) =>
         table.Roles >= options.MaxCommits * NearlyFull ? Roles
         : table.Bytes >= options.MaxCommitBytes * NearlyFull ? Bytes
-        : null;
-
-    /// <summary>Returns the key that a refusal of <see cref="TransactionLogWriter"/> names, or null.</summary>
-    public static string? FindNamed(string reason) =>
-        reason.Contains(Roles, StringComparison.Ordinal) ? Roles
-        : reason.Contains(Bytes, StringComparison.Ordinal) ? Bytes
         : null;
 }

@@ -92,7 +92,11 @@ public abstract record TransactionLogEvent
     /// <param name="Ticket">The request's ticket.</param>
     /// <param name="Result">The result.</param>
     /// <param name="Reason">Why the request was not carried out, and the remedy; empty with <see cref="TransactionLogResult.Done"/>.</param>
-    public sealed record RequestCompleted(long Ticket, TransactionLogResult Result, string Reason) : TransactionLogEvent;
+    public sealed record RequestCompleted(long Ticket, TransactionLogResult Result, string Reason) : TransactionLogEvent
+    {
+        /// <summary>The key in <see cref="TransactionLogLimits"/> that has caused a refusal, or null.</summary>
+        internal string? Limit { get; init; }
+    }
 
     /// <summary>The answer to <see cref="TransactionLogRequest.Read"/>.</summary>
     /// <param name="Ticket">The request's ticket.</param>

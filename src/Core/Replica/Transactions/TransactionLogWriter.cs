@@ -132,7 +132,8 @@ internal sealed class TransactionLogWriter(
             case TransactionLogRequest.Write write:
                 Write(write);
                 break;
-            case TransactionLogRequest.Prepare prepare when Problem(new TransactionRoleKey(prepare.Id, part.Self), prepare.Payload.Length + RecordOverhead) is { } problem:
+            case TransactionLogRequest.Prepare prepare
+                when Problem(new(prepare.Id, part.Self), prepare.Payload.Length + RecordOverhead, out _) is { } problem:
                 notifications.Add(new ReplicaEffect.TransactionLogNotification(new TransactionLogEvent.Prepared(prepare.Ticket, TransactionVote.No(problem), default)));
                 break;
             case TransactionLogRequest.Prepare prepare:
@@ -171,11 +172,13 @@ internal sealed class TransactionLogWriter(
         TransactionRecordCodec.Encode(_entry, write.Entry);
         var isOwn = write.Entry.Role == part.Self;
         var known = new TransactionRoleKey(write.Entry.Id, write.Entry.Role);
-        if (((isOwn ? part.FindRecordProblem(known.Id, write.Entry.Record) : null) ?? Problem(known, _entry.Length)
+        string? limit = null;
+        if (((isOwn ? part.FindRecordProblem(known.Id, write.Entry.Record) : null)
+            ?? Problem(known, _entry.Length, out limit)
             ?? FindMissingVote(write.Entry)
             ?? votes.Admit(write.Entry, leader.NextZxid, leader.Now.Monotonic)) is { } problem)
         {
-            Answer(write.Ticket, TransactionLogResult.Refused, problem);
+            Answer(write.Ticket, TransactionLogResult.Refused, problem, limit);
             return;
         }
 
@@ -243,8 +246,9 @@ internal sealed class TransactionLogWriter(
     }
 
     /// <summary>Returns an error if a record would exceed a limit, or null. A role that has records may use twice the limit of a new one, because a transaction that has begun must be able to end.</summary>
-    private string? Problem(TransactionRoleKey key, int length)
+    private string? Problem(TransactionRoleKey key, int length, out string? limit)
     {
+        limit = null;
         if (length > options.MaxTxnBytes - 64)
         {
             return $"a record of {length} bytes exceeds the largest transaction, {options.MaxTxnBytes} bytes: raise MaxTxnBytes on all servers";
@@ -260,10 +264,13 @@ internal sealed class TransactionLogWriter(
         var capacity = known is null ? options.MaxCommitBytes : options.MaxCommitBytes * 2;
         if (bytes > capacity)
         {
+            limit = TransactionLogLimits.Bytes;
             return $"the records of atomic commit would take {bytes} bytes, at most {capacity}: wait until older transactions are forgotten, or raise transactions.maxRecordBytes on all servers";
         }
 
-        return known is null && state.TransactionRecordTable.RoleCount + _inFlight.Count >= options.MaxCommits
+        var isFull = known is null && state.TransactionRecordTable.RoleCount + _inFlight.Count >= options.MaxCommits;
+        limit = isFull ? TransactionLogLimits.Roles : null;
+        return isFull
             ? $"the tree holds records of {state.TransactionRecordTable.RoleCount} parties, at most {options.MaxCommits}: wait until older transactions are forgotten, or raise transactions.maxRecords on all servers"
             : null;
     }
@@ -282,11 +289,12 @@ internal sealed class TransactionLogWriter(
         return _payload.Written.ToArray();
     }
 
-    private void Answer(long ticket, TransactionLogResult answer, string reason)
+    private void Answer(long ticket, TransactionLogResult answer, string reason, string? limit = null)
     {
         if (ticket != 0)
         {
-            notifications.Add(new ReplicaEffect.TransactionLogNotification(new TransactionLogEvent.RequestCompleted(ticket, answer, reason)));
+            notifications.Add(new ReplicaEffect.TransactionLogNotification(
+                new TransactionLogEvent.RequestCompleted(ticket, answer, reason) { Limit = limit }));
         }
     }
 

@@ -9,9 +9,6 @@ namespace GrainKeeper.Core.Replica.Standby.Procedures;
 /// </summary>
 public abstract class PairProcedure
 {
-    /// <summary>Ends a server's refusal if it cannot ask the leader of a tree.</summary>
-    internal const string NoLeader = "has no leader";
-
     private const string Unchanged = "Nothing has changed. Let this ensemble finish its copy; "
         + "if the other one is lost permanently, add --accept-mixed-trees";
 
@@ -20,6 +17,7 @@ public abstract class PairProcedure
 
     private IEnumerator<PairStep>? _steps;
     private PairStep? _last;
+    private RefusalKind? _refusal;
 
     /// <summary>Whether an interruption would leave work for the operator. Hosts ignore cancellation then.</summary>
     public bool IsChanging { get; private protected set; }
@@ -45,7 +43,7 @@ public abstract class PairProcedure
     public PairStep Next(string? problem = null, PairView? view = null)
     {
         Invariant.That(_last is not PairStep.End, "the procedure has ended");
-        Problem = problem;
+        (Problem, _refusal) = (problem, RefusalCodec.ReadReport(problem));
         if (_last is PairStep.Read read)
         {
             view ??= PairView.Unreachable;
@@ -103,25 +101,26 @@ public abstract class PairProcedure
             yield return check;
 
             // A detachment ends a full copy, after which that tree may have to elect a leader.
-            for (var i = 1; i < CheckAttempts && number == 0 && Failed() && !MixedHistories.IsDescribedBy(Problem); i++)
+            for (var i = 1; i < CheckAttempts && number == 0 && Failed() && !IsMixed(); i++)
             {
                 yield return new PairStep.Wait(CheckPause);
                 yield return check;
             }
 
             // A tree without a leader copies nothing. If all servers answer, their own checks cover all its replicas.
-            var isCovered = number == 0 && Problem?.EndsWith(NoLeader, StringComparison.Ordinal) == true
+            var isCovered = number == 0 && _refusal == RefusalKind.NoLeader
                 && Own.Servers.All(s => s is { Problem: null, Pair: not 0 });
             if (Failed() && !isCovered)
             {
-                yield return new PairStep.End(MixedHistories.IsDescribedBy(Problem) ? $"{Problem}. {remedy}"
+                yield return new PairStep.End(IsMixed() ? $"{Problem}. {remedy}"
                     : $"the trees of server {server.Id} cannot be checked: {Problem}. "
                         + (change is null ? string.Empty : $"{change}. ")
                         + "Repeat the command. If it fails again, stop that server first, or add --accept-mixed-trees");
             }
         }
 
-        bool Failed() => Problem?.StartsWith(StandbyCommand.UnknownRequest, StringComparison.Ordinal) == false;
+        bool Failed() => _refusal is not (null or RefusalKind.UnknownRequest);
+        bool IsMixed() => _refusal is RefusalKind.MixedHistories or RefusalKind.NewerTree;
     }
 
     /// <summary>Returns why a command for a member of a pair cannot run in this ensemble; null if it can.</summary>

@@ -1,0 +1,19 @@
+using GrainKeeper.Core.AtomicCommit.TwoPhase;
+
+namespace GrainKeeper.Core.AtomicCommit;
+
+/// <summary>Reads the facts of outcomes and timelines that released servers report only as text.</summary>
+internal static class TransactionReportCodec
+{
+    /// <summary>The start of a timeline's line for a decision. A part of the protocol.</summary>
+    public const string Decides = "decides ";
+
+    /// <summary>Whether the reason of an outcome in doubt means that no coordinator will decide.</summary>
+    public static bool IsDecisionLost(string reason) => reason == TwoPhaseCoordinator.LostDecision;
+
+    /// <summary>Returns the decision that a line of a timeline reports, or null.</summary>
+    public static Decision? ReadDecision(string line) =>
+        line.StartsWith(Decides + nameof(Decision.Commit), StringComparison.Ordinal) ? Decision.Commit
+        : line.StartsWith(Decides + nameof(Decision.Abort), StringComparison.Ordinal) ? Decision.Abort
+        : null;
+}
