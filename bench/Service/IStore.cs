@@ -26,8 +26,9 @@ internal interface IStore
 
 internal sealed class GrainKeeperStore(GrainKeeperClient client, string server) : IStore
 {
-    public static async Task<IStore> ConnectAsync(string server) => new GrainKeeperStore(
-        await GrainKeeperClient.ConnectAsync(new GrainKeeperClientOptions { Servers = ConnectString.Parse(server) }),
+    public static async Task<IStore> ConnectAsync(string server, ClientTls? tls) => new GrainKeeperStore(
+        await GrainKeeperClient.ConnectAsync(
+            new GrainKeeperClientOptions { Servers = ConnectString.Parse(server), Tls = tls }),
         server);
 
     public Task CreateAsync(string key, byte[] value) => client.CreateIfMissingAsync(key, value);

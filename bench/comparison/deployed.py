@@ -1,40 +1,23 @@
 """The rows with TLS: GrainKeeper with and without it, and ZooKeeper with it, receive each load in turn."""
 import dataclasses
-import re
 import sys
 from contextlib import ExitStack, suppress
 
 from .block import Block, Recorder, in_turn
 from .ensemble import Ensemble
 from .generator import load_keys, run_load, warm_up
-from .process import StepFailed, run
+from .process import StepFailed
 from .rows import DEPLOYED, OURS, PLAIN, SIDE_NAMES, ZOOKEEPER
 
 
-def start(setting, side):
+def start(setting, side, lines=()):
     """Both ensembles of GrainKeeper run at the same time, so the one without TLS has higher ports."""
     if side == PLAIN:
-        return Ensemble(dataclasses.replace(setting, base=setting.base + 10), OURS, 3)
-    return Ensemble(setting, side, 3, tls=True)
-
-
-def run_client(setting, ensemble, row):
-    """Measures the .NET client, which warms up by itself."""
-    options = [*(['--set'] if row.op == 'set' else []), '--clients', row.clients, '--seconds', setting.scale(3, 1)]
-    places = ['--servers', ensemble.hosts]
-    places += ['--trust', ensemble.trust, '--certificate', ensemble.certificate] if ensemble.certificate else []
-    out = run(['dotnet', setting.benchmarks, 'client', *options, *places], 120)
-    found = re.search(r': (\d+) /s.*client ([\d.]+) µs', out)
-    if not found:
-        raise StepFailed(f'bench client printed no result: {out[-200:]}')
-    figures = {'ops_s': int(found[1]), 'client_cpu_us_per_op': float(found[2])}
-    return figures, f'bench client {" ".join(map(str, options))}'
+        return Ensemble(dataclasses.replace(setting, base=setting.base + 10), OURS, 3, lines=lines)
+    return Ensemble(setting, side, 3, lines=lines, tls=True)
 
 
 def run_row(setting, ensemble, row):
-    if row.is_dotnet:
-        return run_client(setting, ensemble, row)
-
     # The 99th percentile of a steady rate needs some thousand writes.
     seconds = setting.scale(5 if row.op == 'steady' else 2, 0.4)
     warmup = setting.scale(0.3, 0.1)
@@ -42,10 +25,10 @@ def run_row(setting, ensemble, row):
 
 
 class DeployedBlock(Block):
-    rows = tuple(DEPLOYED)
+    rows = tuple(row.name for row in DEPLOYED.values() if not row.is_dotnet)
 
     def measure(self, setting, results, wanted):
-        rows = [row for row in DEPLOYED.values() if row.name in wanted]
+        rows = [DEPLOYED[name] for name in self.rows if name in wanted]
         sides = {row: [side for side in row.sides if side not in setting.missing] for row in rows}
 
         # A round that lacks one side is repeated completely, because only consecutive runs are comparable.

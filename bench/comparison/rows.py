@@ -150,9 +150,9 @@ DEPLOYED = {row.name: row for row in (
              (Goal('ops_s', 3, ZOOKEEPER),), 'Locks'),
     Deployed('tls-steady', '1,000 writes/s at random times', 'steady', 16, 256,
              (Goal('p50_us', 0.5, ZOOKEEPER), Goal('p99_us', 0.5, ZOOKEEPER)), 'Writes at a steady rate'),
-    *(Deployed(f'tls-dotnet-{op}', f'.NET client, {op} 128x1', op, 128, 1,
-               (Goal('ops_s', None), Goal('client_cpu_us_per_op', None)), 'TLS', is_dotnet=True)
-      for op in ('get', 'set')),
+    *(Deployed(f'tls-dotnet-{op}{suffix}', f'.NET client, {op}, {title}', op, 1, callers,
+               (Goal('ops_s', 0.8, PLAIN), Goal('client_cpu_us_per_op', None)), 'TLS', is_dotnet=True)
+      for op in ('get', 'set') for suffix, title, callers in (('', '128 callers', 128), ('-1', 'one caller', 1))),
 )}
 
 

@@ -8,23 +8,29 @@ import tempfile
 from contextlib import ExitStack
 
 from .block import Block, Recorder, in_turn
+from .deployed import start
 from .ensemble import Ensemble, processor_seconds, server_facts
 from .postgres import Postgres
 from .process import StepFailed, started
-from .rows import MINIMAL, OURS, POSTGRES, REDIS, ZOOKEEPER
-from .service_rows import FAR, LOADS, NEAR
+from .rows import DEPLOYED, MINIMAL, OURS, PLAIN, POSTGRES, REDIS, ZOOKEEPER
+from .service_rows import FAR, LOADS, NEAR, Load
 from .tools import build_service
 
 ONE_WAY_US, FLUSH_US = 500, 1_500
 RELAY_OFFSET = 10
+TLS = 'TLS'
+GROUPS = {
+    **{group: [load for load in LOADS.values() if load.note == group] for group in (NEAR, FAR)},
+    TLS: [Load(row.name, row.title, row.op, row.pipeline, row.sides) for row in DEPLOYED.values() if row.is_dotnet],
+}
 
 
 class Deployment(ExitStack):
     """The servers and services that some loads need. They start at their first use."""
 
-    def __init__(self, setting, is_far):
+    def __init__(self, setting, group):
         super().__init__()
-        self._setting, self._is_far, self._ensembles, self.services = setting, is_far, {}, {}
+        self._setting, self._group, self._ensembles, self.services = setting, group, {}, {}
         self._database = 'Host=127.0.0.1'
         self.switch = pathlib.Path(setting.directory, 'slow')
         self.callback(self.switch.unlink, missing_ok=True)
@@ -54,7 +60,7 @@ class Deployment(ExitStack):
         return figures, command
 
     def _start_service(self, side):
-        base, pids = self._setting.base, []
+        base, pids, files = self._setting.base, [], []
         ports = [base + 91]
         if side == REDIS:
             server = ['redis-server', '--bind', '127.0.0.1', '--port', *ports, '--save', '', '--logfile', os.devnull]
@@ -64,16 +70,19 @@ class Deployment(ExitStack):
 
             # The shared client uses the first server, which is a follower.
             servers = sorted((1, 2, 3), key=lambda i: server_facts(ensemble.ask(i))[0] == 'leader')
-            ports, pids = [ensemble.base + i + (200 if side == OURS else -1) for i in servers], ensemble.pids
+            ports, pids = [ensemble.base + i + (200 if side in (OURS, PLAIN) else -1) for i in servers], ensemble.pids
+            files = [ensemble.trust, ensemble.certificate] if ensemble.certificate else []
         hosts = ','.join(f'127.0.0.1:{port}' for port in ports)
         silo = base + (92 if side == OURS else 93)
-        return self.enter_context(started(['dotnet', self._setting.service, side, hosts, silo, self._database])), pids
+        arguments = [OURS if side == PLAIN else side, hosts, silo, self._database, *files]
+        return self.enter_context(started(['dotnet', self._setting.service, *arguments])), pids
 
     def _ensemble(self, side):
         if side not in self._ensembles:
-            setting, env = self._slow_down() if self._is_far else (self._setting, None)
+            setting, env = self._slow_down() if self._group == FAR else (self._setting, None)
             lines = () if side == ZOOKEEPER else ('balanceLeaders=false',)
-            self._ensembles[side] = self.enter_context(Ensemble(setting, side, 3, lines=lines, env=env))
+            self._ensembles[side] = self.enter_context(
+                start(setting, side, lines) if self._group == TLS else Ensemble(setting, side, 3, lines=lines, env=env))
         return self._ensembles[side]
 
     def _slow_down(self):
@@ -92,35 +101,35 @@ class Deployment(ExitStack):
 
 class ServiceBlock(Block):
     """Each round measures all loads of a group on all sides, because the goals compare rows too."""
-    rows = tuple(LOADS)
+    rows = tuple(load.name for loads in GROUPS.values() for load in loads)
 
     def measure(self, setting, results, wanted):
         rounds = setting.rounds_of(5)
-        for group in (NEAR, FAR):
-            cells = [(load, side) for load in LOADS.values() if load.name in wanted and load.note == group
+        for group, loads in GROUPS.items():
+            cells = [(load, side) for load in loads if load.name in wanted
                      for side in load.sides if side not in setting.missing]
             try:
                 if not all(results.has(load.name, side, rounds - 1) for load, side in cells):
-                    self._measure(setting, results, cells, rounds, group == FAR)
+                    self._measure(setting, results, cells, rounds, group)
             except StepFailed as problem:
                 for load, side in cells:
                     Recorder(results, setting, side, 0, wanted).fail(load.name, problem)
 
     @staticmethod
-    def _measure(setting, results, cells, rounds, is_far):
+    def _measure(setting, results, cells, rounds, group):
         build_service(setting)
-        with Deployment(setting, is_far) as deployment:
+        with Deployment(setting, group) as deployment:
             if any(side == POSTGRES or load.load == 'commit' for load, side in cells):
                 deployment.start_postgres()
 
             # The runtimes compile in several tiers. Without the delays they reach the last one sooner.
             passes = setting.scale(3, 1)
             for load, side in cells * passes:
-                seconds = setting.scale(45 if side in (OURS, ZOOKEEPER) else 18, 1) / passes
+                seconds = setting.scale(45 if side in (OURS, PLAIN, ZOOKEEPER) else 18, 1) / passes
                 deployment.run(load, side, seconds / sum(s == side for _, s in cells))
             deployment.switch.touch()
             for number in range(rounds):
                 for load, side in in_turn(cells, number):
-                    seconds = setting.scale(1 if is_far else 0.6, 0.2)
+                    seconds = setting.scale(1 if group == FAR else 0.6, 0.2)
                     Recorder(results, setting, side, number, ()).take(
                         load.name, lambda: deployment.run(load, side, seconds))

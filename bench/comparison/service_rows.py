@@ -61,6 +61,7 @@ QUOTIENTS = (
       for kind in ('new', 'used')),
     *(Quotient(f'lock with a {kind} name ÷ Redis, 64 callers', f'net-{kind}-lock-64', 0.7, side=REDIS)
       for kind in ('new', 'used')),
+    Quotient('lock with a used name ÷ set, 64 callers', 'net-used-lock-64', 0.4, 'net-set-64'),
     Quotient('handovers ÷ the recipe on ZooKeeper', 'net-handover', 3, side=ZOOKEEPER),
     Quotient('set ÷ a minimal client, 512 callers', 'net-set-512', 0.9, side=MINIMAL),
     Quotient('get ÷ Redis, 512 callers', 'net-get-512', 1.4, side=REDIS),
