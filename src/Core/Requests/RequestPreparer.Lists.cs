@@ -178,6 +178,7 @@ internal sealed partial class RequestPreparer
         }
         finally
         {
+            _temporary = default;
             if (wellFormed && failed < 0 && keep)
             {
                 changes.EndMulti();

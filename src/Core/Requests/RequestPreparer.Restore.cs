@@ -18,7 +18,7 @@ internal sealed partial class RequestPreparer
     /// <summary>The minimum time in ms between two elections that a client causes by the epoch floor.</summary>
     private const int FloorInterval = 60_000;
 
-    // The path of the last temporary child.
+    // The path of the last temporary child in the present multi.
     private ReadOnlyMemory<byte> _temporary;
 
     /// <summary>Whether the servers have an identity that bypasses all ACLs.</summary>
@@ -28,7 +28,7 @@ internal sealed partial class RequestPreparer
     public Func<bool> IsPaired { get; set; } = () => false;
 
     /// <summary>Returns the one of <see cref="RestoreFlags"/> that a request has; otherwise 0.</summary>
-    private static int RestoreFlagOf(CreateRequest record) => record.Flags switch
+    public static int RestoreFlagOf(CreateRequest record) => record.Flags switch
     {
         RestoreFlags.RaiseSequence when record.Data.Length == sizeof(int) => RestoreFlags.RaiseSequence,
         >= RestoreFlags.AnyAcl and < RestoreFlags.RaiseSequence => RestoreFlags.AnyAcl,

@@ -57,7 +57,8 @@ internal static class LockRequestCollector
         {
             case OpCode.Create or OpCode.Create2 or OpCode.CreateContainer or OpCode.CreateTtl:
                 var create = CreateRequest.Read(ref reader, type);
-                Create(Slice(body, start, create.Path.Length), (CreateMode)create.Flags, part, needs);
+                var mode = (CreateMode)(create.Flags - RequestPreparer.RestoreFlagOf(create));
+                Create(Slice(body, start, create.Path.Length), mode, part, needs);
                 break;
             case OpCode.CreateIfNotExists:
                 Create(Slice(body, start, CreateRequest.Read(ref reader, type).Path.Length), CreateMode.Persistent, part, needs);
