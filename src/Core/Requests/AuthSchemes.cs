@@ -223,7 +223,23 @@ internal static class IpRange
             return false;
         }
 
-        address = parsed.IsIPv4MappedToIPv6 ? parsed.MapToIPv4() : parsed;
+        address = parsed.IsIPv4MappedToIPv6 ? parsed.MapToIPv4() : ParseDecimal(text) ?? parsed;
         return true;
+    }
+
+    /// <summary>Reads a valid address as four decimal bytes, like ZooKeeper. For .NET, 010 is octal.</summary>
+    private static IPAddress? ParseDecimal(ReadOnlySpan<char> text)
+    {
+        Span<byte> bytes = stackalloc byte[4];
+        var count = 0;
+        foreach (var part in text.Split('.'))
+        {
+            if (!byte.TryParse(text[part], NumberStyles.None, CultureInfo.InvariantCulture, out bytes[count++]))
+            {
+                return null;
+            }
+        }
+
+        return new IPAddress(bytes);
     }
 }
