@@ -27,7 +27,7 @@ internal static class Sample
     private static readonly string[] Folders =
     [
         "src/Core/Zab/", "src/Core/Election/", "src/Core/AtomicCommit/", "src/Core/Sessions/",
-        "src/Client/Library/Recipes/",
+        "src/Core/Requests/", "src/Core/Tree/", "src/Client/Library/Recipes/",
     ];
 
     public static void Draw(int seed, int count)

@@ -346,19 +346,6 @@ internal sealed class OutstandingChanges(Func<DataTree> tree, ulong seed)
         }
     }
 
-    /// <summary>Removes all changes, because the leadership is lost.</summary>
-    public void Clear()
-    {
-        _views.Clear();
-        _order.Clear();
-        _createdBy.Clear();
-        _undo.Clear();
-        _removals.Clear();
-        _removalOrder.Clear();
-        _undoRemovals.Clear();
-        _inMulti = false;
-    }
-
     private int FirstLeaf(NodeStore store, int node)
     {
         while (store.FirstChildOf(node) is not NodeStore.None and var child && !(_removals.Count > 0 && _removals.GetAlternateLookup<ReadOnlySpan<byte>>().ContainsKey(store.PathOf(node))))

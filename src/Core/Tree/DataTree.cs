@@ -362,7 +362,6 @@ public sealed class TreeBuilder
     {
         Invariant.That(!_completed, "a tree is completed twice");
         _completed = true;
-        _store.Acls.ReleaseUnused();
         return new DataTree(_store, zxid, default);
     }
 

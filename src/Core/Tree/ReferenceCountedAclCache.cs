@@ -21,7 +21,7 @@ internal sealed class ReferenceCountedAclCache
 
     public AclList this[int id] => _slots[id].Acl!;
 
-    /// <summary>Returns the number of an ACL. Its reference count may be 0: call <see cref="Acquire"/> next, or <see cref="ReleaseUnused"/> later.</summary>
+    /// <summary>Returns the number of an ACL. Its reference count may be 0: call <see cref="Acquire"/> next.</summary>
     /// <exception cref="FormatException">The bytes are not a valid ACL.</exception>
     public int Intern(ReadOnlySpan<byte> encoded) => _byEncoding.TryGetValue(encoded, out var id) ? id : Add(AclList.Decode(encoded));
 
@@ -30,18 +30,6 @@ internal sealed class ReferenceCountedAclCache
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public void Acquire(int id) => CollectionsMarshal.AsSpan(_slots)[id].Uses++;
-
-    /// <summary>Removes ACLs that were interned but never acquired.</summary>
-    public void ReleaseUnused()
-    {
-        for (var id = 0; id < _slots.Count; id++)
-        {
-            if (_slots[id] is { Acl: not null, Uses: 0 })
-            {
-                Drop(id);
-            }
-        }
-    }
 
     public void Release(int id)
     {
