@@ -105,8 +105,14 @@ long_services() {
     --earlier "$earlier/src/Silo/bin/Release/net10.0/GrainKeeper.Silo"
 }
 
-# Programs that guard databases with locks, in 70 faults. GRAINKEEPER_MYSQLD selects MySQL.
-long_guard() { dotnet test tests/Client.Tests -c Release --filter Part=guard --logger 'console;verbosity=detailed'; }
+# Programs of this version and of the last release guard databases, in 70 faults. GRAINKEEPER_MYSQLD selects MySQL.
+long_guard() {
+  earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
+  git archive dc0ac4fd | tar -x -C "$earlier" || refuse "dc0ac4fd is missing: run git fetch --unshallow"
+  CI=true built "$earlier/tests/Client.Tests"
+  GRAINKEEPER_EARLIER_CLIENT=$earlier/tests/Client.Tests/bin/Release/net10.0/GrainKeeper.Client.Tests.dll \
+    dotnet test tests/Client.Tests -c Release --filter Part=guard --logger 'console;verbosity=detailed'
+}
 
 # ClickHouse's current engine has 550 MB.
 long_clickhouse() { built Orleans.sln && tests/ClickHouse/try; }

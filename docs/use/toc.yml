@@ -22,6 +22,7 @@
   - { name: Your own connections, href: transactions-programs.md }
   - { name: MySQL and MariaDB, href: transactions-mysql.md }
   - { name: Transactions in doubt, href: transactions-in-doubt.md }
+  - { name: Costs, href: costs.md }
   - { name: Test your program, href: test-your-program.md }
   - { name: Hosting, href: hosting.md }
   - { name: Orleans providers, href: orleans.md }

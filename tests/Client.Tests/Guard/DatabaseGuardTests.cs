@@ -72,7 +72,7 @@ public sealed class DatabaseGuardTests(GuardDatabases databases) : RecipeTest
 
     [Theory]
     [InlineData("postgres", "pg_stat_activity WHERE wait_event_type = 'Lock'")]
-    [InlineData("mariadb", "information_schema.processlist WHERE time_ms > 100 AND info LIKE 'INSERT%'")]
+    [InlineData("mariadb", "information_schema.processlist WHERE time > 0 AND info LIKE 'INSERT%'")]
     public async Task Next_holder_with_another_chroot_waits_for_a_checked_commit(string kind, string waiting)
     {
         var (database, client) = (await databases.ResetAsync(kind), await ConnectAsync());

@@ -13,7 +13,8 @@ namespace GrainKeeper.Client.Tests.Guard;
 /// <summary>
 /// Three processes transfer between eight accounts under two locks, by plain reads and writes, and never look at
 /// <see cref="Holding.Lost"/>. Each combination of database and library has one such bank with the guard, and one with
-/// only the locks. All meet the same faults.
+/// only the locks. All meet the same faults. One process runs the build of this assembly that the variable
+/// GRAINKEEPER_EARLIER_CLIENT names, if any.
 /// </summary>
 [Collection(nameof(GuardDatabases))]
 [Trait("Depth", "Long")]
@@ -33,7 +34,7 @@ public sealed class GuardFaultTests(GuardDatabases databases, ITestOutputHelper 
         await using var ensemble = await GrainKeeperTestEnsemble.StartAsync();
         var observer = await ensemble.ConnectAsync(options => options with { RenewSession = true });
         List<ChildProcess> all = [];
-        ChildProcess[] running = [Start(), Start(), Start()];
+        ChildProcess[] running = [Start(0), Start(1), Start(2)];
         try
         {
             for (var fault = 0; fault < Faults; fault++)
@@ -43,7 +44,7 @@ public sealed class GuardFaultTests(GuardDatabases databases, ITestOutputHelper 
                 if (fault % 7 == 2)
                 {
                     await victim.KillAsync();
-                    running[fault % 3] = Start();
+                    running[fault % 3] = Start(fault % 3);
                 }
                 else if (fault % 7 == 4)
                 {
@@ -104,9 +105,10 @@ public sealed class GuardFaultTests(GuardDatabases databases, ITestOutputHelper 
 
         List<string> Commits() => [.. all.SelectMany(program => program.Lines).Where(IsCommit)];
 
-        ChildProcess Start()
+        ChildProcess Start(int place)
         {
-            var (program, work) = (typeof(GuardFaultTests).Assembly.Location, JsonSerializer.Serialize(lanes));
+            var earlier = place == 0 ? Environment.GetEnvironmentVariable("GRAINKEEPER_EARLIER_CLIENT") : null;
+            var (program, work) = (earlier ?? GetType().Assembly.Location, JsonSerializer.Serialize(lanes));
             all.Add(ChildProcess.Start("dotnet", [program, nameof(GuardFaultTests), ensemble.ConnectString, work]));
             return all[^1];
         }

@@ -130,7 +130,10 @@ internal sealed class Applications
         async Task<Holding?> TryAcquireAsync(string key)
         {
             var acquisition = _locks.GetLock($"/locks/{key}").AcquireAsync(connection, stop);
-            return await FailureOfAsync(acquisition) is null ? await acquisition : null;
+            var held = await FailureOfAsync(acquisition) is null ? await acquisition : null;
+            _world.Checker.Require(
+                held is null || _world.Guarded.IsFlushed(connection), "a longer holding's claim is durable", key);
+            return held;
         }
     }
 

@@ -1,28 +1,42 @@
 using System.Data;
 using System.Data.Common;
 using System.Diagnostics.CodeAnalysis;
+using System.Text.RegularExpressions;
 
 namespace GrainKeeper.Simulation.Library;
 
 /// <summary>
 /// A model of PostgreSQL's lock table, behind ADO.NET. During faults, a command can arrive seconds late, even after
-/// its connection has reported a failure.
+/// its connection has reported a failure. A crash loses the open transactions and the claims that were not flushed.
+/// Connections outlast it, as they do behind a pooler.
 /// </summary>
-internal sealed class GuardedDatabase(EventLoop loop, SimRandom random, TransactionCluster cluster)
+internal sealed partial class GuardedDatabase(EventLoop loop, SimRandom random, TransactionCluster cluster)
 {
     private const long Millisecond = EventLoop.Millisecond;
-    private readonly Dictionary<string, string> _holders = [];
     private readonly List<(string Row, Transaction Owner, bool IsShared)> _rowLocks = [];
+    private Dictionary<string, string> _holders = [];
+    private Dictionary<string, string> _flushed = [];
+    private int _flushes;
+    private int _crashes;
 
     public DbConnection Connect(LibraryProgram program) => new NpgsqlModel(this, program);
 
     /// <summary>Adds a change that takes effect with the commit.</summary>
     public static void Write(DbTransaction transaction, Action change) => ((Transaction)transaction).Changes += change;
 
-    /// <summary>Delivers a command, which returns null while it waits for the row.</summary>
-    private async Task<string[]> SendAsync(Func<string[]?> command)
+    /// <summary>Whether no crash can lose the last commit of a connection.</summary>
+    public bool IsFlushed(DbConnection connection) => ((NpgsqlModel)connection).FlushesBeforeCommit < _flushes;
+
+    /// <summary>Matches a lock and, in a claim, its holder.</summary>
+    [GeneratedRegex("'([0-9a-f]{64})'(?:, '([0-9a-f]{32})')?")]
+    private static partial Regex Rows();
+
+    /// <summary>Delivers a command. Its statements run in turn, and each one can wait for a row.</summary>
+    private async Task<DataTable[]> SendAsync(string command, Transaction? transaction)
     {
-        var answer = new TaskCompletionSource<string[]>(TaskCreationOptions.RunContinuationsAsynchronously);
+        var answer = new TaskCompletionSource<DataTable[]>(TaskCreationOptions.RunContinuationsAsynchronously);
+        var (statements, results) = (new Queue<string>(command.Split("; ")), new List<DataTable>());
+        transaction?.IsCommitting |= statements.Contains("COMMIT");
         var isLate = cluster.IsFaulty && random.Chance(0.12);
         loop.After((isLate ? random.Pick([100, 500, 2_000, 7_000]) : random.Between(1, 5)) * Millisecond, Deliver);
         if (isLate && random.Chance(0.4))
@@ -34,8 +48,22 @@ internal sealed class GuardedDatabase(EventLoop loop, SimRandom random, Transact
 
         void Deliver()
         {
-            var rows = command();
-            loop.After((rows is null ? 20 : 1) * Millisecond, rows is { } n ? () => answer.TrySetResult(n) : Deliver);
+            if (transaction is not null && (transaction.Incarnation ??= _crashes) != _crashes)
+            {
+                answer.TrySetException(new BrokenConnectionException());
+                return;
+            }
+
+            for (; statements.TryPeek(out var sql); statements.Dequeue())
+            {
+                if (!TryExecute(sql, transaction, results))
+                {
+                    loop.After(20 * Millisecond, Deliver);
+                    return;
+                }
+            }
+
+            loop.After(Millisecond, () => answer.TrySetResult([.. results]));
         }
     }
 
@@ -50,24 +78,71 @@ internal sealed class GuardedDatabase(EventLoop loop, SimRandom random, Transact
         }
     }
 
-    private string[]? Execute(string sql, Transaction? transaction)
+    /// <returns>False while the statement waits for a row. It keeps the locks of the earlier ones.</returns>
+    private bool TryExecute(string sql, Transaction? transaction, List<DataTable> results)
     {
-        // The quoted values are the lock and, in a claim, the holder.
-        var (values, isClaim) = (sql.Split('\''), sql.Contains("INSERT", StringComparison.Ordinal));
-        var row = values[1];
-        if (transaction is { IsOpen: true } && (isClaim || sql.EndsWith("FOR SHARE", StringComparison.Ordinal)))
+        var rows = Rows().Matches(sql).Select(row => (Id: row.Groups[1].Value, Holder: row.Groups[2].Value)).ToList();
+        switch (sql.Split(' '))
         {
-            _rowLocks.RemoveAll(each => !each.Owner.IsOpen);
-            if (_rowLocks.Exists(each => each.Row == row && each.Owner != transaction && (isClaim || !each.IsShared)))
-            {
-                return null;
-            }
+            case ["INSERT", ..] when !rows.TrueForAll(row => TryLock(row.Id, transaction!, isShared: false)):
+            case [.., "FOR", "SHARE"] when !rows.TrueForAll(row => TryLock(row.Id, transaction!, isShared: true)):
+                return false;
+            case ["INSERT", ..]:
+                transaction!.Changes += () => rows.ForEach(row => _holders[row.Id] = row.Holder);
+                break;
+            case ["SELECT", "lock_id,", "holder", ..]:
+                results.Add(new DataTable { Columns = { "lock_id", "holder" } });
+                rows.FindAll(r => _holders.ContainsKey(r.Id)).ForEach(r => results[^1].Rows.Add(r.Id, _holders[r.Id]));
+                break;
 
-            _rowLocks.Add((row, transaction, !isClaim));
-            transaction.Changes += isClaim ? () => _holders[row] = values[3] : null;
+            // The identity of the only table, or the marker of a work. None ends its own transaction.
+            case ["SELECT", ..] when rows is []:
+                results.Add(new DataTable { Columns = { "value" }, Rows = { "1" } });
+                break;
+            case ["SET", "LOCAL", var name, "=", var value]:
+                transaction!.Flushes &= (name, value) != ("synchronous_commit", "off");
+                break;
+            case ["COMMIT"]:
+                Commit(transaction!);
+                break;
+            default:
+                throw new NotSupportedException($"the model does not know the statement {sql}");
         }
 
-        return _holders.TryGetValue(row, out var holder) ? [holder] : [];
+        return true;
+    }
+
+    private bool TryLock(string row, Transaction owner, bool isShared)
+    {
+        _rowLocks.RemoveAll(each => !each.Owner.IsOpen || each == (row, owner, isShared));
+        if (owner.IsOpen && _rowLocks.Exists(l => l.Row == row && l.Owner != owner && !(isShared && l.IsShared)))
+        {
+            return false;
+        }
+
+        _rowLocks.Add((row, owner, isShared));
+        return true;
+    }
+
+    private void Commit(Transaction transaction)
+    {
+        transaction.Changes?.Invoke();
+        (transaction.IsCommitting, transaction.HasEnded) = (false, true);
+        ((NpgsqlModel)transaction.Connection!).FlushesBeforeCommit = _flushes;
+        if (transaction.Flushes)
+        {
+            (_flushed, _flushes) = (new(_holders), _flushes + 1);
+        }
+        else if (cluster.IsFaulty && random.Chance(0.3))
+        {
+            loop.After(random.Pick([0, 1, 10, 100]) * Millisecond, Crash);
+        }
+    }
+
+    private void Crash()
+    {
+        (_holders, _crashes) = (new(_flushed), _crashes + 1);
+        _rowLocks.Clear();
     }
 
     private sealed class BrokenConnectionException() : DbException("the connection broke")
@@ -80,6 +155,8 @@ internal sealed class GuardedDatabase(EventLoop loop, SimRandom random, Transact
     {
         [AllowNull]
         public override string ConnectionString { get; set; } = string.Empty;
+
+        public int FlushesBeforeCommit { get; set; }
 
         public override string Database => "guarded";
 
@@ -104,32 +181,30 @@ internal sealed class GuardedDatabase(EventLoop loop, SimRandom random, Transact
     private sealed class Transaction(GuardedDatabase database, NpgsqlModel connection, LibraryProgram program)
         : DbTransaction
     {
-        private bool _isCommitting;
-        private bool _hasEnded;
+        public bool IsCommitting { get; set; }
+
+        public bool HasEnded { get; set; }
+
+        public bool Flushes { get; set; } = true;
+
+        /// <summary>The number of crashes before its first command arrived.</summary>
+        public int? Incarnation { get; set; }
 
         public Action? Changes { get; set; }
 
         /// <summary>Neither a rollback nor the program's death overtakes a commit that was sent.</summary>
-        public bool IsOpen => _isCommitting || !(_hasEnded || program.IsDead);
+        public bool IsOpen => IsCommitting || !(HasEnded || program.IsDead);
 
         public override IsolationLevel IsolationLevel => IsolationLevel.ReadCommitted;
 
         protected override DbConnection DbConnection => connection;
 
-        public override Task CommitAsync(CancellationToken cancellationToken = default)
-        {
-            (_isCommitting, _hasEnded) = (true, true);
-            return database.SendAsync(() =>
-            {
-                Changes?.Invoke();
-                _isCommitting = false;
-                return [];
-            });
-        }
+        public override Task CommitAsync(CancellationToken cancellationToken = default) =>
+            database.SendAsync("COMMIT", this);
 
         public override void Commit() => throw new NotSupportedException();
 
-        public override void Rollback() => _hasEnded = true;
+        public override void Rollback() => HasEnded = true;
 
         protected override void Dispose(bool disposing)
         {
@@ -159,7 +234,6 @@ internal sealed class GuardedDatabase(EventLoop loop, SimRandom random, Transact
 
         public override async Task<int> ExecuteNonQueryAsync(CancellationToken cancellationToken)
         {
-            await database.DelayClaimAsync(program);
             await SendAsync();
             return 1;
         }
@@ -180,14 +254,16 @@ internal sealed class GuardedDatabase(EventLoop loop, SimRandom random, Transact
         protected override async Task<DbDataReader> ExecuteDbDataReaderAsync(
             CommandBehavior behavior, CancellationToken cancellationToken)
         {
-            // There is only one table, and no row is due for the cleanup.
-            var table = new DataTable { Columns = { "holder" } };
-            var holders = CommandText.StartsWith("SELECT holder", StringComparison.Ordinal) ? await SendAsync() : [];
-            Array.ForEach(holders, holder => table.Rows.Add(holder));
-            return table.CreateDataReader();
+            // There is no second table, and no row is due for the cleanup.
+            var isCleanup = CommandText.Contains(" LIMIT ", StringComparison.Ordinal);
+            return new DataTableReader([new DataTable(), .. isCleanup ? [] : await SendAsync()]);
         }
 
-        private Task<string[]> SendAsync() =>
-            database.SendAsync(() => database.Execute(CommandText, (GuardedDatabase.Transaction?)DbTransaction));
+        private async Task<DataTable[]> SendAsync()
+        {
+            var isClaim = CommandText.Contains("INSERT", StringComparison.Ordinal);
+            await (isClaim ? database.DelayClaimAsync(program) : Task.CompletedTask);
+            return await database.SendAsync(CommandText, (GuardedDatabase.Transaction?)DbTransaction);
+        }
     }
 }

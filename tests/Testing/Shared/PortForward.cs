@@ -17,7 +17,10 @@ public sealed class PortForward : IAsyncDisposable
     private readonly CancellationTokenSource _stop = new();
     private readonly int _target;
     private readonly Task _accepting;
+
+    // For each client's socket: whether it has sent data since the last answer.
     private readonly ConcurrentDictionary<Socket, bool> _near = [];
+    private int _roundTrips;
 
     /// <param name="target">The target port.</param>
     public PortForward(int target)
@@ -55,6 +58,19 @@ public sealed class PortForward : IAsyncDisposable
         return near.Count;
     }
 
+    /// <summary>
+    /// Counts how often clients send data after an answer, during the last of three runs of an operation. The first
+    /// ones open connections and fill caches.
+    /// </summary>
+    public async Task<int> CountRoundTripsAsync(Func<Task> operation)
+    {
+        await operation();
+        await operation();
+        var before = Volatile.Read(ref _roundTrips);
+        await operation();
+        return Volatile.Read(ref _roundTrips) - before;
+    }
+
     /// <inheritdoc/>
     public async ValueTask DisposeAsync()
     {
@@ -87,7 +103,7 @@ public sealed class PortForward : IAsyncDisposable
             near.ReceiveBufferSize = far.ReceiveBufferSize = BytesPerSecond / 2;
         }
 
-        _near[near] = true;
+        _near[near] = false;
         try
         {
             await far.ConnectAsync(IPAddress.Loopback, _target, _stop.Token);
@@ -126,6 +142,8 @@ public sealed class PortForward : IAsyncDisposable
                 await Task.Delay(Timeout.Infinite, _stop.Token);
             }
 
+            Interlocked.Add(ref _roundTrips, _near.TryUpdate(from, true, false) ? 1 : 0);
+            _near.TryUpdate(to, false, true);
             for (var sent = 0; sent < count;)
             {
                 sent += await to.SendAsync(buffer.AsMemory(sent, count - sent), _stop.Token);

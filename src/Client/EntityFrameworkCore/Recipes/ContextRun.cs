@@ -2,6 +2,8 @@ using System.Data.Common;
 using System.Runtime.ExceptionServices;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.ChangeTracking;
+using Microsoft.EntityFrameworkCore.Diagnostics;
+using Microsoft.EntityFrameworkCore.Infrastructure;
 using Microsoft.EntityFrameworkCore.Storage;
 
 namespace GrainKeeper.Client.Recipes;
@@ -23,6 +25,9 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
     protected override bool IsRolledBack => _guard.Failed == _transaction;
 
     protected override bool CanWorkCommit => false;
+
+    protected override bool CommitsAtOnce => ContextTarget.InterceptorsOf(context.GetService<IDbContextOptions>())
+        .OfType<IDbTransactionInterceptor>().All(each => each is GuardInterceptor);
 
     private DetachedEntities Detached => _guard.Detached ??= new(context);
 

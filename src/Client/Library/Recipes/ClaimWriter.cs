@@ -15,6 +15,9 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
     private readonly Holding _first = holdings[0];
     private bool _lacksAutocommit;
 
+    /// <summary>Whether the holdings are new, and end after one transaction on this connection.</summary>
+    internal bool IsForOneTransaction { get; init; }
+
     internal static void RefuseScope()
     {
         if (System.Transactions.Transaction.Current is not null)
@@ -68,7 +71,11 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
     private async Task ClaimAsync()
     {
         ThrowIfLost();
-        if (await LocateAsync().OnPool() is { } location && !_first.Guard.Covers(location))
+        if (IsForOneTransaction && _table.CombinesClaims)
+        {
+            await StoreForWorkAsync().OnPool();
+        }
+        else if (await LocateAsync().OnPool() is { } location && !_first.Guard.Covers(location))
         {
             await _first.Guard.InTurnAsync(() => StoreAsync(location), token).OnPool();
         }
@@ -92,13 +99,30 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
         try
         {
             var rows = _table.Identify is { } query ? await _calls.QueryAsync(_connection, null, query).OnPool() : [];
-            _lacksAutocommit = rows is [[_, "0"]];
-            return new(address, _table, rows.FirstOrDefault()?[0]);
+            return NoteIdentity(address, rows);
         }
         catch (InvalidOperationException e)
         {
             return _first.Guard.Covers(address, _table) ? null : throw NotIdle(e);
         }
+    }
+
+    private TableLocation NoteIdentity(DatabaseAddress address, List<string[]> identity)
+    {
+        _lacksAutocommit = identity is [[_, "0"]];
+        return new(address, _table, identity.FirstOrDefault()?[0]);
+    }
+
+    private async Task StoreForWorkAsync()
+    {
+        var (address, identity) = (DatabaseAddress.Of(_connection), new List<string[]>());
+        var rows = await WriteWithRetriesAsync(async (ordered, transaction) =>
+        {
+            var (text, commits) = _table.ClaimForWork(ordered, _first.Session.Timeout);
+            identity = await _calls.QueryAsync(_connection, transaction, text).OnPool();
+            await (commits ? Task.CompletedTask : _calls.CommitAsync(transaction)).OnPool();
+        }).OnPool();
+        await FinishAsync(NoteIdentity(address, identity), rows).OnPool();
     }
 
     private async Task StoreAsync(TableLocation location)
@@ -116,7 +140,7 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
             return;
         }
 
-        var rows = await WriteWithRetriesAsync().OnPool();
+        var rows = await WriteWithRetriesAsync(WriteEachAsync).OnPool();
 
         // Such a table may also have had the next holder's claim. Only the servers know that there is no next holder.
         if (claim.IsStored
@@ -125,12 +149,17 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
             throw Lose("its node no longer exists", null);
         }
 
+        await FinishAsync(location, rows).OnPool();
+    }
+
+    private async Task FinishAsync(TableLocation location, List<LockRow> rows)
+    {
         foreach (var (held, row) in holdings.Zip(rows))
         {
             held.Guard.Add(location, row);
         }
 
-        await LockTableCleaner.Of(_first.Client, location).CleanAsync(_connection).OnPool();
+        await LockTableCleaner.Of(_first.Client, location).CleanAsync(_connection, rows).OnPool();
         if (!_connection.State.HasFlag(ConnectionState.Open))
         {
             throw Lose("the connection has broken", null);
@@ -142,7 +171,7 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
             ? _first.Guard.FindRow(holder)
             : null;
 
-    private async Task<List<LockRow>> WriteWithRetriesAsync()
+    private async Task<List<LockRow>> WriteWithRetriesAsync(Func<IEnumerable<LockRow>, DbTransaction, Task> write)
     {
         for (var attempt = 1; ; attempt++)
         {
@@ -150,7 +179,7 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
             {
                 ThrowIfLost();
                 var rows = holdings.ConvertAll(LockRow.Create);
-                await WriteAsync(rows).OnPool();
+                await TransactAsync(rows, write).OnPool();
                 return rows;
             }
             catch (DbException e) when ((e.IsConflict() || e.IsViolation()) && attempt < MaxAttempts)
@@ -160,23 +189,28 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
         }
     }
 
-    private async Task WriteAsync(List<LockRow> rows)
+    private async Task TransactAsync(List<LockRow> rows, Func<IEnumerable<LockRow>, DbTransaction, Task> write)
     {
         var transaction = await BeginAsync().OnPool();
         try
         {
             // Checks lock the rows in the same order.
-            foreach (var row in rows.OrderBy(row => row.Id, StringComparer.Ordinal))
-            {
-                await WriteAsync(row, transaction).OnPool();
-            }
-
-            await _calls.CommitAsync(transaction).OnPool();
+            await write(rows.OrderBy(row => row.Id, StringComparer.Ordinal), transaction).OnPool();
         }
         finally
         {
             await DatabaseCalls.TryDisposeAsync(transaction).OnPool();
         }
+    }
+
+    private async Task WriteEachAsync(IEnumerable<LockRow> rows, DbTransaction transaction)
+    {
+        foreach (var row in rows)
+        {
+            await WriteAsync(row, transaction).OnPool();
+        }
+
+        await _calls.CommitAsync(transaction).OnPool();
     }
 
     private async Task WriteAsync(LockRow row, DbTransaction transaction)

@@ -15,6 +15,9 @@ internal readonly struct DatabaseCalls(CancellationToken token)
     /// <summary>Replaces the connection's command timeout.</summary>
     internal int? TimeoutSeconds { get; init; }
 
+    /// <summary>Replaces the limit for the rows of a query, which is a batch of the cleanup.</summary>
+    internal int? MaxRows { get; init; }
+
     /// <summary>Ends a transaction. A failure would hide its outcome, or the reason for its rollback.</summary>
     internal static async Task TryDisposeAsync(IAsyncDisposable transaction)
     {
@@ -60,15 +63,16 @@ internal readonly struct DatabaseCalls(CancellationToken token)
         return Convert.ToInt32(value, CultureInfo.InvariantCulture);
     }
 
-    /// <summary>Returns the rows of all results as text, up to the size of a batch of the cleanup.</summary>
-    internal async Task<List<string[]>> QueryAsync(DbConnection connection, DbTransaction? transaction, string text)
+    /// <summary>Returns the rows of all results as text. A given list also has those before a failure.</summary>
+    internal async Task<List<string[]>> QueryAsync(
+        DbConnection connection, DbTransaction? transaction, string text, List<string[]>? rows = null)
     {
         using var command = CreateCommand(connection, transaction, text);
         using var reader = _isAsync ? await command.ExecuteReaderAsync(token).OnPool() : command.ExecuteReader();
-        var rows = new List<string[]>();
+        rows ??= [];
         do
         {
-            while (rows.Count < LockTableCleaner.MaxBatch
+            while (rows.Count < (MaxRows ?? LockTableCleaner.MaxBatch)
                 && (_isAsync ? await reader.ReadAsync(token).OnPool() : reader.Read()))
             {
                 var values = new object[reader.FieldCount];

@@ -13,6 +13,12 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
     private const int MaxLocks = 64;
     private const int MostAttempts = 100;
     private const string Savepoint = "SAVEPOINT grainkeeper_work";
+
+    // Each round can try all locks, so more of them would multiply the requests for busy locks.
+    private const int MaxRoundsOfTries = 3;
+
+    // Two rounds can take a lock from each other. Calls that cannot wait for its release would both fail.
+    private static readonly TimeSpan MinTimeoutForTries = TimeSpan.FromSeconds(1);
     private static readonly ConditionalWeakTable<DbConnection, GuardedRun> _running = [];
     private readonly CallerScheduler _caller = CallerScheduler.Capture();
     private bool _mayRepeat;
@@ -35,13 +41,16 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
     /// <summary>Whether nothing prevents the work from committing the transaction.</summary>
     protected virtual bool CanWorkCommit => true;
 
+    /// <summary>Whether no code of the program follows the work, so that the commit can read the marker.</summary>
+    protected virtual bool CommitsAtOnce => true;
+
     private bool IsOpen => !_hasBroken && target.Connection.State.HasFlag(ConnectionState.Open);
 
     // These drivers do not notice that the work has ended the transaction, or replaced it. The check then fails, or
     // returns an empty text.
     private (string Set, string Check)? Marker => target.Table.Dialect switch
     {
-        SqlDialect.MySql or SqlDialect.Sqlite => (Savepoint, $"RELEASE {Savepoint}"),
+        SqlDialect.MySql or SqlDialect.Sqlite => (Savepoint, $"RELEASE {Savepoint}; SELECT 1"),
         SqlDialect.Postgres => ("SET LOCAL grainkeeper.work = 1", "SELECT current_setting('grainkeeper.work', true)"),
         _ => null,
     };
@@ -73,6 +82,11 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
     {
         try
         {
+            if (CommitsAtOnce)
+            {
+                await RequireUnendedAsync(transaction.Transaction, null, transaction.QueryBeforeCommitAsync).OnPool();
+            }
+
             await transaction.CommitAsync().OnPool();
             HasCommitted = true;
         }
@@ -192,30 +206,85 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
     private async Task AcquireAsync(GrainKeeperClient client, string[] paths, CancellationToken token)
     {
         var (begun, limit) = (client.Session.Time.GetTimestamp(), options.LockTimeout);
-        foreach (var path in paths)
+        var releases = new List<Task>();
+        try
         {
-            var waited = client.Session.Time.GetElapsedTime(begun);
-            var left = limit == Timeout.InfiniteTimeSpan ? limit : limit > waited ? limit - waited : TimeSpan.Zero;
-            try
+            for (var round = 0; Holdings.Count < paths.Length; round++)
             {
-                Holdings.Add(await new DistributedLock(client, path).TryAcquireAsync(left, token).OnPool()
-                    ?? throw new OperationTimeoutException(
-                        $"the lock {path} is still busy after {limit.TotalSeconds:0.###} s, and nothing was written: "
-                            + "find its holder with 'gk locks', or increase LockTimeout",
-                        path) { IsNotApplied = true });
+                if (round < MaxRoundsOfTries && Holdings.Count < paths.Length - 1
+                    && (limit == Timeout.InfiniteTimeSpan || limit >= MinTimeoutForTries))
+                {
+                    releases.AddRange(await TryAllAsync(client, paths[Holdings.Count..], token).OnPool());
+                }
+
+                if (Holdings.Count < paths.Length)
+                {
+                    var waited = client.Session.Time.GetElapsedTime(begun);
+                    await WaitForAsync(client, paths[Holdings.Count], waited, token).OnPool();
+                }
             }
-            catch (LockLostException)
+        }
+        finally
+        {
+            foreach (var release in releases)
             {
-                _mayRepeat = true;
-                throw;
+                await release.OnPool();
             }
-            catch (GrainKeeperException e) when (!e.IsNotApplied)
+        }
+    }
+
+    /// <summary>
+    /// Tries locks at once. It keeps only those before the first busy one, so that waits form no cycle. A failed try
+    /// counts as busy: the wait for that lock outlasts the failure, or reports it.
+    /// </summary>
+    /// <returns>The releases of the later locks.</returns>
+    private async Task<List<Task>> TryAllAsync(GrainKeeperClient client, string[] paths, CancellationToken token)
+    {
+        var tries = Array.ConvertAll(paths, p => new DistributedLock(client, p).TryAcquireAsync(TimeSpan.Zero, token));
+        var (keeps, releases) = (true, new List<Task>());
+        foreach (var each in tries)
+        {
+            await each.EndedOnPool();
+            if (!each.IsCompletedSuccessfully || each.Result is not { } held)
             {
-                // The acquisition has made its own attempts. Only its outcome is unknown, not that of the work.
-                throw new LockLostException(
-                    $"no server has granted the lock {path}, and nothing was written: check the servers, and try again",
-                    e);
+                keeps = false;
             }
+            else if (keeps)
+            {
+                Holdings.Add(held);
+            }
+            else
+            {
+                releases.Add(held.DisposeAsync().AsTask());
+            }
+        }
+
+        return releases;
+    }
+
+    private async Task WaitForAsync(GrainKeeperClient client, string path, TimeSpan waited, CancellationToken token)
+    {
+        var limit = options.LockTimeout;
+        var left = limit == Timeout.InfiniteTimeSpan ? limit : limit > waited ? limit - waited : TimeSpan.Zero;
+        try
+        {
+            Holdings.Add(await new DistributedLock(client, path).TryAcquireAsync(left, token).OnPool()
+                ?? throw new OperationTimeoutException(
+                    $"the lock {path} is still busy after {limit.TotalSeconds:0.###} s, and nothing was written: "
+                        + "find its holder with 'gk locks', or increase LockTimeout",
+                    path) { IsNotApplied = true });
+        }
+        catch (LockLostException)
+        {
+            _mayRepeat = true;
+            throw;
+        }
+        catch (GrainKeeperException e) when (!e.IsNotApplied)
+        {
+            // The acquisition has made its own attempts. Only its outcome is unknown, not that of the work.
+            throw new LockLostException(
+                $"no server has granted the lock {path}, and nothing was written: check the servers, and try again",
+                e);
         }
     }
 
@@ -224,7 +293,8 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
         using var end = CancellationTokenSource.CreateLinkedTokenSource([token, .. Holdings.Select(held => held.Lost)]);
         try
         {
-            await new ClaimWriter(Holdings, target, end.Token).RunAsync(ClaimedAsync).OnPool();
+            await new ClaimWriter(Holdings, target, end.Token) { IsForOneTransaction = true }
+                .RunAsync(ClaimedAsync).OnPool();
         }
         catch (OperationCanceledException e) when (!HasCommitted)
         {
@@ -277,15 +347,18 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
         }
         catch (Exception e) when (IsLoss(e) || IsTemporary(e))
         {
-            await RequireUnendedAsync(transaction, e).OnPool();
+            await RequireUnendedAsync(transaction, e, ReadAsync).OnPool();
             throw;
         }
 
-        await RequireUnendedAsync(transaction, null).OnPool();
+        await RequireUnendedAsync(transaction, null, CommitsAtOnce ? null : ReadAsync).OnPool();
+
+        async Task<string> ReadAsync(string query) => (await QueryAsync(transaction, query).OnPool())[0][0];
     }
 
     /// <summary>Detects that the work may have committed by itself, after which it must not run again.</summary>
-    private async Task RequireUnendedAsync(DbTransaction transaction, Exception? failure)
+    private async Task RequireUnendedAsync(
+        DbTransaction transaction, Exception? failure, Func<string, Task<string>>? readMarker)
     {
         // A database may have rolled back because of its own error. Some drivers then end the transaction too.
         var mayBeAborted = DatabaseErrors.CauseOf(failure) is not null;
@@ -305,7 +378,8 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
         try
         {
             _ = GuardedTransaction.ConnectionOf(transaction);
-            if (!mayBeAborted && Marker is { } marker && await QueryAsync(transaction, marker.Check).OnPool() is [[""]])
+            if (!mayBeAborted && Marker is { } marker && readMarker is not null
+                && await readMarker(marker.Check).OnPool() is "")
             {
                 throw new InvalidOperationException("another transaction has begun");
             }

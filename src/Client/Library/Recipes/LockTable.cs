@@ -24,6 +24,7 @@ internal sealed record LockTable(SqlDialect Dialect, string? Schema)
 
     private const int MaxSchemaLength = 63;
     private const string Columns = "lock_id, holder, checks, used_at";
+    private const string CountAttachedFiles = "SELECT COUNT(*) FROM pragma_database_list WHERE seq > 1";
     private const string Definition = "(lock_id VARCHAR(64) NOT NULL PRIMARY KEY, "
         + "holder VARCHAR(32) NOT NULL, checks BIGINT NOT NULL, used_at BIGINT NOT NULL)";
 
@@ -82,6 +83,12 @@ internal sealed record LockTable(SqlDialect Dialect, string? Schema)
         _ => null,
     };
 
+    /// <summary>Whether <see cref="ClaimForWork"/> is available.</summary>
+    internal bool CombinesClaims => Dialect is SqlDialect.Postgres or SqlDialect.MySql;
+
+    /// <summary>The most rows of one <see cref="Check"/>. MariaDB turns a list of 1,000 values into a join.</summary>
+    internal int RowsPerCheck => Dialect is SqlDialect.SqlServer or SqlDialect.Standard ? 1 : 500;
+
     // The cleanup takes no locks, so that a suspended holder of another row does not block it.
     private string Unlocked => Dialect == SqlDialect.SqlServer ? $"{FullName} WITH (NOLOCK)" : FullName;
 
@@ -139,29 +146,33 @@ internal sealed record LockTable(SqlDialect Dialect, string? Schema)
 
     internal string Read(string id) => $"SELECT holder FROM {FullName} {Key(id)}";
 
+    /// <summary>Reads ids and holders. After a scan, InnoDB would keep the rows of other holders locked.</summary>
+    internal string ReadAll(string[] ids) => $"SELECT lock_id, holder FROM {FullName} "
+        + (Dialect == SqlDialect.MySql && ids.Length > 1 ? $"FORCE INDEX (PRIMARY) {Keys(ids)}" : Keys(ids));
+
     /// <summary>
-    /// Returns the query that locks a row against claims, but not against other checks, and the number of times that
-    /// it must return the holder. Where a locking read ignores the transaction's snapshot, a plain one follows.
+    /// Returns the query that locks rows against claims, but not against other checks, in the order of their ids. It
+    /// must return each id with its holder <c>Reads</c> times: where a locking read ignores the transaction's snapshot,
+    /// a plain one follows.
     /// </summary>
-    internal (string Text, int Rows) Check(string id) => Dialect switch
+    internal (string Text, int Reads) Check(params string[] ids) => Dialect switch
     {
-        SqlDialect.Postgres => ($"{Read(id)} FOR SHARE", 1),
-        SqlDialect.MySql => ($"{Read(id)} LOCK IN SHARE MODE; {Read(id)}", 2),
+        SqlDialect.Postgres => ($"{ReadAll(ids)} ORDER BY lock_id COLLATE \"C\" FOR SHARE", 1),
+        SqlDialect.MySql => ($"{ReadAll(ids)} LOCK IN SHARE MODE; {ReadAll(ids)}", 2),
         SqlDialect.SqlServer =>
-            ($"SELECT holder FROM {FullName} WITH (REPEATABLEREAD, ROWLOCK) {Key(id)}; {Read(id)}", 2),
+            ($"SELECT lock_id, holder FROM {FullName} WITH (REPEATABLEREAD, ROWLOCK) {Keys(ids)}; {ReadAll(ids)}", 2),
 
         // A file has one writer at a time, whose snapshot is the newest. With attached files it also needs Touch.
-        SqlDialect.Sqlite =>
-            ($"SELECT holder, (SELECT COUNT(*) FROM pragma_database_list WHERE seq > 1) FROM {FullName} {Key(id)}", 1),
-        _ => (Read(id), 1),
+        SqlDialect.Sqlite => ($"SELECT lock_id, holder, ({CountAttachedFiles}) FROM {FullName} {Keys(ids)}", 1),
+        _ => (ReadAll(ids), 1),
     };
 
     /// <summary>Locks a holder's row where there is no shared lock. It changes one row, or none.</summary>
     internal string Touch(string id, string holder) =>
         $"UPDATE {FullName} SET used_at = used_at + 1 {Key(id)} AND holder = '{holder}'";
 
-    internal string Insert(LockRow row) => $"INSERT INTO {FullName} ({Columns}) "
-        + $"VALUES ('{row.Id}', '{row.Holder}', {Number(row.Origin)}, {Number(row.Time)})";
+    internal string Insert(params IEnumerable<LockRow> rows) => $"INSERT INTO {FullName} ({Columns}) VALUES "
+        + string.Join(", ", rows.Select(r => $"('{r.Id}', '{r.Holder}', {Number(r.Origin)}, {Number(r.Time)})"));
 
     internal string Update(LockRow row) => $"UPDATE {FullName} SET {Values(row)} {Key(row.Id)}";
 
@@ -179,6 +190,24 @@ internal sealed record LockTable(SqlDialect Dialect, string? Schema)
             SqlDialect.SqlServer => $"{Update(row)}; IF @@ROWCOUNT = 0 {Insert(row)}",
             _ => null,
         };
+    }
+
+    /// <summary>
+    /// Returns the command that stores holders in the given order and runs <see cref="Identify"/>, and whether it also
+    /// commits. PostgreSQL does not flush this commit, so the holdings must serve only one transaction. Its commit
+    /// follows in the same log, and is flushed even if the work only reads, because the check locks rows.
+    /// </summary>
+    internal (string Text, bool Commits) ClaimForWork(IEnumerable<LockRow> rows, TimeSpan idleTimeout)
+    {
+        if (Dialect != SqlDialect.Postgres)
+        {
+            return ($"{Identify}; {string.Join("; ", rows.Select(row => Upsert(row, idleTimeout)))}", false);
+        }
+
+        var upsert = $"{Insert(rows)} ON CONFLICT (lock_id) DO UPDATE SET "
+            + "holder = excluded.holder, checks = excluded.checks, used_at = excluded.used_at";
+        var settings = $"{LimitIdleTime(idleTimeout)}; SET LOCAL synchronous_commit = off";
+        return ($"{settings}; {upsert}; {Identify}; COMMIT", true);
     }
 
     internal string Find(IEnumerable<LockRow> rows) => $"SELECT {Columns} FROM {Unlocked} {Matching(rows)}";
@@ -203,8 +232,9 @@ internal sealed record LockTable(SqlDialect Dialect, string? Schema)
     };
 
     private static string Matching(IEnumerable<LockRow> rows) =>
-        $"WHERE lock_id IN ('{string.Join("', '", rows.Select(row => row.Id))}') "
-        + $"AND holder IN ('{string.Join("', '", rows.Select(row => row.Holder))}')";
+        $"{Keys(rows.Select(row => row.Id))} AND holder IN ('{string.Join("', '", rows.Select(row => row.Holder))}')";
+
+    private static string Keys(IEnumerable<string> ids) => $"WHERE lock_id IN ('{string.Join("', '", ids)}')";
 
     private static string Key(string id) => $"WHERE lock_id = '{id}'";
 

@@ -55,9 +55,12 @@ internal sealed class LockTableCleaner(GrainKeeperClient client, LockTable table
     }
 
     /// <summary>Does the work that is due, for a limited time. It logs a failure.</summary>
-    internal async Task CleanAsync(DbConnection connection)
+    /// <param name="connection">The connection of a claim.</param>
+    /// <param name="claimed">The rows of that claim, which have replaced the released ones of their locks.</param>
+    internal async Task CleanAsync(DbConnection connection, List<LockRow> claimed)
     {
         var (released, searches, isFirst) = TakeWork();
+        released.RemoveAll(old => claimed.Exists(row => row.Id == old.Id));
         if (released.Count == 0 && !searches)
         {
             return;
