@@ -20,10 +20,22 @@ internal sealed class TransactionCluster(EventLoop loop, SimRandom random)
     /// <summary>Whether messages between roles can be slow or lost.</summary>
     public bool IsFaulty { get; set; }
 
+    /// <summary>If set, it delivers all messages instead. Its first argument is the sending server.</summary>
+    public Action<int, TransactionDelivery, TransactionDescriptor?>? Router { get; init; }
+
+    public TransactionTree TreeOf(TransactionDelivery delivery) =>
+        Trees[delivery.FindTree(p => p.Name.Split('.') is ["tree", var name] ? name : "root")!];
+
     /// <summary>Sends a message to all servers that consider themselves the leader of its receiver's tree.</summary>
-    public void Send(TransactionDelivery delivery)
+    public void Send(ServerId from, TransactionDelivery delivery, TransactionDescriptor? descriptor)
     {
-        var tree = Trees[delivery.FindTree(p => p.Name.Split('.') is ["tree", var name] ? name : "root")!];
+        if (Router is not null)
+        {
+            Router(from.Value, delivery, descriptor);
+            return;
+        }
+
+        var tree = TreeOf(delivery);
         foreach (var server in tree.Hosts.Where(s => s.Roles is not null && !(IsFaulty && random.Chance(0.02))))
         {
             loop.After(NextDelay(), () => server.Deliver(() => server.Roles?.Receive(delivery)));
@@ -110,20 +122,26 @@ internal sealed class TransactionServer : SimServer
     {
         private static readonly HostOptions _options = new(new CommitOptions(), int.MaxValue, LogTimeout: 10_000);
         private readonly TransactionCluster _cluster;
+        private readonly ServerId _server;
+        private readonly Dictionary<ParticipantId, InstantGrain> _grains = [];
 
         public Leadership(TransactionServer server, TransactionLogEvent.LeadershipStarted started)
             : base(server._tree.Loop, server.Clock, server._log, started.Epoch)
         {
-            _cluster = server.Cluster;
+            (_cluster, _server) = (server.Cluster, server.Id);
             var ids = new TransactionIdSequence(server._tree.Options.Tree, started.Epoch.Value);
             Start(started.Table, settled => new(this, _options, started.Epoch.Value, settled, ids));
         }
 
+        public override bool ChecksEarlyVotes => true;
+
         public override void Send(TransactionDelivery delivery, TransactionDescriptor? descriptor) =>
-            _cluster.Send(delivery);
+            _cluster.Send(_server, delivery, descriptor);
 
         public override ReadOnlyMemory<byte> CreateMark(HostedTransactionRole role) =>
-            role.IsTree ? default : Encoding.ASCII.GetBytes($"{role.Key.Id}/{Roles.Number}");
+            role.IsTree || FindGrain(role) is not null
+                ? default
+                : Encoding.ASCII.GetBytes($"{role.Key.Id}/{Roles.Number}");
 
         public override void Prepare(
             HostedTransactionRole role,
@@ -133,6 +151,12 @@ internal sealed class TransactionServer : SimServer
             if (role.IsTree)
             {
                 base.Prepare(role, prepare, done);
+                return;
+            }
+
+            if (FindGrain(role) is { } grain)
+            {
+                grain.Prepare(role.Key.Id, prepare, answer => done(answer.Vote!, false));
                 return;
             }
 
@@ -153,9 +177,21 @@ internal sealed class TransactionServer : SimServer
                 return;
             }
 
+            if (FindGrain(role) is { } grain)
+            {
+                grain.Finish(role.Key.Id, decision, data, answer => done(answer.Problem is null));
+                return;
+            }
+
             var branch = Encoding.ASCII.GetString(data.Span);
             _cluster.Ledger.Decided.UnionWith(decision == Decision.Commit ? [branch] : []);
             Later(_cluster.NextDelay(), () => done(_cluster.Ledger.TryFinish(branch, decision == Decision.Commit)));
         }
+
+        private InstantGrain? FindGrain(HostedTransactionRole role) =>
+            role.Key.Role is { Kind: TransactionRoleKind.Participant, Participant: var id }
+            && id.Name.StartsWith("account.", StringComparison.Ordinal)
+                ? _grains.GetValueOrDefault(id) ?? (_grains[id] = new InstantGrain(id, this))
+                : null;
     }
 }

@@ -40,6 +40,9 @@ internal sealed class VirtualDialer(
     /// <summary>Carries data to the program.</summary>
     public VirtualThread Down { get; } = new(loop, random, maxDelay: 0);
 
+    /// <summary>A further delay of every message.</summary>
+    public long Distance { get; init; }
+
     public long RefusesUntil { get; set; }
 
     /// <summary>When the program last received an answer.</summary>
@@ -92,7 +95,7 @@ internal sealed class VirtualDialer(
 
     private void Carry(VirtualThread direction, ref long last, Action arrive)
     {
-        last = Math.Max(last, loop.Now + random.Between(latency / 2, latency));
+        last = Math.Max(last, loop.Now + Distance + random.Between(latency / 2, latency));
         loop.At(last, () => direction.Post(arrive));
     }
 

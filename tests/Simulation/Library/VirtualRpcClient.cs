@@ -65,7 +65,10 @@ internal sealed class VirtualRpcClient(VirtualDialer network, TransactionServer 
             TransactionAnswer.Of(TransactionStatus.NotLeader, leader: server.Status?.Leader?.Value ?? 0);
 
         public Task<TransactionAnswer> AllocateTransactionId() => SendAsync(roles => Answer(
-            TransactionAnswer.Of(TransactionStatus.Allotted, roles.Admission!.AllocateId().ToString())));
+            TransactionAnswer.Of(TransactionStatus.Allotted, roles.Admission!.AllocateId().ToString()) with
+            {
+                Sites = [.. server.Cluster.Trees["root"].Configuration.Participants.Select(id => id.Value)],
+            }));
 
         public Task<TransactionAnswer> SubmitTransaction(TransactionSubmission submission, int waitMilliseconds) =>
             SendAsync(roles => Submit(roles, submission, waitMilliseconds));
@@ -129,7 +132,8 @@ internal sealed class VirtualRpcClient(VirtualDialer network, TransactionServer 
                 EndWait();
                 Answer(AnswerOf(null));
             });
-            var request = new TransactionRequest((CommitProtocol)submission.Protocol, operations);
+            var (protocol, sites) = ((CommitProtocol)submission.Protocol, submission.Sites);
+            var request = new TransactionRequest(protocol, operations, sites.Length, sites);
             if (roles.Admission!.Submit(key.Id, request, long.MaxValue, isPaired: false, this)
                 is not (null, null, _) and var known)
             {
