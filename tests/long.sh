@@ -1,6 +1,6 @@
 # Sourced by ./test --long. Each part runs alone, and builds what it needs.
 parts=(tests moves portable platforms browser samples services clickhouse tutorial regions packages
-  kubernetes guard seeds combined client broken faults bench)
+  kubernetes guard seeds explore combined client broken faults bench)
 
 # run_long [MINUTES] [PART...]: runs the parts, and prints the result and the time of each.
 run_long() {
@@ -167,10 +167,20 @@ long_seeds() {
   step simulate --damage --seeds 5000
   step simulate --bare --damage --seeds 5000
   step simulate --bare --witness --damage --seeds 5000
+  step simulate --acls --seeds 2000
   step simulate --grains --seeds 5000
   step simulate --liveness --seeds 5000
   for protocol in TwoPhase ThreePhase PaxosCommit; do
     step simulate --commit $protocol --seeds 20000
+  done
+}
+
+# Every run of the small worlds, with one more deviation than in the gate. It takes some three processor hours.
+long_explore() {
+  built tests/Simulation
+  step simulate --explore Founding --deviations 2
+  for world in TwoPhase ThreePhase PaxosCommit Election Failover; do
+    step simulate --explore $world --deviations 3
   done
 }
 

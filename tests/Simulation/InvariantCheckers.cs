@@ -15,6 +15,7 @@ public sealed class InvariantCheckers
 {
     private readonly EventLoop _loop;
     private readonly Trace _trace;
+    private readonly PhaseChecker _phases;
     private readonly bool _isBare;
     private readonly CombinedRun? _combined;
 
@@ -25,6 +26,7 @@ public sealed class InvariantCheckers
         (_loop, _trace, _isBare, _combined) = (loop, trace, bare, combined);
         Requests = combined?.Requests ?? new();
         Broadcast = new BroadcastChecker(loop, configuration);
+        _phases = new PhaseChecker(Broadcast);
         Broadcast.Committed += committed => trace.Mix(committed.Txn.Zxid.Value);
         BuildModel();
         if (!bare)
@@ -79,6 +81,7 @@ public sealed class InvariantCheckers
         var status = server.Status!;
         _trace.Mix((server.Id.Value << 20) + effects.Count);
         Broadcast.Stepped(server, status, effects);
+        _phases.Stepped(server, status, effects);
         if (server.FalseAlarm is { } difference)
         {
             throw new PropertyViolatedException("equal states have equal hashes", $"server {server.Id}: {difference}");
@@ -109,6 +112,10 @@ public sealed class InvariantCheckers
             if (!server.IsWitness && server.Replica is ICheckedReplica replica && replica.Status is { Phase: ZabPhase.Broadcast } status)
             {
                 States.Check(server.Id, status.LastApplied, replica.Facts());
+                if (replica is CheckedReplica real)
+                {
+                    AclChecker.Check(server.Id, real.State, Model);
+                }
             }
         }
     }

@@ -21,6 +21,18 @@ if (options.Hashes)
     return 0;
 }
 
+if (options.Explored is { } world)
+{
+    var explored = world.Explore(options.Bound, options.Threads, parts: options.Sample);
+    Console.WriteLine(explored);
+    return explored.Holds ? 0 : 1;
+}
+
+if (options.Acls)
+{
+    return SeedCommand.Acls.Run(options);
+}
+
 if (options.Grains)
 {
     return SeedCommand.Grains.Run(options);

@@ -1,5 +1,6 @@
 using System.Globalization;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Simulation.Exploration;
 using GrainKeeper.Simulation.Pairs;
 
 namespace GrainKeeper.Simulation;
@@ -20,6 +21,7 @@ public sealed record RunnerOptions
           --bare         ZAB and election only, without tree and clients: many more runs per minute
           --damage       damage disks, too
           --witness      make one of the voting servers a witness
+          --acls         an ensemble whose clients authenticate as two users, and change ACLs
           --commit P     atomic commit instead: TwoPhase, ThreePhase or PaxosCommit
           --grains       a bank of participant grains instead, under all three protocols
           --migration    a migration from ZooKeeper instead
@@ -30,6 +32,9 @@ public sealed record RunnerOptions
           --pairs        the same as --with Pair
           --client       the .NET client with all recipes, in programs whose threads and links stall
           --applications counters, invoices and leaders that commit under locks with the .NET client
+          --explore W    all runs of a small world: TwoPhase, ThreePhase, PaxosCommit, Founding, Election or Failover
+          --deviations N with --explore: the most deviations from the normal run (default: as in the gate)
+          --sample N     with --explore: try only about one of N runs
           --keep-going   do not stop at the first failure
         """;
 
@@ -92,6 +97,9 @@ public sealed record RunnerOptions
     /// <summary>Whether to run a bank of participant grains.</summary>
     public bool Grains { get; private init; }
 
+    /// <summary>Whether the clients use ACLs.</summary>
+    public bool Acls { get; private init; }
+
     /// <summary>Whether to kill new leaders.</summary>
     public bool Failover { get; private init; }
 
@@ -110,6 +118,15 @@ public sealed record RunnerOptions
     /// <summary>Whether to continue after a failure.</summary>
     public bool KeepGoing { get; private init; }
 
+    /// <summary>The world whose runs to enumerate, or null.</summary>
+    internal SmallWorld? Explored { get; private init; }
+
+    /// <summary>The most deviations in a run of that world; null for its default.</summary>
+    internal int? Bound { get; private init; }
+
+    /// <summary>One of this many runs of that world is tried.</summary>
+    internal int Sample { get; private init; } = 1;
+
     private long? Wanted { get; init; }
 
     /// <summary>Parses the command line.</summary>
@@ -127,6 +144,7 @@ public sealed record RunnerOptions
                 "--bare" => options with { Bare = true },
                 "--damage" => options with { Damage = true },
                 "--witness" => options with { Witness = true },
+                "--acls" => options with { Acls = true },
                 "--grains" => options with { Grains = true },
                 "--migration" => options with { Migration = true },
                 "--liveness" => options with { Liveness = true },
@@ -142,6 +160,9 @@ public sealed record RunnerOptions
                 "--seed" => options with { Seed = Number(0) },
                 "--minutes" => options with { Minutes = Number(1) },
                 "--threads" => options with { Threads = (int)Math.Min(Number(1), 1_024) },
+                "--explore" => options with { Explored = World() },
+                "--deviations" => options with { Bound = (int)Math.Min(Number(0), int.MaxValue) },
+                "--sample" => options with { Sample = (int)Math.Min(Number(1), int.MaxValue) },
                 "--commit" => options with { Commit = Protocol() },
                 _ => throw new ArgumentException($"unknown option {name}"),
             };
@@ -149,6 +170,10 @@ public sealed record RunnerOptions
             CommitProtocol Protocol() => ++i < arguments.Count && Enum.TryParse<CommitProtocol>(arguments[i], out var protocol) && Enum.IsDefined(protocol)
                 ? protocol
                 : throw new ArgumentException($"{name} needs TwoPhase, ThreePhase or PaxosCommit");
+
+            SmallWorld World() => (++i < arguments.Count ? SmallWorld.Find(arguments[i]) : null)
+                ?? throw new ArgumentException(
+                    $"{name} needs one of {string.Join(", ", SmallWorld.All.Select(world => world.Name))}");
 
             Features Required() => ++i < arguments.Count && Enum.TryParse<Features>(arguments[i], out var features)
                 ? features

@@ -65,6 +65,15 @@ public sealed class Simulation
         return Run(seed, witness ? SimulationProfileMaker.WithWitness(profile, seed) : profile, listener);
     }
 
+    /// <summary>Runs a seed with ACLs, and throws if a property is violated.</summary>
+    /// <returns>The clients' requests with their results.</returns>
+    public static IEnumerable<ClientRequest> RunWithAcls(long seed, Action<string>? listener = null)
+    {
+        var simulation = new Simulation(seed, SimulationProfileMaker.Make(seed) with { Acls = true }, listener);
+        simulation.Run();
+        return simulation._judges.Requests.All;
+    }
+
     /// <summary>Runs a seed with given parameters.</summary>
     /// <param name="seed">The seed.</param>
     /// <param name="profile">The parameters.</param>

@@ -161,6 +161,9 @@ public sealed record SimulationProfile
     /// <summary>Whether some of the clients' reads are linearizable.</summary>
     public bool LinearizableReads { get; init; }
 
+    /// <summary>Whether clients authenticate, and half of their requests concern nodes with ACLs.</summary>
+    public bool Acls { get; init; }
+
     /// <summary>Whether the servers have ids as in some ZooKeeper ensembles (0, above 255, and equal in the lowest byte) instead of 1, 2, 3 and so on.</summary>
     public bool FarIds { get; init; }
 

@@ -43,6 +43,7 @@ public sealed class CommitSimulation
 
     private void Run()
     {
+        _world.IsTimely = () => Profile is { Partitions: false, Loss: 0, Stragglers: 0 };
         _world.AfterDeath = node =>
         {
             ReplaceDiskPerhaps(node);

@@ -11,6 +11,9 @@ public sealed class CommitSimulationDisk(EventLoop loop, SimRandom random, Commi
     private int _generation;
     private bool _flushing;
 
+    /// <summary>Raised for each record that becomes durable.</summary>
+    public event Action<KeyedTransactionRecord>? Stored;
+
     /// <summary>The records that a start finds.</summary>
     public IReadOnlyList<KeyedTransactionRecord> Durable => _durable;
 
@@ -30,10 +33,11 @@ public sealed class CommitSimulationDisk(EventLoop loop, SimRandom random, Commi
     {
         _generation++;
         _flushing = false;
-        var kept = random.Chance(0.5) ? 0 : random.Between(0, _pending.Count);
+        var kept = random.Chance(profile.LosesUnflushed) ? 0 : random.Between(0, _pending.Count);
         for (var i = 0; i < kept; i++)
         {
             _durable.Add(_pending[i].Entry);
+            Stored?.Invoke(_pending[i].Entry);
         }
 
         statistics.LostRecords += _pending.Count - kept;
@@ -91,6 +95,7 @@ public sealed class CommitSimulationDisk(EventLoop loop, SimRandom random, Commi
                 if (known || random.Chance(0.5))
                 {
                     _durable.Add(entry);
+                    Stored?.Invoke(entry);
                 }
 
                 done?.Invoke(known);

@@ -9,10 +9,19 @@ public sealed class CommitSimulationNetwork(EventLoop loop, SimRandom random, Co
     /// <summary>Whether it still loses, duplicates and delays messages.</summary>
     public bool Hostile { get; set; } = true;
 
+    /// <summary>If set, it delivers all messages instead. It receives the destination and the message.</summary>
+    public Action<CommitSimulationNode, TransactionEnvelope>? Carrier { get; set; }
+
     /// <summary>Sends a message.</summary>
     public void Send(CommitSimulationNode from, TransactionEnvelope envelope)
     {
         var to = place(envelope.To);
+        if (Carrier is not null)
+        {
+            Carrier(to, envelope);
+            return;
+        }
+
         statistics.Messages++;
         statistics.Recoveries += envelope.Message is TransactionMessage.StateRequest or TransactionMessage.Phase1A ? 1 : 0;
         if (from != to && (!Passes(from, to) || (Hostile && random.Chance(profile.Loss))))

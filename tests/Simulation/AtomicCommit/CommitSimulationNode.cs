@@ -108,6 +108,7 @@ public sealed class CommitSimulationNode : VirtualTransactionHost
         }
 
         _world.Judge.Observe(this, machine, effect);
+        _world.Invariants.Observe(machine, effect);
         if (effect is TransactionEffect.Trace(var entry))
         {
             _world.Trace.Mix((long)entry.Kind + (entry.At << 8));

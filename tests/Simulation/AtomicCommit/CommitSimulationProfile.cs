@@ -62,6 +62,9 @@ public sealed record CommitSimulationProfile
     /// <summary>The probability that a forced write ends with an unknown result.</summary>
     public double UnknownWrites { get; init; }
 
+    /// <summary>The probability that a crash loses all unflushed records, and not a random part.</summary>
+    public double LosesUnflushed { get; init; } = 0.5;
+
     /// <summary>The probability of a No vote.</summary>
     public double No { get; init; }
 

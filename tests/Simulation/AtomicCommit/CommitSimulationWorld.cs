@@ -32,6 +32,8 @@ public sealed class CommitSimulationWorld
             _nodes.Add(new CommitSimulationNode(this, _nodes.Count, string.Create(CultureInfo.InvariantCulture, $"a{i}"), _random.Fork()));
         }
 
+        Invariants = new CommitInvariantChecker(this);
+        _nodes.ForEach(node => node.Disk.Stored += Invariants.Stored);
         Network = new CommitSimulationNetwork(Loop, _random.Fork(), profile, Statistics, NodeOf);
     }
 
@@ -49,6 +51,12 @@ public sealed class CommitSimulationWorld
 
     /// <summary>The checks.</summary>
     public CommitOutcomeChecker Judge { get; }
+
+    /// <summary>The checks of the protocol's own invariants.</summary>
+    internal CommitInvariantChecker Invariants { get; }
+
+    /// <summary>Whether all messages between living processes have arrived in time so far, as 3PC assumes.</summary>
+    public Func<bool> IsTimely { get; set; } = () => false;
 
     /// <summary>The network.</summary>
     public CommitSimulationNetwork Network { get; }

@@ -444,7 +444,9 @@ public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configu
         Shortened?.Invoke();
     }
 
-    private QuorumRule RuleOf(QuorumConfiguration? used) =>
+    internal LogView LogOf(ServerId server) => View(server).Log;
+
+    internal QuorumRule RuleOf(QuorumConfiguration? used) =>
         _rules.GetValueOrDefault(used ??= configuration) ?? (_rules[used] = new QuorumRule(used.Members));
 
     // The data that a disk had before it was damaged was acknowledged, so it counts towards a quorum. Data that is copied to the disk later counts

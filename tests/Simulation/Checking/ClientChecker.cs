@@ -1,6 +1,7 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Simulation.Clients;
 using GrainKeeper.Simulation.Model;
 
@@ -286,6 +287,12 @@ public sealed class ClientChecker(BroadcastChecker broadcast, TreeModel model, R
                 client.Watches.Add(children: false, request.Path, zxid, onAbsent: true);
             }
 
+            return;
+        }
+
+        if (request.Type != OpCode.Exists && !node.Acl.Allows(client.Number, Permissions.Read))
+        {
+            Require(error == ErrorCode.NoAuth, client, request, error, ErrorCode.NoAuth);
             return;
         }
 

@@ -1,5 +1,6 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Simulation.Model;
 
 namespace GrainKeeper.Simulation.Clients;
 
@@ -23,6 +24,9 @@ public sealed class ClientRequest
 
     /// <summary>Create flags: 0 persistent, 1 ephemeral, 2 sequential, 3 both, 4 container.</summary>
     public int Flags { get; init; }
+
+    /// <summary>The ACL to set, or that of the new node.</summary>
+    public ModelAcl Acl { get; init; }
 
     /// <summary>Whether to set a watch.</summary>
     public bool Watch { get; init; }
@@ -79,7 +83,8 @@ public sealed class ClientRequest
     public IReadOnlyList<PartResult> PartResults { get; set; } = [];
 
     /// <summary>Whether it changes the tree, and is therefore written to the log.</summary>
-    public bool IsWrite => Type is OpCode.Create or OpCode.Create2 or OpCode.CreateContainer or OpCode.SetData or OpCode.Delete or OpCode.Multi or OpCode.CloseSession;
+    public bool IsWrite => Type is OpCode.Create or OpCode.Create2 or OpCode.CreateContainer or OpCode.SetData
+        or OpCode.SetAcl or OpCode.Delete or OpCode.Multi or OpCode.CloseSession;
 
     /// <inheritdoc/>
     public override string ToString() => Type == OpCode.Multi
@@ -88,6 +93,7 @@ public sealed class ClientRequest
 
     private string Describe() => Type switch
     {
+        _ when Type == OpCode.SetAcl || Acl != default => $"{Type} {Path} = {Value} with {Acl} if {Version}",
         OpCode.Create or OpCode.Create2 or OpCode.CreateContainer => $"{Type} {Path} = {Value} flags {Flags}",
         OpCode.SetData => $"SetData {Path} = {Value} if {Version}",
         OpCode.Delete or OpCode.Check => $"{Type} {Path} if {Version}",

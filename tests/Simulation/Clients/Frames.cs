@@ -2,6 +2,7 @@ using System.Buffers;
 using System.Buffers.Binary;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Simulation.Clients;
 
@@ -13,6 +14,9 @@ public static class Frames
 
     /// <summary>The xid of pings.</summary>
     public const int PingXid = -2;
+
+    /// <summary>The xid of an authentication.</summary>
+    public const int AuthXid = -4;
 
     /// <summary>The xid of setWatches.</summary>
     public const int SetWatchesXid = -8;
@@ -28,6 +32,18 @@ public static class Frames
         writer.WriteLong(session);
         writer.WriteBuffer(password);
         writer.WriteBool(false);
+        return buffer.WrittenMemory;
+    }
+
+    /// <summary>Creates an authentication with a name and a password.</summary>
+    public static ReadOnlyMemory<byte> Auth(string login)
+    {
+        var buffer = new ArrayBufferWriter<byte>(48);
+        var writer = new JuteWriter(buffer);
+        Header(writer, AuthXid, OpCode.Auth);
+        writer.WriteInt(0);
+        writer.WriteString("digest");
+        writer.WriteString(login);
         return buffer.WrittenMemory;
     }
 
@@ -121,11 +137,13 @@ public static class Frames
             case OpCode.Create or OpCode.Create2 or OpCode.CreateContainer:
                 writer.WriteString(request.Path);
                 writer.WriteBuffer(Data(request.Value));
-                writer.WriteInt(1);
-                writer.WriteInt(31);
-                writer.WriteString("world");
-                writer.WriteString("anyone");
+                AclJuteConverter.Write(writer, request.Acl.ToList());
                 writer.WriteInt(request.Flags);
+                break;
+            case OpCode.SetAcl:
+                writer.WriteString(request.Path);
+                AclJuteConverter.Write(writer, request.Acl.ToList());
+                writer.WriteInt(request.Version);
                 break;
             case OpCode.SetData:
                 writer.WriteString(request.Path);

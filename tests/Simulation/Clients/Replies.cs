@@ -89,7 +89,8 @@ public static class Replies
     {
         OpCode.Create => new PartResult(type, ErrorCode.Ok, reader.ReadString(), null),
         OpCode.Create2 or OpCode.CreateContainer => new PartResult(type, ErrorCode.Ok, reader.ReadString(), NodeStat.Read(ref reader)),
-        OpCode.SetData or OpCode.Exists => new PartResult(type, ErrorCode.Ok, null, NodeStat.Read(ref reader)),
+        OpCode.SetData or OpCode.SetAcl or OpCode.Exists =>
+            new PartResult(type, ErrorCode.Ok, null, NodeStat.Read(ref reader)),
         OpCode.Sync => new PartResult(type, ErrorCode.Ok, reader.ReadString(), null),
         OpCode.Delete or OpCode.Check or OpCode.CloseSession => new PartResult(type, ErrorCode.Ok, null, null),
         _ => throw new PropertyViolatedException("reply format", $"a result of type {type}"),

@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Simulation.Model;
 
 namespace GrainKeeper.Simulation.Clients;
 
@@ -379,6 +380,8 @@ public sealed partial class SimClient
                 _listener.WatchesSet(this, zxid);
                 See(zxid, error, null);
                 break;
+            case Frames.AuthXid when error == ErrorCode.Ok:
+                break;
             case Frames.PingXid:
                 See(zxid, error, null);
                 break;
@@ -456,6 +459,11 @@ public sealed partial class SimClient
         _listener.Attached(this, session, isNew, timeout);
         _world.Trace.Write(Name, $"is {(isNew ? "given" : "back in")} session {session:x}, timeout {timeout} ms");
         (Session, _password) = (session, password);
+        if (_world.Profile.Acls)
+        {
+            _connection!.Send([Frames.Auth(ModelAcl.LoginOf(Number))]);
+        }
+
         if (isNew)
         {
             SendNow([.. Workload.Prelude.Select(Workload.Copy)]);

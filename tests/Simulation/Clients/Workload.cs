@@ -6,6 +6,7 @@ namespace GrainKeeper.Simulation.Clients;
 public sealed class Workload(int client, SimRandom random, SimulationProfile profile, Func<long> nextValue)
 {
     private readonly Dictionary<string, int> _versions = [];
+    private readonly AclWorkload _acls = new(random, nextValue);
 
     /// <summary>The creation of the parents that all clients need, sent at the start of each session.</summary>
     public static IReadOnlyList<ClientRequest> Prelude { get; } =
@@ -29,6 +30,7 @@ public sealed class Workload(int client, SimRandom random, SimulationProfile pro
         Value = original.Value,
         Version = original.Version,
         Flags = original.Flags,
+        Acl = original.Acl,
         Watch = original.Watch,
         Linearizable = original.Linearizable,
         Parts = [.. original.Parts.Select(Copy)],
@@ -37,6 +39,11 @@ public sealed class Workload(int client, SimRandom random, SimulationProfile pro
     /// <summary>Returns the next request.</summary>
     public ClientRequest Next()
     {
+        if (profile.Acls && random.Chance(0.5))
+        {
+            return _acls.Next();
+        }
+
         var dice = random.Below(100);
         return Next(dice, profile.LinearizableReads && dice is ((>= 30 and < 42) or (>= 50 and < 55) or 58 or 59));
     }

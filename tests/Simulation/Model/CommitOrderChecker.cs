@@ -398,6 +398,8 @@ public sealed class CommitOrderChecker(
                 return new TxnFact(part.Type, outcome.Path!, part.Value, 0, result.ParentCreates[index], owner, 0, ErrorCode.Ok);
             case OpCode.SetData:
                 return new TxnFact(part.Type, part.Path, part.Value, outcome.Stat!.Value.Version, 0, 0, 0, ErrorCode.Ok);
+            case OpCode.SetAcl:
+                return new TxnFact(part.Type, part.Path, -1, outcome.Stat!.Value.Aversion, 0, 0, 0, ErrorCode.Ok);
             case OpCode.Delete:
                 return new TxnFact(part.Type, part.Path, -1, 0, 0, 0, 0, ErrorCode.Ok);
             default:

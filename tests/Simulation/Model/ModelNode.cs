@@ -30,6 +30,12 @@ public sealed record ModelNode
     /// <summary>The data's version.</summary>
     public int Version { get; init; }
 
+    /// <summary>Its ACL.</summary>
+    public ModelAcl Acl { get; init; }
+
+    /// <summary>The ACL's version.</summary>
+    public int AclVersion { get; init; }
+
     /// <summary>The number of children ever created, which is the next sequence number.</summary>
     public int Creates { get; init; }
 
@@ -47,7 +53,7 @@ public sealed record ModelNode
         Mtime,
         Version,
         (2 * Creates) - Children.Count,
-        0,
+        AclVersion,
         Owner,
         DataLength,
         Children.Count,

@@ -1,6 +1,7 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Simulation.Checking;
 using GrainKeeper.Simulation.Clients;
 using GrainKeeper.Simulation.Servers;
@@ -69,6 +70,9 @@ public sealed class TreeModel
 
         return null;
     }
+
+    /// <summary>Returns the transactions that have changed the node at a path, in order.</summary>
+    public IEnumerable<Zxid> ChangesOf(string path) => _past.GetValueOrDefault(path)?.Select(p => p.Zxid) ?? [];
 
     /// <summary>Returns the expected facts of a server's state.</summary>
     public IEnumerable<StateFact> Facts() =>
@@ -169,7 +173,9 @@ public sealed class TreeModel
         var error = ErrorCode.Ok;
         foreach (var part in parts)
         {
-            var result = ExecutePart(zxid, time, session, part, changes);
+            var result = IsPermitted(request.Client, part)
+                ? ExecutePart(zxid, time, session, part, changes)
+                : Error(part, ErrorCode.NoAuth);
             results.Add(result);
             creates.Add(result.Path is { } path ? _nodes[Parent(path)].Creates : 0);
             error = result.Error;
@@ -236,6 +242,25 @@ public sealed class TreeModel
         Children = add ? parent.Children.Add(Name(path)) : parent.Children.Remove(Name(path)),
     };
 
+    private bool IsPermitted(int client, ClientRequest part)
+    {
+        var (path, needed) = part.Type switch
+        {
+            OpCode.Create or OpCode.Create2 => (Parent(part.Path), Permissions.Create),
+            OpCode.Delete => (Parent(part.Path), Permissions.Delete),
+            OpCode.SetData => (part.Path, Permissions.Write),
+            OpCode.SetAcl => (part.Path, Permissions.Admin),
+            _ => (part.Path, Permissions.Read),
+        };
+        return Find(path)?.Acl.Allows(client, needed) != false;
+    }
+
+    private PartResult SetAcl(ClientRequest part, ModelNode node)
+    {
+        Put(part.Path, node with { Acl = part.Acl, AclVersion = node.AclVersion + 1 });
+        return new PartResult(part.Type, ErrorCode.Ok, null, _nodes[part.Path].Stat);
+    }
+
     private PartResult ExecutePart(Zxid zxid, long time, long session, ClientRequest part, List<(string Path, NodeChange Change)> changes)
     {
         switch (part.Type)
@@ -280,6 +305,8 @@ public sealed class TreeModel
                 return new PartResult(part.Type, ErrorCode.Ok, null, null);
             }
 
+            case OpCode.SetAcl:
+                return Refuse(part, Find(part.Path)) ?? SetAcl(part, _nodes[part.Path]);
             case OpCode.Check:
                 return Refuse(part, Find(part.Path)) ?? new PartResult(part.Type, ErrorCode.Ok, null, null);
             default:
@@ -315,6 +342,7 @@ public sealed class TreeModel
             Pzxid = zxid.Value,
             Ctime = time,
             Mtime = time,
+            Acl = part.Acl,
             Owner = (part.Flags & 1) != 0 ? session : 0,
         };
         Put(path, node);
@@ -335,7 +363,7 @@ public sealed class TreeModel
 
     private static PartResult? Refuse(ClientRequest part, ModelNode? node) => node is null
         ? Error(part, ErrorCode.NoNode)
-        : part.Version != -1 && part.Version != node.Version
+        : part.Version != -1 && part.Version != (part.Type == OpCode.SetAcl ? node.AclVersion : node.Version)
             ? Error(part, ErrorCode.BadVersion)
             : null;
 

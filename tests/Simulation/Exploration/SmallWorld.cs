@@ -1,0 +1,34 @@
+using GrainKeeper.Core.AtomicCommit;
+
+namespace GrainKeeper.Simulation.Exploration;
+
+/// <summary>A few processes with one task, whose runs can be enumerated.</summary>
+/// <param name="Name">Its name on the command line.</param>
+/// <param name="Bound">The number of deviations in the gate.</param>
+/// <param name="Run">Runs a schedule, with a listener for the trace or null. Throws if a property is violated.</param>
+internal sealed record SmallWorld(string Name, int Bound, Action<Schedule, Action<string>?> Run)
+{
+    public static IReadOnlyList<SmallWorld> All { get; } =
+    [
+        Of(CommitProtocol.TwoPhase, bound: 2),
+        Of(CommitProtocol.ThreePhase, bound: 2) with
+        {
+            IsKnown = (property, taken) => property == "AC1 agreement" && !CommitRun.IsTimely(taken),
+        },
+        Of(CommitProtocol.PaxosCommit, bound: 2),
+        new("Founding", 1, (schedule, listener) => new ElectionRun(schedule, new(), listener).Found()),
+        new("Election", 2, (schedule, listener) => new ElectionRun(schedule, new(), listener).Restart()),
+        new("Failover", 2, (schedule, listener) => new ElectionRun(schedule, new(), listener).FailOver()),
+    ];
+
+    /// <summary>Whether the protocol is known to violate a property after these deviations.</summary>
+    public Func<string, Deviations, bool>? IsKnown { get; init; }
+
+    public static SmallWorld? Find(string name) => All.FirstOrDefault(world => world.Name == name);
+
+    public ExplorationResult Explore(int? bound, int threads, int part = 0, int parts = 1) =>
+        new Explorer(this, bound ?? Bound, part, parts).Run(threads);
+
+    private static SmallWorld Of(CommitProtocol protocol, int bound) =>
+        new($"{protocol}", bound, (schedule, listener) => new CommitRun(protocol, schedule, listener).Run());
+}
