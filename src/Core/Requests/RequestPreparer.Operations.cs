@@ -63,7 +63,7 @@ internal sealed partial class RequestPreparer
             return ErrorCode.NoNode;
         }
 
-        if (!Allows(parent.Acl, Permissions.Delete, caller) && !IsTemporary(path.Span, zxid))
+        if (!Allows(parent.Acl, Permissions.Delete, caller) && !_temporary.Span.SequenceEqual(path.Span))
         {
             return ErrorCode.NoAuth;
         }

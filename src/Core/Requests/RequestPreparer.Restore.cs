@@ -114,10 +114,6 @@ internal sealed partial class RequestPreparer
             && Allows(parent.Acl, Permissions.Delete, caller);
     }
 
-    /// <summary>Whether a node is the temporary child that this transaction has created last.</summary>
-    private bool IsTemporary(ReadOnlySpan<byte> path, Zxid zxid) =>
-        _temporary.Span.SequenceEqual(path) && changes.TryGet(path, out var node) && node.Czxid == zxid.Value;
-
     /// <summary>
     /// Whether a client may write the <see cref="EpochFloor"/> against its ACL. A client that controls the root node
     /// may do that once a minute, if the tree is empty or the servers have no administrator. It never lowers the floor.

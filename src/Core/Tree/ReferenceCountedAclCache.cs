@@ -69,7 +69,7 @@ internal sealed class ReferenceCountedAclCache
 
     private sealed class ByEncoding : IEqualityComparer<AclList>, IAlternateEqualityComparer<ReadOnlySpan<byte>, AclList>
     {
-        public bool Equals(AclList? x, AclList? y) => x is null ? y is null : x.Equals(y);
+        public bool Equals(AclList? x, AclList? y) => object.Equals(x, y);
 
         public int GetHashCode([DisallowNull] AclList obj) => GetHashCode(obj.Encoded);
 

@@ -169,7 +169,7 @@ internal sealed class ValueArena
         ref var bytes = ref sizeClass.Slabs[slab];
         if (slab > 0)
         {
-            bytes ??= TakeSlab();
+            bytes = TakeSlab();
         }
         else if (length > (bytes?.Length ?? 0))
         {

@@ -28,15 +28,16 @@ internal sealed class ZooKeeperTreeHash
     /// <summary>The hash.</summary>
     public ulong Value { get; private set; }
 
-    /// <summary>Adds a node to the hash. The index −1 is ignored.</summary>
+    /// <summary>Adds a node to the hash.</summary>
     public void Add(int index) => Value = unchecked(Value + HashOf(index));
 
-    /// <summary>Removes a node from the hash. The index −1 is ignored.</summary>
+    /// <summary>Removes a node from the hash.</summary>
     public void Remove(int index) => Value = unchecked(Value - HashOf(index));
 
     private ulong HashOf(int index)
     {
-        if (index < 0 || _store.PathOf(index) is var path && path.StartsWith("/zookeeper/"u8))
+        var path = _store.PathOf(index);
+        if (path.StartsWith("/zookeeper/"u8))
         {
             return 0;
         }

@@ -86,6 +86,7 @@ public sealed class IdentityTests
     [InlineData("ip", "10.0.0.1", "ip", "invalid", false)]
     [InlineData("ip", "fe80::1%2", "ip", "0.0.0.0/0", false)]
     [InlineData("ip", "10.0.0.10", "ip", "010.000.000.010", true)]
+    [InlineData("ip", "2001:db8::1", "ip", "2001:db8::2", false)]
     [InlineData("ip", "8.0.0.1", "ip", "010.0.0.0/8", false)]
     public void Entry_admits_only_its_scheme_and_id(string scheme, string id, string ofAcl, string wanted, bool admits)
     {

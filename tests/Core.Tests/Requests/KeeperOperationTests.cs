@@ -149,4 +149,29 @@ public sealed class KeeperOperationTests
         _leader.Expect(NotEmpty, Multi([.. Enumerable.Repeat(round, 300).SelectMany(writes => writes)]));
         _leader.Expect(Ok, Multi(round));
     }
+
+    [Theory]
+    [InlineData(0)]
+    [InlineData(3)]
+    [InlineData(4)]
+    public void Walk_ends_at_the_first_refused_descendant(int committed)
+    {
+        _leader.Expect(Ok, Create("/a"), Create("/a/b"), Create("/a/c"), SetData("/a/b"));
+        _leader.Commit(committed);
+        var visits = 0;
+
+        Assert.Equal((false, 1), (_leader.Changes.VisitDescendants("/a"u8, (_, _, _) => ++visits < 1), visits));
+    }
+
+    [Fact]
+    public void Failed_multi_does_not_undo_an_earlier_removal()
+    {
+        var changes = _leader.Given(Create("/a"), Create("/a/b")).Changes;
+        changes.PutDescendantsDeleted("/a"u8.ToArray(), _leader.NextZxid);
+
+        changes.BeginMulti();
+        changes.RollBackMulti();
+
+        Assert.False(changes.TryGet("/a/b"u8, out _));
+    }
 }

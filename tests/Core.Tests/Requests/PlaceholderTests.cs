@@ -186,6 +186,18 @@ public sealed class PlaceholderTests
         string Released(Write write) => Encoding.UTF8.GetString(_leader.Given(write).Preparer.ReleasedInReserve.Span);
     }
 
+    [Fact]
+    public void Ephemeral_node_is_never_taken_for_a_placeholder_or_a_marked_ancestor()
+    {
+        _leader.Session = Placeholder.LifetimeOf(Placeholder.Mode, usesReserve: false, 0);
+        _leader.Given(Create("/e", CreateMode.Ephemeral)).Who = Credentials.None.ForRestore();
+        _leader.Wall += 100_000;
+        Assert.Equal((false, false, Nothing), Fate("/e"));
+
+        _leader.Expect(Ok, RaiseVersion(OpCode.SetData, "/e", -2), SetData("/e"));
+        Assert.Equal((false, false, Nothing), Fate("/e"));
+    }
+
     private static Write Mark(string path) => SetData(path, "", LockAncestor.MarkingVersion);
 
     private bool Keep() =>

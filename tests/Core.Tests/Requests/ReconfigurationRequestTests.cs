@@ -104,6 +104,10 @@ public sealed class ReconfigurationRequestTests
         Assert.Equal($"{Two}\nversion=7", _leader.DataOf("/zookeeper/config"));
     }
 
+    [Fact]
+    public void List_that_the_servers_could_not_read_again_is_refused() =>
+        AssertRefused(BadArguments, Change($"server.4={new string('d', MembershipListFormat.MaxBytes)}:1:2;3", ""));
+
     private static Write Change(string joining, string leaving, long version = -1) => new(
         OpCode.Reconfig,
         Frames.Bytes(w => new ReconfigRequest(TreeText.Utf8(joining), TreeText.Utf8(leaving), [], version).Write(w)));

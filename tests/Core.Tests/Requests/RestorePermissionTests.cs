@@ -181,4 +181,13 @@ public sealed class RestorePermissionTests
 
         leader.Expect(result, Create("/a/b"));
     }
+
+    [Fact]
+    public void Truncated_multi_does_not_raise_a_version()
+    {
+        _leader.Who = Credentials.None.ForRestore();
+        var multi = Multi(RaiseVersion(OpCode.SetData, "/", 5));
+
+        _leader.Expect(MarshallingError, multi with { Body = multi.Body[..^MultiHeader.Size] });
+    }
 }

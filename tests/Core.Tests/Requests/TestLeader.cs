@@ -18,6 +18,7 @@ internal sealed class TestLeader : IReconfigurationContext
 
     private readonly Queue<(Zxid Zxid, ReadOnlyMemory<byte> Payload)> _outstanding = new();
     private readonly HashSet<string> _paths = ["/"];
+    private readonly HashSet<long> _seenChanges = [];
 
     public TestLeader(RequestPreparerOptions? options = null)
     {
@@ -149,6 +150,9 @@ internal sealed class TestLeader : IReconfigurationContext
                 || ((node.Stat, node.StoredKind, node.StoredLifetime) == (view.Stat, view.Kind, view.Lifetime)
                     && node.Acl.Equals(view.Acl)));
             Assert.True(isSame, $"the preparer's view of {path} differs from the tree");
+
+            // With another zxid, the change would be forgotten before its commit, or never.
+            Assert.True(view.Number == 0 || !_seenChanges.Add(view.Number) || view.Zxid == Tree.LastApplied, path);
         }
     }
 }

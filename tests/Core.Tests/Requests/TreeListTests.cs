@@ -53,4 +53,10 @@ public sealed class TreeListTests
     [InlineData("/zookeeper/quota/a", false)]
     public void Witness_keeps_only_the_lists_of_servers_and_trees(string path, bool isKept) =>
         Assert.Equal(isKept, SystemPaths.IsKeptByWitness(TreeText.Utf8(path)));
+
+    [Theory]
+    [InlineData("/zookeeper", 2)]
+    [InlineData("/beekeeper", 3)]
+    public void List_of_trees_is_not_counted_as_a_child(string path, int children) =>
+        Assert.Equal(children, SystemPaths.WithoutHidden(new() { NumChildren = 3 }, TreeText.Utf8(path)).NumChildren);
 }

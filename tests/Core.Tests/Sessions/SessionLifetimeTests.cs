@@ -158,6 +158,12 @@ public sealed class SessionLifetimeTests
         Assert.Equal((false, false, 0), (table.IsEnding(7), table.IsImported(7), table.ToCopy().Length));
     }
 
+    [Theory]
+    [InlineData(3, 0x03ab_cdef_0123_4001)]
+    [InlineData(256, 0x0001_00bc_def0_1235)]
+    public void Id_keeps_the_bits_of_the_start_that_prevent_its_reuse(int server, long id) =>
+        Assert.Equal(id, new SessionIdGenerator(new ServerId(server), 0xab_cdef_0123_4000).Next(new SessionTable()));
+
     private long ExpiryTime()
     {
         var expired = new List<long>();

@@ -94,4 +94,16 @@ public sealed class DetachedSubtreeTests
 
         Assert.Equal((5, false), (_tree.Count, _tree.HasFreeableNodes));
     }
+
+    [Fact]
+    public void Session_can_end_before_its_deleted_node_is_freed()
+    {
+        _tree.Add("/a", "/a/b");
+        _tree.ApplyNext(TestTransactions.Create(_tree, "/a/e", [1], NodeKind.Ephemeral, 7));
+
+        _tree.Delete("/a/b", "/a/e", "/a");
+        _tree.ApplyNext(TestTransactions.CloseSession(7));
+
+        Assert.Equal((0, 3), (_tree.EphemeralCount, _tree.Store.DetachedNodes));
+    }
 }

@@ -60,6 +60,7 @@ public sealed class MalformedTreeDataTests
         ];
 
         Assert.All(cases, c => AssertRefused(c.Problem, () => tree.ApplyNext(c.Payload)));
+        Assert.All(cases, c => AssertRefused(c.Problem, () => TxnReader.Validate(c.Payload)));
         Assert.Equal(TreeText.Of(new DataTree()), TreeText.Of(tree));
         Assert.EndsWith("keeps 1024 answers", TxnFormatter.Describe(SessionWith(1_024)), StringComparison.Ordinal);
 
@@ -92,6 +93,36 @@ public sealed class MalformedTreeDataTests
         Assert.StartsWith($"node {path} {problem}", error.Message, StringComparison.Ordinal);
         Assert.Equal(2, builder.Complete(default).Count);
     }
+
+    [Fact]
+    public void Transaction_that_contradicts_a_session_or_a_version_stops_the_server()
+    {
+        (string Problem, byte[] Payload)[] cases =
+        [
+            ("does not own", TestTransactions.CloseSession(8, "/e")),
+            ("does not own", TestTransactions.CloseSession(7, "/t", "/e")),
+            ("leaves 1 of its nodes", TestTransactions.CloseSession(7)),
+            ("below an ephemeral node", TestTransactions.Create(new DataTree(), "/e/a")),
+            ("parent is missing", TestTransactions.Create(new DataTree(), "/x/a")),
+            ("is the root", TestTransactions.Delete("/")),
+            ("does not exist", TestTransactions.SetAcl("/x", AclList.Open, 1)),
+            ("has version 0", TestTransactions.Make(OpCode.Multi, w => w.Check("/e"u8, 1))),
+        ];
+
+        Assert.All(cases, c =>
+        {
+            var tree = new DataTree();
+            tree.ApplyNext(TestTransactions.Create(tree, "/e", null, NodeKind.Ephemeral, 7));
+            tree.ApplyNext(TestTransactions.Create(tree, "/t", null, NodeKind.Ttl, 7));
+            Assert.Throws<InvariantViolationException>(() => tree.Apply(tree.LastApplied, TreeSteps.Deletion()));
+            var error = Assert.Throws<InvariantViolationException>(() => tree.ApplyNext(c.Payload));
+            Assert.Contains(c.Problem, error.Message, StringComparison.Ordinal);
+        });
+    }
+
+    [Fact]
+    public void Sequence_number_alone_is_not_an_absolute_path() =>
+        Assert.Equal(new(PathRule.NotAbsolute, 0), PathValidator.Check([], sequential: true));
 
     private static void AssertRefused(string problem, Action read) =>
         Assert.Contains(problem, Assert.Throws<FormatException>(read).Message, StringComparison.Ordinal);

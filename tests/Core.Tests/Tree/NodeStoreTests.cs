@@ -1,3 +1,4 @@
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Tests.Tree;
@@ -101,5 +102,111 @@ public sealed class NodeStoreTests
 
         Assert.True(prefetcher.AddOperations(TestTransactions.Delete("/a")));
         Assert.Equal(before, TreeText.Of(_tree));
+    }
+
+    [Fact]
+    public void Session_keeps_its_other_nodes_whichever_two_are_deleted()
+    {
+        string[] paths = ["/a", "/b", "/c", "/d"];
+
+        Assert.All(paths, first => Assert.All(paths.Except([first]), second =>
+        {
+            Array.ForEach(paths, p => _tree.ApplyNext(TestTransactions.Create(_tree, p, null, NodeKind.Ephemeral, 7)));
+            _tree.Delete(first, second);
+            Assert.Equal(paths.Except([first, second]), _tree.EphemeralsOf(7).Paths());
+            _tree.Delete(_tree.EphemeralsOf(7).Paths());
+        }));
+    }
+
+    [Fact]
+    public void Nodes_that_are_repeatedly_created_and_deleted_reuse_all_tables()
+    {
+        var sizes = new HashSet<(long Bytes, int Acl, int Value)>();
+        for (var round = 0; round < 100; round++)
+        {
+            var (path, acl) = ("/".PadRight(100, 'a'), new AclList([new(Permissions.All, "sasl", $"{round}")]));
+            _tree.ApplyNext(TestTransactions.Create(_tree, path, new byte[100], NodeKind.Container, acl: acl));
+            _tree.ApplyNext(TestTransactions.SetData(path, new byte[2_000], 1));
+            var node = _tree.Store[_tree.Store.Find(TreeText.Utf8(path))];
+            _tree.Delete(path);
+            sizes.Add((_tree.ReservedBytes, node.Acl, node.Data));
+        }
+
+        Assert.InRange(Assert.Single(sizes).Bytes, 1, 16_000);
+    }
+
+    [Fact]
+    public void Search_for_expired_nodes_continues_after_a_limited_number_of_entries()
+    {
+        for (var i = 0; i < 250_000; i++)
+        {
+            _tree.Store.AutoDeleted.Add(node: 0, NodeKind.Container, 0);
+        }
+
+        _tree.ApplyNext(TestTransactions.Create(_tree, "/t", null, NodeKind.Ttl, 1));
+        var found = new List<byte[]>();
+
+        Assert.Equal((true, 0), (_tree.FindCollectable(9_000, 10, found), found.Count));
+        Assert.Equal((false, 1), (_tree.FindCollectable(9_000, 10, found), found.Count));
+    }
+
+    [Fact]
+    public void Cache_of_child_lists_is_cleared_when_it_has_4096_parents()
+    {
+        var store = new NodeStore();
+        for (var i = 0; i <= 4_096; i++)
+        {
+            var parent = store.Add(TreeText.Utf8($"/{i}"));
+            for (var child = 0; child < ChildListCache.MinChildren; child++)
+            {
+                Assert.True(store.ChildLists.Find(parent).IsEmpty);
+                store.Link(parent, store.Add(TreeText.Utf8($"/{i}/{child}")));
+            }
+
+            Assert.Equal(0, store.ChildLists.Find(parent).Length);
+            Assert.Equal(i == 0 ? 40 : 0, store.ChildLists.Find(i == 0 ? parent : 0).Length);
+            Assert.Equal(i < 4_096 ? 40 : 0, store.ChildLists.Bytes);
+        }
+    }
+
+    [Fact]
+    public void Prefetcher_fills_its_batch_only_with_nodes_that_exist_before_their_operation()
+    {
+        var prefetcher = new NodePrefetcher();
+        var create = TestTransactions.Make(OpCode.Multi, writer => TestTransactions.Create(writer, _tree, "/a", null));
+        for (var paths = 2; paths <= NodePrefetcher.BatchSize; paths += 2)
+        {
+            prefetcher.AddTransaction(create);
+            prefetcher.AddTransaction(TreeSteps.Deletion());
+            prefetcher.AddTransaction(TestTransactions.Delete("/a"));
+            prefetcher.AddTransaction(TestTransactions.SetData("/a", null, 1));
+
+            Assert.True(prefetcher.AddOperations(create));
+            Assert.Equal(paths < NodePrefetcher.BatchSize, prefetcher.AddOperations(TestTransactions.Delete("/a")));
+        }
+    }
+
+    [Fact]
+    public void Prefetch_for_a_node_beyond_all_extensions_reserves_nothing()
+    {
+        var table = new NodeExtensionTable();
+
+        table.PrefetchUnused(node: 0);
+
+        Assert.Equal(0, table.ReservedBytes);
+    }
+
+    [Theory]
+    [InlineData(0, 10, 0)]
+    [InlineData(10, 99, 64)]
+    [InlineData(10, 100, 80)]
+    [InlineData(10, 800, 0)]
+    public void Estimate_of_a_snapshots_nodes_is_at_most_eight_times_those_read(int nodes, int bytes, long estimate)
+    {
+        var estimator = new NodeCountEstimator(expected: 800);
+
+        estimator.AddBytes(bytes);
+
+        Assert.Equal(estimate, estimator.Estimate(nodes));
     }
 }

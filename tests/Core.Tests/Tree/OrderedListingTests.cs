@@ -9,19 +9,20 @@ public sealed class OrderedListingTests
     private readonly DataTree _tree = new();
 
     [Theory]
-    [InlineData("", "", "a a/x a/x/1 a/y a- b c")]
-    [InlineData("", "a", "a/x a/x/1 a/y a- b c")]
-    [InlineData("", "a/x/1", "a/y a- b c")]
-    [InlineData("", "a/w/2", "a/x a/x/1 a/y a- b c")]
+    [InlineData("", "", "a a/x a/x/x a/y a- b c")]
+    [InlineData("", "a", "a/x a/x/x a/y a- b c")]
+    [InlineData("", "a/x/x", "a/y a- b c")]
+    [InlineData("", "a/x", "a/x/x a/y a- b c")]
+    [InlineData("", "a/w/2", "a/x a/x/x a/y a- b c")]
     [InlineData("", "a/z", "a- b c")]
     [InlineData("", "b", "c")]
     [InlineData("", "b/a", "c")]
-    [InlineData("a", "", "a a/x a/x/1 a/y a-")]
-    [InlineData("a", "a", "a/x a/x/1 a/y a-")]
+    [InlineData("a", "", "a a/x a/x/x a/y a-")]
+    [InlineData("a", "a", "a/x a/x/x a/y a-")]
     [InlineData("c", "a", "c")]
     public void Walk_continues_after_any_path_and_enters_no_protected_node(string prefix, string after, string rest)
     {
-        _tree.Add("/t", "/t/c", "/t/a", "/t/a-", "/t/a/y", "/t/a/x", "/t/a/x/1", "/t/b", "/t/b/secret");
+        _tree.Add("/t", "/t/c", "/t/a", "/t/a-", "/t/a/y", "/t/a/x", "/t/a/x/x", "/t/b", "/t/b/secret");
         _tree.ApplyNext(TestTransactions.SetAcl("/t/b", AclList.ReadOnly, 1));
 
         Assert.Equal(rest.Split(' '), Walk(prefix, after));
@@ -49,7 +50,7 @@ public sealed class OrderedListingTests
         Assert.Equal(_tree.Get("/t").ChildNames(), Walk());
 
         _tree.Delete(Children(1_100, 900));
-        _tree.Delete(Children(6, 900));
+        _tree.Delete(Children(199, 900));
         _tree.Add("/t/0500");
         Assert.Equal(_tree.Get("/t").ChildNames(), Walk());
         Assert.Equal(1, cache.Count);
@@ -62,20 +63,24 @@ public sealed class OrderedListingTests
     [Fact]
     public void Very_many_children_need_steps_until_all_are_sorted()
     {
-        var store = new NodeStore();
+        _tree.Add("/t");
+        var (store, top) = (_tree.Store, _tree.Store.Find("/t"u8));
         for (var i = 0; i <= SortedChildrenCache.MaxAtOnce; i++)
         {
-            Assert.False(store.SortedChildren.NeedsSteps(0));
-            store.Link(0, store.Add([(byte)'/', (byte)(i >> 8), (byte)i]));
+            Assert.False(store.SortedChildren.NeedsSteps(top));
+            store.Link(top, store.Add([.. "/t/"u8, (byte)(i >> 8), (byte)i]));
         }
 
+        var walk = new SubtreeWalk(store, _ => true);
+        walk.Begin(0, "t"u8, []);
+        Assert.Equal(top, walk.Next([]));
         for (var step = 0; step < 51; step++)
         {
-            Assert.True(store.SortedChildren.NeedsSteps(0));
-            store.SortedChildren.Step(0);
+            Assert.True(walk.NeedsSteps);
+            store.SortedChildren.Step(top);
         }
 
-        Assert.False(store.SortedChildren.NeedsSteps(0));
+        Assert.Equal((false, top + 1), (walk.NeedsSteps, walk.Next([])));
     }
 
     private List<string> Walk(string prefix = "", string after = "")

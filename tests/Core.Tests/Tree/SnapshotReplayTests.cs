@@ -1,3 +1,4 @@
+using System.Buffers;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Tree;
@@ -129,6 +130,38 @@ public sealed class SnapshotReplayTests
         Assert.Equal(TreeText.Of(_final), TreeText.Of(tree));
 
         void Apply(int zxid, byte[] payload) => tree.ApplyPart(new Zxid(zxid), payload, _ => true, null);
+    }
+
+    [Fact]
+    public void Replayed_create_and_delete_replace_a_later_node_with_its_values_and_children()
+    {
+        var copy = TreeSteps.Load(new Zxid(10), _final.OpenState().Slice());
+
+        Assert.Equal((11L, 0), (Replay(copy, 11).Get("/e").Pzxid.Value, copy.Get("/e").InternalCVersion));
+        Assert.Equal((false, false), (Replay(copy, 13).Has("/e"), copy.Has("/e/f")));
+    }
+
+    [Fact]
+    public void Node_is_kept_if_its_parent_follows_much_later_and_dropped_with_its_children_if_it_never_does()
+    {
+        var writer = new TreeSliceWriter();
+        string[] early = ["/", "/late/child", "/never/a", "/never/a/b", "/never/a/c"];
+
+        var tree = TreeSteps.Load(
+            default, Slice([.. early, .. Enumerable.Range(0, 33_000).Select(i => $"/{i}")], writer.End),
+            Slice(["/late"], () => writer.EndLast(default)));
+
+        Assert.Equal(["child"], tree.Get("/late").ChildNames());
+        Assert.Equal((33_002, true), (tree.CountDescendants(tree.Root), tree.Root.DataIsNull));
+
+        byte[] Slice(string[] paths, Action end)
+        {
+            var buffer = new ArrayBufferWriter<byte>();
+            writer.Begin(buffer);
+            Array.ForEach(paths, path => writer.Add(TreeText.Utf8(path), default, 0, [], true, AclList.Open, default));
+            end();
+            return buffer.WrittenSpan.ToArray();
+        }
     }
 
     private DataTree Replay(DataTree tree, int last)

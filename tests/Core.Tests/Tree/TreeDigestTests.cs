@@ -89,6 +89,39 @@ public sealed class TreeDigestTests
         Assert.Equal(expected.Where(d => d.Zxid.Value % 128 == 0).TakeLast(1_024), tree.Digest!.Log);
     }
 
+    [Fact]
+    public void Hash_of_bytes_of_any_length_does_not_change_within_a_version()
+    {
+        var hash = new StableHash(0, 0);
+        for (var length = 0; length <= 40; length++)
+        {
+            hash.Add([.. Enumerable.Range(1, length).Select(value => (byte)value)]);
+        }
+
+        Assert.Equal(16846987087509948180UL, hash.Finish(0));
+    }
+
+    [Theory]
+    [InlineData("/zookeeper", false)]
+    [InlineData("/zookeepers", true)]
+    public void Only_the_system_nodes_are_omitted(string path, bool counts) =>
+        Assert.Equal(counts, Of(default, path, [1]) != Of(default, path, [2]));
+
+    [Fact]
+    public void ZooKeepers_hash_is_the_sum_of_the_checksums_of_paths_data_and_stats()
+    {
+        var builder = new TreeBuilder();
+        builder.Add("/zookeeper"u8, [], AclList.Open, NodeKind.Persistent, 0, default);
+        builder.AddSystemNodes();
+        builder.Add("/a"u8, [.. "some data"u8], AclList.Open, NodeKind.Container, 0, new(1, 2, 3, 4, 5, 6, 7, 8));
+        var tree = builder.Complete(default);
+
+        tree.BeginHashing();
+
+        // Computed with zlib's CRC32.
+        Assert.Equal(5236962866UL, tree.Hash);
+    }
+
     private static ulong Of(
         PersistedStat stat,
         string path = "/a",
