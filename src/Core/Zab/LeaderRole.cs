@@ -334,16 +334,9 @@ internal sealed class LeaderRole : PeerRole
                 Learners.Drop(link, $"server {link.Id} leaves: {m.Reason}", now, effects);
                 Learners.NoteStopped(link.Id, now);
                 break;
-            case ZabMessage.AckEpoch or ZabMessage.SnapshotChunkReceived or ZabMessage.AckNewLeader or ZabMessage.Ack or ZabMessage.Application
-                or ZabMessage.FollowerInfo or ZabMessage.LeaderInfo or ZabMessage.SyncDiff or ZabMessage.SyncTruncate or ZabMessage.SyncSnapshot
-                or ZabMessage.SnapshotChunk or ZabMessage.NewLeader or ZabMessage.UpToDate or ZabMessage.Proposals or ZabMessage.Commit
-                or ZabMessage.ConfigurationInfo
-                or ZabMessage.HistoryInfo or ZabMessage.HashRequest or ZabMessage.HashReport or ZabMessage.HashMismatch
-                or ZabMessage.Ping or ZabMessage.ConfirmLeadership or ZabMessage.LeadershipConfirmed or ZabMessage.HistoryRequest or ZabMessage.HistoryPart:
+            default:
                 Learners.DropForFault(link, $"unexpected {message} in stage {link.State}; the last zxid sent was {link.Sent}", now, effects);
                 break;
-            default:
-                throw new UnreachableException($"unknown message {message.GetType().Name}");
         }
     }
 

@@ -380,16 +380,9 @@ internal sealed class LearnerRole : PeerRole
             case ZabMessage.Leaving m:
                 Peer.Leave($"server {_leader} leaves: {m.Reason}");
                 break;
-            case ZabMessage.LeaderInfo or ZabMessage.SyncDiff or ZabMessage.SyncTruncate or ZabMessage.SyncSnapshot or ZabMessage.SnapshotChunk
-                or ZabMessage.Proposals or ZabMessage.NewLeader or ZabMessage.UpToDate or ZabMessage.Commit or ZabMessage.Application
-                or ZabMessage.FollowerInfo or ZabMessage.AckEpoch or ZabMessage.AckNewLeader or ZabMessage.Ack or ZabMessage.Pong
-                or ZabMessage.ConfigurationInfo or ZabMessage.AckHistoryInfo
-                or ZabMessage.HashRequest or ZabMessage.HashReport or ZabMessage.HashMismatch
-                or ZabMessage.SnapshotChunkReceived or ZabMessage.ConfirmLeadership or ZabMessage.LeadershipConfirmed or ZabMessage.HistoryRequest or ZabMessage.HistoryPart:
+            default:
                 LeaveForFault($"{message.GetType().Name} is out of place in {_stage}", effects);
                 break;
-            default:
-                throw new UnreachableException($"unknown message {message.GetType().Name}");
         }
     }
 
