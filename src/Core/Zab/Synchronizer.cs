@@ -137,7 +137,7 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
         {
             SearchLog(link, link.Search, effects);
         }
-        else if (common == link.LastZxid)
+        else if (common == link.LastZxid && common.Counter > 0)
         {
             Continue(link, common, new ZabMessage.SyncDiff(History.LastLogged), now, effects);
         }

@@ -303,7 +303,9 @@ internal sealed class HistorySource(ZabPeer peer, ZabChannel channel)
             }
 
             _search = null;
-            if (common == _after)
+
+            // A copied state may end at counter 0. The search then proves nothing about the transactions before it.
+            if (common == _after && common.Counter > 0)
             {
                 Read(effects);
                 return;
