@@ -10,11 +10,20 @@ internal sealed class TransactionStateMachineProbe
     private long _token;
     private long _now = 10_000;
 
-    public TransactionStateMachineProbe(TransactionStateMachine machine)
+    public TransactionStateMachineProbe(TransactionStateMachine machine, bool starts = true)
     {
         _machine = machine;
-        StartEffects = Step(new TransactionInput.Start());
+        StartEffects = starts ? Step(new TransactionInput.Start()) : [];
     }
+
+    public TransactionStateMachine Machine => _machine;
+
+    public CoordinatorStateMachine Coordinator => (CoordinatorStateMachine)_machine;
+
+    public ParticipantStateMachine Participant => (ParticipantStateMachine)_machine;
+
+    /// <summary>The effects of the last input, with the timeline.</summary>
+    public List<Effect> Effects { get; private set; } = [];
 
     /// <summary>The effects of the start.</summary>
     public string[] StartEffects { get; }
@@ -98,9 +107,12 @@ internal sealed class TransactionStateMachineProbe
 
     public long? TimeUntilDeadline => _machine.NextDeadline - _now;
 
-    private string[] Step(TransactionInput input)
+    /// <summary>Advances the time without a tick.</summary>
+    public void Stall(int milliseconds) => _now += milliseconds;
+
+    public string[] Step(TransactionInput input)
     {
-        var effects = new List<Effect>();
+        var effects = Effects = [];
         _machine.Step(input, new Core.Now(_now, _now), effects);
         return [.. effects.Where(e => e is not TransactionEffect.Trace).Select(Describe)];
     }

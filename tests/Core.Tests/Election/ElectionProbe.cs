@@ -41,6 +41,27 @@ internal sealed class ElectionProbe
     internal ElectionProbe Receive(int from, Vote vote, long round, ReplicaRole state = ReplicaRole.Looking) =>
         Receive(from, new VoteNotification(vote, round, state));
 
+    /// <summary>The servers to which the last step has sent a message.</summary>
+    internal int[] Receivers => [.. Sent.Select(sent => sent.To)];
+
+    internal bool IsSuperseded => _effects.Exists(effect => effect is ElectionEffect.Superseded);
+
+    /// <summary>Creates server 1 of a list in the notation of <see cref="Zab.ZabSteps.Servers"/>.</summary>
+    internal static ElectionProbe FirstOf(string roles, int algorithm = 3) =>
+        new(1, Zab.ZabSteps.Servers(roles), algorithm);
+
+    internal ElectionProbe Reconfigure(string roles) =>
+        Step(new ElectionInput.ConfigurationChanged(Zab.ZabSteps.Servers(roles)));
+
+    internal ElectionProbe Connect(int peer) => Step(new ElectionInput.PeerConnected(new(peer)));
+
+    internal ElectionProbe Lose(int peer) => Step(new ElectionInput.PeerLost(new(peer)));
+
+    internal ElectionProbe Establish(int epoch) => Step(new ElectionInput.EpochEstablished(new(epoch)));
+
+    internal ElectionProbe Follow(Vote vote, long round = 1) =>
+        Step(new ElectionInput.FollowEstablishedLeader(vote, round));
+
     internal ElectionProbe Wait(long ms)
     {
         _time += ms;

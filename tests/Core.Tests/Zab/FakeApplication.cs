@@ -34,6 +34,24 @@ internal sealed class FakeApplication : IZabApplication
 
     public Epoch? ReservedEpoch { get; set; }
 
+    public ulong? StateHash { get; set; }
+
+    public bool IsStateReleased { get; set; }
+
+    public OriginEvidence Evidence { get; set; }
+
+    public Func<bool, Epoch?> EpochAfterLoss { get; set; } = _ => Epoch.None;
+
+    public OriginEvidence FindEvidence() => Evidence;
+
+    public Epoch? FindEpochAfterLoss(bool isStated) => EpochAfterLoss(isStated);
+
+    public IStateReader OpenWitnessState()
+    {
+        Events.Add("state for a witness");
+        return OpenState();
+    }
+
     public void Load(FakeDisk disk)
     {
         Applied = [.. disk.Snapshot];

@@ -51,6 +51,19 @@ internal sealed class ZabProbe : ReplicaHarness
 
     public bool FailedToLead { get; private set; }
 
+    public ZabEffect.RoleChanged Changed { get; private set; } = null!;
+
+    public ZabEffect.VotersAwaited? Awaited { get; private set; }
+
+    /// <summary>All messages that the peer has sent.</summary>
+    public List<ZabMessage> Messages { get; } = [];
+
+    public bool PeersKnowLosses { get; set; } = true;
+
+    public bool PeersKnowBranches { get; set; }
+
+    public bool IsCopy { get; set; }
+
     public int Restarts { get; private set; }
 
     public string State => $"{Peer.Role}/{Peer.Phase}";
@@ -68,7 +81,12 @@ internal sealed class ZabProbe : ReplicaHarness
         var history = Disk.Recover(recent);
         Application = new FakeApplication();
         Application.Load(Disk);
-        Peer = new ZabPeer(Self, _configuration, _options, history, Application, ++_starts << 20);
+        Peer = new ZabPeer(Self, _configuration, _options, history, Application, ++_starts << 20)
+        {
+            KnowsLosses = _ => PeersKnowLosses,
+            KnowsBranches = _ => PeersKnowBranches,
+            IsCopy = () => IsCopy,
+        };
         return this;
     }
 
@@ -78,11 +96,21 @@ internal sealed class ZabProbe : ReplicaHarness
         return this;
     }
 
-    public ZabProbe Step(ZabInput input)
+    public ZabProbe Step(ZabInput input) => Call(effects => Peer.Step(input, new Now(Time, Time), effects));
+
+    /// <summary>Advances the time without a tick.</summary>
+    public ZabProbe Stall(long ms)
+    {
+        Time += ms;
+        return this;
+    }
+
+    /// <summary>Calls a method of the peer, and carries out its effects.</summary>
+    public ZabProbe Call(Action<List<Effect>> method)
     {
         Writes.Clear();
         var effects = new List<Effect>();
-        Peer.Step(input, new Now(Time, Time), effects);
+        method(effects);
         CarryOut(effects);
         return this;
     }
@@ -118,11 +146,19 @@ internal sealed class ZabProbe : ReplicaHarness
     public ZabProbe Join(
         int learner, int accepted, bool observer = false, bool witness = false, HistoryOrigin? origin = null)
     {
-        _channels[learner] = (ZabChannel.NumberOf(new ServerId(learner), Self, ++_opened), 0);
         origin ??= new HistoryOrigin(Peer.HistoryId, HasTransactions: accepted > 0, EmptyReason.NothingToRecover);
         var info = new ZabMessage.FollowerInfo(new Epoch(accepted), observer, Zxid.Zero, witness) { Origin = origin };
-        return Receive(learner, info);
+        return Join(learner, info);
     }
+
+    public ZabProbe Join(int learner, ZabMessage first)
+    {
+        _channels[learner] = (ZabChannel.NumberOf(new ServerId(learner), Self, ++_opened), 0);
+        return Receive(learner, first);
+    }
+
+    /// <summary>The channel and number of a peer's next message.</summary>
+    public (long Channel, long Sequence) NextOf(int peer) => _channels[peer];
 
     /// <summary>Delivers a message of a peer. An AckEpoch without an epoch promises the one that this leader has chosen.</summary>
     public ZabProbe Receive(int from, ZabMessage message)
@@ -244,7 +280,7 @@ internal sealed class ZabProbe : ReplicaHarness
         ZabMessage.HistoryInfo => "IDENTITY",
         ZabMessage.LossInfo m => $"LOSS {m.Loss.Epoch}",
         ZabMessage.Leaving => "LEAVING",
-        _ => throw new InvalidOperationException($"{message}"),
+        _ => message.GetType().Name,
     };
 
     private static string Names(IReadOnlyList<Txn> txns) =>
@@ -261,6 +297,7 @@ internal sealed class ZabProbe : ReplicaHarness
 
     protected override void Send(ServerId to, ZabEnvelope envelope)
     {
+        Messages.Add(envelope.Message);
         _sent.Add($"{to}: {Name(envelope.Message)}");
         if (envelope is { Sequence: 0, Message: ZabMessage.FollowerInfo })
         {
@@ -276,7 +313,10 @@ internal sealed class ZabProbe : ReplicaHarness
 
     protected override void ReadLog(ZabEffect.ReadLog read) => Reads.Add(read);
 
-    protected override void OnRoleChanged(ZabEffect.RoleChanged changed) => (LastReason, FailedToLead) = (changed.Reason, changed.FailedToLead);
+    protected override void OnRoleChanged(ZabEffect.RoleChanged changed) =>
+        (Changed, LastReason, FailedToLead) = (changed, changed.Reason, changed.FailedToLead);
+
+    protected override void OnVotersAwaited(ZabEffect.VotersAwaited awaited) => Awaited = awaited;
 
     protected override void OnPeerAtFault(ServerId peer, string problem) => Faults.Add($"{peer}: {problem}");
 

@@ -1,0 +1,132 @@
+using GrainKeeper.Core.AtomicCommit.Grains;
+
+namespace GrainKeeper.Core.Tests.AtomicCommit;
+
+/// <summary>Tests what an enlisted state concludes from records and from its storage.</summary>
+public sealed class EnlistedRecoveryTests
+{
+    private static readonly Guid First = Guid.AllBitsSet;
+    private static readonly Guid Second = Guid.Empty;
+    private readonly EnlistedState _state = new();
+
+    [Theory]
+    [InlineData(true, false, false, true)]
+    [InlineData(false, false, false, false)]
+    [InlineData(true, true, false, false)]
+    [InlineData(true, false, true, false)]
+    public void Missing_record_proves_an_abort_only_if_it_cannot_be_lost(
+        bool isOwn, bool isBeforeLoss, bool isRolledBack, bool aborts)
+    {
+        Assert.Equal(
+            aborts ? RecordedOutcome.Abort : RecordedOutcome.InDoubt,
+            EnlistedState.JudgeMissingRecord(isOwn, isBeforeLoss, isRolledBack));
+    }
+
+    [Theory]
+    [InlineData(nameof(GrainBranchStage.Locked), ",Abort,Abort,Abort")]
+    [InlineData(nameof(GrainBranchStage.Preparing), ",Abort,Abort,Abort")]
+    [InlineData(nameof(GrainBranchStage.Prepared), ",Commit,Abort,")]
+    [InlineData(nameof(GrainBranchStage.Committing), "Commit,Commit,Commit,Commit")]
+    [InlineData(nameof(GrainBranchStage.Ended), ",,,")]
+    public void Branch_follows_an_open_committed_aborted_or_doubtful_record(string stage, string decisions)
+    {
+        var branch = new GrainBranch(First, "r") { Stage = Enum.Parse<GrainBranchStage>(stage) };
+
+        Assert.Equal(decisions, string.Join(',', Enum.GetValues<RecordedOutcome>().Select(branch.Follow)));
+    }
+
+    [Fact]
+    public void Branch_commits_only_after_one_vote_on_its_own_stored_version()
+    {
+        Assert.Null(_state.Commit(First));
+        Assert.Null(_state.Release(First));
+        var branch = _state.Prepare(First, "r", default, 0)!;
+        _state.Stored([new(1, default, Second, null)], null, null, 0);
+        Assert.Null(_state.Vote(branch));
+        Assert.Null(_state.Commit(First));
+
+        _state.Stored([new(2, default, First, "r")], commitUpTo: 1, null, 0);
+
+        Assert.Equal(2, _state.Vote(branch));
+        Assert.Null(_state.Vote(branch));
+        Assert.Equal(branch, _state.Commit(First));
+        Assert.Equal(branch, _state.Commit(First));
+    }
+
+    [Theory]
+    [InlineData(0, null)]
+    [InlineData(1, 1L)]
+    public void Aborted_version_gets_no_Yes(long abortAfter, long? vote)
+    {
+        var branch = _state.Prepare(First, "r", default, 0)!;
+        _state.Stored([new(1, default, First, "r")], null, null, 0);
+        _state.Stored([], null, abortAfter, 0);
+
+        Assert.Equal(vote, _state.Vote(branch));
+    }
+
+    [Theory]
+    [InlineData(false, "r")]
+    [InlineData(true, null)]
+    public void Next_holder_waits_until_the_rows_of_its_predecessor_are_visible(bool isApplied, string? awaited)
+    {
+        _state.Loaded([new(1, default, First, "r@tree")], 0);
+        _state.Lock(Second, "s", 0);
+        Assert.Equal("r", _state.FindPredecessor());
+        Assert.Empty(_state.UnappliedAfter(0));
+
+        _state.Commit(First, isApplied);
+        _state.Stored([], commitUpTo: 1, null, 0);
+
+        Assert.Equal(awaited, _state.FindPredecessor());
+        _state.Applied("r");
+        Assert.Null(_state.FindPredecessor());
+    }
+
+    [Fact]
+    public void Reload_ends_all_branches_and_restores_the_unapplied_commits()
+    {
+        _state.Loaded([new(1, default, First, "r")], 0);
+        var branch = Assert.Single(_state.TakeDue(0));
+        Assert.Empty(_state.TakeDue(5_000));
+        Assert.False(_state.IsIdle);
+
+        _state.Loaded([], 0, "q");
+
+        Assert.Equal(GrainBranchStage.Ended, branch.Stage);
+        Assert.Equal(["q"], _state.Unapplied);
+        Assert.Null(_state.FindOmittedAbort([new(2, default, Second, "s")], null, null));
+    }
+
+    [Theory]
+    [InlineData(null, 1L, true)]
+    [InlineData(null, 0L, false)]
+    [InlineData(1L, null, false)]
+    public void Cancelled_version_stays_unless_the_write_removes_it(long? commitUpTo, long? abortAfter, bool stays)
+    {
+        _state.Loaded([new(1, default, First, "r")], 0);
+        _state.Release(First);
+
+        Assert.Equal(stays, _state.KeepsCancelledVersion([new(2, default, Second, "s")], commitUpTo, abortAfter));
+    }
+
+    [Fact]
+    public void Version_that_is_older_than_any_predecessor_is_an_orphan()
+    {
+        long[] times = [5, 3, 4, 5, 6];
+        var stored = new StoredVersions(
+            0, default, [.. times.Select((time, i) => new PendingVersion(i + 1, new(time), First, null)).Reverse()]);
+
+        Assert.Equal([2L, 3L], stored.FindOrphans().Order());
+        Assert.Equal((true, false), (stored.IsPending(First), stored.IsPending(Second)));
+    }
+
+    [Theory]
+    [InlineData(5, 5, true)]
+    [InlineData(6, 5, false)]
+    [InlineData(5, 6, false)]
+    public void Storage_proves_a_commit_only_with_its_number_and_its_time(long sequence, long time, bool proves)
+    {
+        Assert.Equal(proves, new StoredVersions(5, new(5), []).HasReached(sequence, new(time)));
+    }
+}
