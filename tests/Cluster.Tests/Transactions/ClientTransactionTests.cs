@@ -112,10 +112,11 @@ public sealed class ClientTransactionTests : IAsyncLifetime
             "coordinator → account.alice: Prepare",
             "account.alice resource executes, keeping undo and redo",
             "account.alice forces prepared",
-            "account.alice durable: prepared",
+            "account.alice votes at once",
             "account.alice → coordinator: Vote Yes",
             "coordinator ← account.alice: Vote Yes",
             "coordinator forces commit",
+            "account.alice durable: prepared",
             "coordinator durable: commit",
             "coordinator decides Commit",
             "coordinator → account.alice: Commit",
@@ -177,6 +178,13 @@ public sealed class ClientTransactionTests : IAsyncLifetime
             async () => (await client.Transactions.ListAsync()).Transactions.Any(t => t.Id == doubtful.Id && t.Parties.Count(p => p.InDoubt) == 2),
             () => _bankCluster.Cluster.Describe("ledger"),
             Ensemble.TimeoutMilliseconds);
+
+        // The decision would be in another log, so the vote has waited for its record.
+        await FlowsAsync(
+            async () => (await client.Transactions.ShowAsync(doubtful.Id)).Lines,
+            "account.alice forces prepared",
+            "account.alice durable: prepared",
+            "account.alice → coordinator: Vote Yes");
 
         // The next transaction waits for the locks, and its vote then names the transaction that holds them.
         var second = await client.Transactions.BeginAsync(Patient with { LockWait = TimeSpan.FromMilliseconds(100) });

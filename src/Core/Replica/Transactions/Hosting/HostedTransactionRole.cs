@@ -44,8 +44,8 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
     private List<TransactionRoleKey>? _earlyVoters;
     private int _payloadBytes;
 
-    /// <summary>Whether the transaction has a busy grain. Its last records then share the next one's round.</summary>
-    private bool _isContended;
+    /// <summary>Whether a grain votes or applies early. The last records then share the next round.</summary>
+    private bool _sharesRounds;
     private bool _isAppending;
     private bool _isReading;
     private bool _isCheckingParticipants;
@@ -453,10 +453,10 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
                 break;
             case TransactionEffect.AppendLog { Entry.Record: TransactionRecord.Decided { Descriptor: null } } append
                 when machine is ParticipantStateMachine { LogsCompletion: true, Descriptor: not null }:
-                AppendUntilDurable(MarkIfContended(append.Entry), RetryPause);
+                AppendUntilDurable(MarkIfSharing(append.Entry), RetryPause);
                 break;
             case TransactionEffect.AppendLog append:
-                Environment.Append(MarkIfContended(append.Entry));
+                Environment.Append(MarkIfSharing(append.Entry));
                 break;
             case TransactionEffect.Prepare prepare:
                 (_hasNoRecords, _payloadBytes) = (false, prepare.Payload.Length);
@@ -520,12 +520,14 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
         }
     });
 
-    private KeyedTransactionRecord MarkIfContended(KeyedTransactionRecord entry) =>
-        _isContended ? entry with { MayWait = true } : entry;
+    private KeyedTransactionRecord MarkIfSharing(KeyedTransactionRecord entry) =>
+        _sharesRounds ? entry with { MayWait = true } : entry;
+
+    private bool IsOrderedGrain(ParticipantStateMachine participant) =>
+        incarnation.Claims.ContainsKey(participant.Participant) && Environment.OrdersLocks;
 
     private bool HasBusyGrain(ParticipantStateMachine participant) =>
-        incarnation.Claims.ContainsKey(participant.Participant)
-        && participant.Descriptor!.Participants.Any(HasRival) && Environment.OrdersLocks;
+        IsOrderedGrain(participant) && participant.Descriptor!.Participants.Any(HasRival);
 
     private void Force(TransactionStateMachine machine, TransactionEffect.ForceLog force)
     {
@@ -533,7 +535,7 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
         var appliesEarly = participant is { HasReceivedCommit: true } && HasBusyGrain(participant);
         if (appliesEarly || (participant is { VotesEarly: true } && entry.Record is TransactionRecord.Prepared))
         {
-            (entry, _isContended) = (entry with { MayWait = true }, true);
+            (entry, _sharesRounds) = (entry with { MayWait = true }, true);
         }
         else if (_earlyVoters is not null && entry.Record is TransactionRecord.Decided { Descriptor: { } voters })
         {
@@ -558,7 +560,7 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
     /// </summary>
     private bool TryVoteEarly(ParticipantStateMachine participant)
     {
-        if (Protocol != CommitProtocol.TwoPhase || !Environment.ChecksEarlyVotes || !HasBusyGrain(participant)
+        if (Protocol != CommitProtocol.TwoPhase || !Environment.ChecksEarlyVotes || !IsOrderedGrain(participant)
             || incarnation.Find(new(key.Id, TransactionRole.Coordinator)) is not { } coordinator
             || (coordinator.Machine as CoordinatorStateMachine)?.CountsYesOf(participant.Participant) != true)
         {
@@ -566,7 +568,7 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
         }
 
         (coordinator._earlyVoters ??= []).Add(key);
-        coordinator._isContended = true;
+        coordinator._sharesRounds = true;
         return true;
     }
 
