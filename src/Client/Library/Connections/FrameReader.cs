@@ -92,10 +92,15 @@ internal sealed class FrameReader(Stream stream)
     {
         var left = _end - _start;
         var size = _buffer.Length;
-        if (left == 0)
+        if (_end == size && size < MaxReadSize)
         {
-            // Releases the memory that a large answer needed. If a read filled the buffer, more data was waiting, so the buffer grows.
-            size = size > MaxReadSize ? MaxReadSize : _end == size ? Math.Min(4 * size, MaxReadSize) : size;
+            // A read has filled the buffer, so more data was waiting.
+            size = Math.Min(4 * size, MaxReadSize);
+        }
+        else if (left == 0)
+        {
+            // Releases the memory that a large answer needed.
+            size = Math.Min(size, MaxReadSize);
         }
         else if (left > size / 2)
         {
