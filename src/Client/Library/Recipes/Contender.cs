@@ -169,10 +169,12 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
             return null;
         }
 
+        // The listing has usually arrived too, and is processed next. Yielding to it costs less than a wait.
+        await Task.Yield();
         return await WaitAsync(entry, path[(path.LastIndexOf('/') + 1)..], listing);
     }
 
-    private async Task<bool?> WaitAsync(OwnedNode entry, string name, Task<QueueListing>? listing)
+    private async ValueTask<bool?> WaitAsync(OwnedNode entry, string name, Task<QueueListing>? listing)
     {
         for (var leaves = 0; entry.IsCurrent; listing = null)
         {
@@ -188,7 +190,7 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
             var own = queue.PlaceOf(name) is >= 0 and var place ? place
                 : throw new LockLostException($"{entry.Created!.Path} was deleted by another client while it waited");
             var blocker = own < Permits ? -1 : queue.Names.FindLastIndex(own - 1, Conflicts);
-            var barriers = queue.Barriers.FindAll(barrier => queue.PlaceOf(barrier) < own);
+            var barriers = queue.Barriers.Count == 0 ? queue.Barriers : queue.BarriersBefore(own);
             if (blocker < 0)
             {
                 if (call.Session.Lease.IsValid)
@@ -226,7 +228,7 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
         return null;
     }
 
-    private async Task<QueueListing> ListAsync(Task<QueueListing>? listing)
+    private async ValueTask<QueueListing> ListAsync(Task<QueueListing>? listing)
     {
         for (; ; listing = null)
         {

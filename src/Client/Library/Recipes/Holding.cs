@@ -87,7 +87,14 @@ public sealed class Holding : IAsyncDisposable
     /// Releases the lock, permit or leadership. If no server answers, it returns within a second, and the client
     /// retries in the background. After the client has ended, it remains held for at most the session timeout.
     /// </summary>
-    public ValueTask DisposeAsync() => new(Session.RunAsync(async () =>
+    public ValueTask DisposeAsync()
+    {
+        var released = Task.CompletedTask;
+        Session.Scheduler.Run(() => released = ReleaseAsync());
+        return new(released);
+    }
+
+    private Task ReleaseAsync()
     {
         Session.Lease.Check();
 
@@ -97,12 +104,16 @@ public sealed class Holding : IAsyncDisposable
             _guard.Release();
         }
 
-        _sources.ForEach(Session.Lease.Remove);
+        foreach (var source in _sources)
+        {
+            Session.Lease.Remove(source);
+        }
+
         _isReleased = true;
         Session.DeferredWatches.Remove(_watch);
         _monitor?.Signal();
-        await Session.WaitWhileAnsweredAsync(_entry.RemoveAsync());
-    }));
+        return Session.WaitWhileAnsweredAsync(_entry.RemoveAsync());
+    }
 
     /// <summary>Whether it replaces an ended holding of the same lock, or of a closed client.</summary>
     internal bool Succeeds(Holding other) =>

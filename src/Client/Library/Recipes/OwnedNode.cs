@@ -101,7 +101,8 @@ internal sealed class OwnedNode(GrainKeeperClient client, string path, CreateMod
             try
             {
                 await (isFirst ? Task.CompletedTask : call.BackOffAsync());
-                await (mode == CreateMode.Ephemeral ? DeleteIfOwnAsync(call) : DeleteEntryAsync(call));
+                await (mode == CreateMode.Ephemeral ? DeleteIfOwnAsync(call)
+                    : DeleteEntryAsync(call, Created?.Path ?? await FindEntryAsync(call)));
                 return;
             }
             catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
@@ -115,20 +116,18 @@ internal sealed class OwnedNode(GrainKeeperClient client, string path, CreateMod
         }
     }
 
-    private async Task DeleteEntryAsync(RecipeCall call)
+    private async Task<string?> FindEntryAsync(RecipeCall call)
     {
         // A session's reads follow its earlier writes, so a create without an answer is listed or will never apply.
         var parent = Chroot.Parent(path);
-        var entry = Created?.Path ?? (await call.SendAsync(call.List(parent)))?.Names
+        return (await call.SendAsync(call.List(parent)))?.Names
             .Select(name => Chroot.Child(parent, name))
             .FirstOrDefault(child => child.StartsWith(path, StringComparison.Ordinal));
-
-        // The nodes of a session that the administrator has ended outlast its renewal.
-        if (entry is not null && MayExist)
-        {
-            await call.SendAsync(call.Delete(entry));
-        }
     }
+
+    // The nodes of a session that the administrator has ended outlast its renewal.
+    private Task DeleteEntryAsync(RecipeCall call, string? entry) =>
+        entry is not null && MayExist ? call.SendAsync(call.Delete(entry)) : Task.CompletedTask;
 
     private async Task DeleteIfOwnAsync(RecipeCall call)
     {

@@ -27,13 +27,14 @@ internal sealed class QueueListing
     internal bool HasOtherNumbers { get; private init; }
 
     /// <summary>Selects the entries among a lock's children. It reads those whose names do not suffice.</summary>
-    internal static async ValueTask<QueueListing> OfAsync(RecipeCall call, string parent, IReadOnlyList<string>? names)
-    {
-        if (names is [var only] && Number(only, isEphemeral: false) is not null)
-        {
-            return new([only]);
-        }
+    internal static ValueTask<QueueListing> OfAsync(RecipeCall call, string parent, IReadOnlyList<string>? names) =>
+        names is [var only] && Number(only, isEphemeral: false) is not null
+            ? new(new QueueListing([only]))
+            : SelectAsync(call, parent, names);
 
+    private static async ValueTask<QueueListing> SelectAsync(
+        RecipeCall call, string parent, IReadOnlyList<string>? names)
+    {
         var others = new HashSet<string>(StringComparer.Ordinal);
         var unknown = (names ?? []).Where(name => Number(name, isEphemeral: false) is null && Number(name) is not null);
         foreach (var batch in unknown.Chunk(MaxConcurrentReads))
@@ -86,6 +87,8 @@ internal sealed class QueueListing
         _isShared = true;
         return _places?.GetValueOrDefault(name, -1) ?? Names.IndexOf(name);
     }
+
+    internal List<string> BarriersBefore(int place) => Barriers.FindAll(barrier => PlaceOf(barrier) < place);
 
     private static async Task ReadWhileWantedAsync(RecipeCall first, string parent)
     {

@@ -19,8 +19,9 @@ internal sealed class RecipeCall : IDisposable
     private static readonly TimeSpan WarningInterval = TimeSpan.FromMinutes(1);
 
     private readonly List<PendingRequest> _requests = [];
-    private readonly HashSet<(ClientWatchKind Kind, string Path)> _watches = [];
+    private readonly Action _observer;
     private readonly long _begun;
+    private HashSet<(ClientWatchKind Kind, string Path)>? _watches;
     private TaskCompletionSource? _wake;
     private Exception? _abortedBy;
     private Task _cleanup = Task.CompletedTask;
@@ -34,7 +35,7 @@ internal sealed class RecipeCall : IDisposable
     {
         Client = client;
         (_begun, _generation) = (Session.Time.GetTimestamp(), Session.Generation);
-        Session.Observers.Add(Wake);
+        Session.Observers.Add(_observer = Wake);
     }
 
     internal GrainKeeperClient Client { get; }
@@ -68,13 +69,11 @@ internal sealed class RecipeCall : IDisposable
     internal static Task<T> RunAsync<T>(
         GrainKeeperClient client, string? name, string path, Func<RecipeCall, Task<T>> body, CancellationToken token)
     {
-        var session = client.Session;
-        var result = session.RunAsync(async () =>
+        var result = client.Session.RunAsync(async () =>
         {
             token.ThrowIfCancellationRequested();
             using var call = new RecipeCall(client);
-            var cancellation = token.UnsafeRegister(
-                _ => session.Scheduler.Post(() => call.Abort(new OperationCanceledException(token))), null);
+            var cancellation = token.UnsafeRegister(static (c, t) => ((RecipeCall)c!).Cancel(t), call);
             try
             {
                 return await body(call);
@@ -199,7 +198,7 @@ internal sealed class RecipeCall : IDisposable
     /// <summary>Registers a watch that the server has just set.</summary>
     internal void Watch(ClientWatchKind kind, string path)
     {
-        _watches.Add((kind, path));
+        (_watches ??= []).Add((kind, path));
         Session.Watches.AddSignal(kind, path, OnEvent);
     }
 
@@ -220,7 +219,10 @@ internal sealed class RecipeCall : IDisposable
     }
 
     /// <summary>Waits for work that continues if the call is aborted.</summary>
-    internal async Task WaitAsync(Task work)
+    internal Task WaitAsync(Task work) =>
+        work.IsCompleted && (_abortedBy ?? Session.EndedBy) is null ? work : WaitUnlessEndedAsync(work);
+
+    private async Task WaitUnlessEndedAsync(Task work)
     {
         _ = WakeAsync();
         await UntilAsync(() => work.IsCompleted);
@@ -256,9 +258,12 @@ internal sealed class RecipeCall : IDisposable
 
     public void Dispose()
     {
-        Session.Observers.Remove(Wake);
+        Session.Observers.Remove(_observer);
         ForgetWatches();
     }
+
+    private void Cancel(CancellationToken token) =>
+        Session.Scheduler.Post(() => Abort(new OperationCanceledException(token)));
 
     private void OnEvent(WatchEventType type)
     {
@@ -273,6 +278,11 @@ internal sealed class RecipeCall : IDisposable
 
     private void ForgetWatches()
     {
+        if (_watches is null)
+        {
+            return;
+        }
+
         foreach (var (kind, path) in _watches)
         {
             Session.Watches.RemoveSignal(kind, path, OnEvent);

@@ -339,34 +339,6 @@ internal sealed partial class ClientSession : IAsyncDisposable
     });
 
     /// <summary>
-    /// Waits for cleanup that continues in the background, unless the servers are silent. The silence counts from its
-    /// beginning, so that several such waits during one outage do not add up.
-    /// </summary>
-    /// <param name="cleanup">The work. Its failure is ignored.</param>
-    /// <param name="silence">The limit of the silence, if it is not the usual one.</param>
-    internal async Task WaitWhileAnsweredAsync(Task cleanup, TimeSpan? silence = null)
-    {
-        var (begun, ended) = (_time.GetTimestamp(), EndAsync());
-        while (!cleanup.IsCompleted)
-        {
-            var now = _time.GetTimestamp();
-            var since = Math.Min(_silentSince ?? now, silence is null ? _stoppingSince ?? now : now);
-            var left = Math.Min(
-                ((silence ?? MaxCleanupSilence) - _time.GetElapsedTime(since, now)).TotalMilliseconds,
-                (_options.AttemptTimeout - _time.GetElapsedTime(begun, now)).TotalMilliseconds);
-            if (left < 1)
-            {
-                return;
-            }
-
-            await ended.WaitAsync(TimeSpan.FromMilliseconds(left), _time).Ended();
-        }
-
-        // WaitAsync would observe the result of a request on the thread pool.
-        async Task EndAsync() => await cleanup.Ended();
-    }
-
-    /// <summary>
     /// Limits all further waits for cleanup together, because the host stops its services one after another. With the
     /// ping, all its clients notice a silent server at the same time.
     /// </summary>
