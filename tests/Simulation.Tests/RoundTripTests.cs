@@ -38,7 +38,7 @@ public sealed class RoundTripTests
         }));
 
     [Fact]
-    public void Transaction_of_idle_typed_grains_waits_only_for_the_log() => Assert.Equal((2, 2), Count(async client =>
+    public void Transaction_of_idle_typed_grains_waits_only_for_the_log() => Assert.Equal((2, 1), Count(async client =>
     {
         await using var transaction = await client.Transactions.BeginAsync();
         transaction.Grain("account", "a", "1"u8.ToArray()).Grain("account", "b", "1"u8.ToArray());
