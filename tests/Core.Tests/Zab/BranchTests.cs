@@ -241,6 +241,16 @@ public sealed class BranchTests
         Assert.Equal(chosen, LossEpoch.Choose(LossEpoch.TimeOf(new(500)), new(used), new(above)).Value);
     }
 
+    [Fact]
+    public void Finished_loss_of_one_learner_does_not_change_the_due_loss_of_another()
+    {
+        var leader = Started().Discover(2, 3).Receive(3, new LossInfo(Loss("RolledBack 1 1")));
+
+        leader.Receive(2, new LossInfo(Loss("Declared 2 1"))).Promise(2, Z(1, 3));
+
+        Assert.Equal(["loss 2 Declared", "enter 2"], leader.Writes);
+    }
+
     private static ZabProbe With(string loss) => Started(disk: d => d.Loss = Loss(loss));
 
     /// <summary>Parses "stage epoch tag".</summary>

@@ -243,6 +243,8 @@ public sealed class CommitQuorumTests
 
         Assert.Equal(["2: ACK 2.2", "3: ACK 2.1"], leader.Propose("b").Drain().FlushAll().TakeSent());
         Assert.Equal(Z(2, 2), leader.Peer.CommitUpperBound);
+        Assert.Empty(leader.Receive(2, new Ack(Z(2, 1)), new Ack(Z(2, 2))).Wait(9).TakeSent());
+        Assert.Equal(["3: COMMIT 2.1"], leader.Wait(1).TakeSent());
     }
 
     [Fact]

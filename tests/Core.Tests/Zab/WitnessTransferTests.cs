@@ -200,6 +200,17 @@ public sealed class WitnessTransferTests
         Assert.False(leader.Join(3, 2, witness: true).Receive(3, new Pong(Z(2, 1))).Peer.IsIrreplaceable);
     }
 
+    [Fact]
+    public void Search_begins_at_the_start_of_a_purged_log_and_accepts_no_further_history()
+    {
+        var server = Started("ppw").Seed(2, T(2, 1));
+        server.Disk.Purge(Z(1, 2));
+        var leader = Fetching(Z(3, 1), server.Start(0)).Receive(3, new HistoryPart(Z(2, 0), []));
+
+        Assert.Equal(Z(1, 2), leader.Reads.Single().After);
+        Assert.Equal(["3: LEAVING"], leader.Answer(3, new HistoryPart(Z(2, 1), [T(3, 1)])));
+    }
+
     private static void AssertRefused(ZabProbe leader, string reason)
     {
         Assert.Contains(reason, leader.Peer.LeadershipObstacle, StringComparison.Ordinal);
