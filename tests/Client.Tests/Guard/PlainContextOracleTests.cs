@@ -47,6 +47,84 @@ public sealed class PlainContextOracleTests(ITestOutputHelper output) : RecipeTe
         db.Update(account);
     });
 
+    [Theory]
+    [InlineData("cleared")]
+    [InlineData("cleared in a work")]
+    [InlineData("detached")]
+    [InlineData("queried and detached")]
+    public Task Copy_that_the_program_has_detached_keeps_its_values(string way) => AssertSameAsync(async (p, db) =>
+    {
+        var copy = db.Find<Tag>(1)!;
+        await p.RunAsync(() => db.Add(new Tag()));
+        if (way == "cleared")
+        {
+            db.ChangeTracker.Clear();
+        }
+        else if (way == "cleared in a work")
+        {
+            await p.RunAsync(db.ChangeTracker.Clear);
+        }
+        else
+        {
+            db.Attach(way == "detached" ? copy : db.Find<Tag>(1)!).State = EntityState.Detached;
+        }
+
+        db.Find<Tag>(1)!.Rank++;
+        await db.SaveChangesAsync();
+        await p.RunAsync(() => db.Find<Tag>(1)!.Rank++);
+        db.ChangeTracker.Clear();
+        db.Update(copy);
+    });
+
+    [Fact]
+    public Task Earlier_entity_gets_the_saves_of_a_work_until_that_clears() => AssertSameAsync(async (p, db) =>
+    {
+        var order = db.Orders.Include(o => o.Lines).Single(o => o.Id == 1);
+        await p.RunAsync(() =>
+        {
+            for (var batch = 0; batch < 2; batch++)
+            {
+                db.Add(new Line { Order = db.Find<Order>(1) }).Entity.Order!.Total += 100;
+                db.SaveChanges();
+                db.ChangeTracker.Clear();
+            }
+        });
+        db.Add(new Tag { Rank = order.Total + order.Lines.Count });
+    });
+
+    [Fact]
+    public Task Entity_that_is_attached_after_a_clearing_keeps_a_guarded_change() => AssertSameAsync(async (p, db) =>
+    {
+        var tag = db.Find<Tag>(1)!;
+        await p.RunAsync(() => db.Add(new Tag()));
+        db.ChangeTracker.Clear();
+        db.Attach(tag);
+        await p.RunAsync(() => db.Find<Tag>(1)!.Rank += 100);
+        tag.Rank++;
+        db.Update(tag);
+    });
+
+    [Fact]
+    public async Task New_entity_can_refer_to_an_earlier_one_after_a_clearing()
+    {
+        using var p = await StartAsync(await ConnectAsync());
+        var order = p.Db.Find<Order>(1);
+        await p.RunAsync(() => p.Db.Add(new Tag()));
+        p.Db.ChangeTracker.Clear();
+
+        Assert.Equal(1, await p.Db.Add(new Line { Order = order }).Context.SaveChangesAsync());
+    }
+
+    [Fact]
+    public Task Entity_with_a_later_item_can_be_attached_after_a_clearing() => AssertSameAsync(async (p, db) =>
+    {
+        var order = db.Orders.Include(o => o.Account).Include(o => o.Tags).Single(o => o.Id == 1);
+        await p.RunAsync(() => db.Add(new Order { Account = db.Find<Account>(1), Tags = [db.Find<Tag>(1)!] }));
+        db.ChangeTracker.Clear();
+        db.Attach(order.Tags[0]);
+        db.ChangeTracker.Clear();
+    });
+
     [Fact]
     public Task Removal_of_a_child_saves_the_change_of_its_parent() => AssertSameAsync(async (p, db) =>
     {

@@ -8,6 +8,7 @@ namespace GrainKeeper.Client.Recipes;
 /// <summary>
 /// The entities that a <see cref="ContextRun"/> has detached, for as long as the program keeps them. Each has a
 /// snapshot, and both follow the context's saves. A save writes exactly the differences between them, or is refused.
+/// That ends when the program releases an entity, by clearing the context or by detaching the entity of its row.
 /// </summary>
 internal sealed class DetachedEntities
 {
@@ -24,9 +25,12 @@ internal sealed class DetachedEntities
 
     // The entities of the last work stay tracked, but no lock protects them.
     private readonly Dictionary<object, EntitySnapshot> _unlocked = new(EntityMembers.Identity);
+    private readonly HashSet<KeyValue> _releasedRows = [];
     private readonly DbContext _context;
+    private readonly ClearDetector _clearing;
     private readonly SavedRows _saved;
     private readonly LaterItems _later;
+    private TrackedEntities? _lastSaveOfWork;
     private bool _isInWork;
 
     // It stays, because a second assignment of the same value cannot be noticed.
@@ -34,22 +38,19 @@ internal sealed class DetachedEntities
 
     internal DetachedEntities(DbContext context)
     {
-        (_context, _later) = (context, new(this));
+        (_context, _clearing, _later) = (context, new(context), new(this));
         _saved = new(this, _later);
         context.ChangeTracker.Tracking += NoteTracking;
         context.ChangeTracker.Tracked +=
             (_, e) => _reattached.GetValueOrDefault(e.Entry.Entity)?.RestoreOriginalValues();
         context.ChangeTracker.DetectedAllChanges += (_, _) => _reached.Clear();
-        context.ChangeTracker.StateChanged += (_, e) =>
-        {
-            if (_isInWork && e is { OldState: EntityState.Modified, NewState: EntityState.Unchanged })
-            {
-                _saved.NoteAccepted(e.Entry);
-            }
-        };
+        context.ChangeTracker.StateChanged += NoteState;
     }
 
     private bool IsEmpty => _unlocked.Count == 0 && !_entities.Any();
+
+    // Earlier entities get the saves from before the clearing, but only at the commit.
+    private bool HasWorkCleared => _isInWork && _clearing.HasCleared;
 
     internal bool Contains(object entity) => Find(entity) is not null;
 
@@ -66,22 +67,26 @@ internal sealed class DetachedEntities
     /// <summary>Detaches all entities, because queries would return them with their old values.</summary>
     internal void BeginWork()
     {
+        Release();
         Take(_context.ChangeTracker.Entries());
         _isInWork = true;
     }
 
     internal void CommitWork()
     {
-        _isInWork = false;
-        var tracked = new TrackedEntities(_context);
+        var tracked = TrackedEntities.WithoutDetection(_context, () => new TrackedEntities(_context));
+        var saved = HasWorkCleared ? _lastSaveOfWork ?? tracked : tracked;
+        (_isInWork, _lastSaveOfWork) = (false, null);
+        _saved.Apply(saved, Followers(tracked));
+        Release();
         tracked.All.ForEach(entry => _unlocked[entry.Entity] = new(entry));
-        _saved.Apply(tracked, Untracked(tracked));
     }
 
     internal void RollBackWork(ReadEntities read)
     {
-        _isInWork = false;
+        (_isInWork, _lastSaveOfWork) = (false, null);
         _saved.Clear();
+        Release();
         Take(read.Revert(_context));
     }
 
@@ -91,6 +96,7 @@ internal sealed class DetachedEntities
     /// <summary>Enters the changes of reattached entities in the change tracker, or throws.</summary>
     internal void Reconcile(TrackedEntities tracked)
     {
+        Release();
         FindStored(tracked).ForEach(entity => _reattached[entity].MarkStored());
         var entries = tracked.All.FindAll(entry => Contains(entry.Entity));
         tracked.All.FindAll(entry => !entry.Metadata.IsOwned()).ForEach(entry => ReconcileOwned(tracked, entry));
@@ -103,7 +109,7 @@ internal sealed class DetachedEntities
 
     internal void BeginSave()
     {
-        if (IsEmpty)
+        if (IsEmpty || HasWorkCleared)
         {
             return;
         }
@@ -127,18 +133,19 @@ internal sealed class DetachedEntities
 
     internal void EndSave()
     {
-        if (IsEmpty)
+        if (IsEmpty || HasWorkCleared)
         {
             return;
         }
 
         var tracked = new TrackedEntities(_context);
         _saved.End(tracked);
+        _lastSaveOfWork = _isInWork ? tracked : null;
         if (!_isInWork)
         {
             tracked.All.ForEach(AcceptSave);
             ForgetReattached();
-            _saved.Apply(tracked, Untracked(tracked));
+            _saved.Apply(tracked, Followers(tracked));
         }
     }
 
@@ -155,8 +162,50 @@ internal sealed class DetachedEntities
     {
         watched.ToList().ForEach(entry => Watch(new(entry) { Loaded = LoadedOf(entry) }));
         _context.ChangeTracker.Clear();
+        ForgetTracked();
+    }
+
+    private void ForgetTracked()
+    {
+        _clearing.Reset();
         _unlocked.Clear();
         ForgetReattached();
+    }
+
+    /// <summary>Marks the entities that plain EF Core would no longer track.</summary>
+    private void Release()
+    {
+        var all = _clearing.HasCleared;
+        if (_isInWork || (!all && _releasedRows.Count == 0))
+        {
+            return;
+        }
+
+        foreach (var (entity, stored) in _entities)
+        {
+            stored.IsReleased |= all || (_releasedRows.Contains(stored.Key) && !_reattached.ContainsKey(entity));
+        }
+
+        _releasedRows.Clear();
+        if (all)
+        {
+            ForgetTracked();
+        }
+    }
+
+    private void NoteState(object? sender, EntityStateChangedEventArgs e)
+    {
+        if (_isInWork && e is { OldState: EntityState.Modified, NewState: EntityState.Unchanged } && !HasWorkCleared)
+        {
+            _saved.NoteAccepted(e.Entry);
+        }
+        else if (e is { OldState: EntityState.Unchanged or EntityState.Modified, NewState: EntityState.Detached }
+            && !IsEmpty)
+        {
+            Find(e.Entry.Entity)?.IsReleased = true;
+            _reattached.Remove(e.Entry.Entity);
+            _releasedRows.Add(KeyValue.Of(e.Entry.Metadata.FindPrimaryKey()!, e.Entry));
+        }
     }
 
     private INavigationBase[] LoadedOf(EntityEntry entry) => TrackedEntities.WithoutDetection(_context, () => (
@@ -210,14 +259,19 @@ internal sealed class DetachedEntities
         _later.ForgetAttached();
     }
 
-    private IEnumerable<EntitySnapshot> Untracked(TrackedEntities tracked) =>
-        _entities.Where(each => tracked.Find(each.Key) is null).Select(each => each.Value);
+    private IEnumerable<EntitySnapshot> Followers(TrackedEntities tracked) =>
+        _entities.Where(each => !each.Value.IsReleased && tracked.Find(each.Key) is null).Select(each => each.Value);
 
     private void NoteTracking(object? sender, EntityTrackingEventArgs e)
     {
         if (e.FromQuery || _isInWork)
         {
             return;
+        }
+
+        if (_clearing.HasCleared)
+        {
+            Release();
         }
 
         var entity = e.Entry.Entity;
@@ -230,6 +284,12 @@ internal sealed class DetachedEntities
         else if (stored.Type != e.Entry.Metadata || stored.Key.Key.Properties.Any(stored.HasChanged))
         {
             // It now stands for another row.
+            Forget(entity);
+        }
+        else if (stored.IsReleased && e.State != EntityState.Added)
+        {
+            // The program knows that it attaches a detached entity, so the rules of EF Core apply.
+            _later.PrepareAttachment(_context, stored);
             Forget(entity);
         }
         else
@@ -267,7 +327,9 @@ internal sealed class DetachedEntities
             entry => entry.State == EntityState.Unchanged && FindAny(entry.Entity) is { IsUnchanged: true }))
         {
             tracked.All.ForEach(entry => Watch(new(entry) { Loaded = LoadedOf(entry) }));
+            _context.ChangeTracker.StateChanged -= NoteState;
             tracked.All.ForEach(entry => entry.State = EntityState.Detached);
+            _context.ChangeTracker.StateChanged += NoteState;
             _unlocked.Clear();
         }
     }
@@ -360,7 +422,7 @@ internal sealed class DetachedEntities
 
     private IEntityType? FindChange(TrackedEntities tracked)
     {
-        var changed = (_isInWork ? _entities.Select(each => each.Value) : Untracked(tracked))
+        var changed = (_isInWork ? _entities.Select(each => each.Value) : Followers(tracked))
             .Where(each => !(each.Refused ?? each).IsUnchanged).ToList();
         changed.ForEach(each => each.Refused = new(each.Type, each.Entity, member => member.Read(each.Entity)));
         var type = changed.Find(each => tracked.Find(each.Entity) is null)?.Type;

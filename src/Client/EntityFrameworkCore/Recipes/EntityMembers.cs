@@ -1,5 +1,6 @@
 using System.Collections;
 using System.Reflection;
+using System.Runtime.CompilerServices;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.ChangeTracking;
 using Microsoft.EntityFrameworkCore.Metadata;
@@ -9,6 +10,9 @@ namespace GrainKeeper.Client.Recipes;
 /// <summary>Accesses the mapped members of entities, without the change tracker's effects on related ones.</summary>
 internal static class EntityMembers
 {
+    private static readonly ConditionalWeakTable<ITypeBase, IPropertyBase[]> ValuesByType = [];
+    private static readonly ConditionalWeakTable<IEntityType, INavigationBase[]> NavigationsByType = [];
+
     internal static Func<object, object> ShallowCopy { get; } = typeof(object)
         .GetMethod(nameof(MemberwiseClone), BindingFlags.Instance | BindingFlags.NonPublic)!
         .CreateDelegate<Func<object, object>>();
@@ -16,10 +20,10 @@ internal static class EntityMembers
     internal static IEqualityComparer<object> Identity => ReferenceEqualityComparer.Instance;
 
     internal static IEnumerable<IPropertyBase> ValueMembers(this ITypeBase type) =>
-        type.GetProperties().Concat<IPropertyBase>(type.GetComplexProperties());
+        ValuesByType.GetValue(type, each => [.. each.GetProperties(), .. each.GetComplexProperties()]);
 
     internal static IEnumerable<INavigationBase> AllNavigations(this IEntityType type) =>
-        type.GetNavigations().Concat<INavigationBase>(type.GetSkipNavigations());
+        NavigationsByType.GetValue(type, each => [.. each.GetNavigations(), .. each.GetSkipNavigations()]);
 
     internal static IEnumerable<INavigation> OwnedNavigations(this IEntityType type) =>
         type.GetNavigations().Where(navigation => navigation is { ForeignKey.IsOwnership: true, IsOnDependent: false });
@@ -110,10 +114,13 @@ internal static class EntityMembers
     }
 
     internal static bool AreEqual(this IPropertyBase member, object? left, object? right) =>
-        member is IComplexProperty complex
-            ? Unpack(member, left).SequenceEqual(Unpack(member, right), EqualityComparer<object>.Create((a, b) =>
-                complex.ComplexType.ValueMembers().All(inner => inner.AreEqual(inner.Read(a!), inner.Read(b!)))))
-            : ((IProperty)member).GetValueComparer().Equals(left, right);
+        member is IProperty property
+            ? property.GetValueComparer().Equals(left, right)
+            : HaveEqualItems((IComplexProperty)member, left, right);
+
+    private static bool HaveEqualItems(IComplexProperty complex, object? left, object? right) =>
+        Unpack(complex, left).SequenceEqual(Unpack(complex, right), EqualityComparer<object>.Create((a, b) =>
+            complex.ComplexType.ValueMembers().All(inner => inner.AreEqual(inner.Read(a!), inner.Read(b!)))));
 
     private static IEnumerable<object> Unpack(IPropertyBase member, object? value) =>
         value is null ? [] : member.IsCollection ? ((IEnumerable)value).OfType<object>() : [value];
@@ -122,6 +129,8 @@ internal static class EntityMembers
 /// <summary>Identifies a row.</summary>
 internal readonly record struct KeyValue(IKey Key, object?[] Parts)
 {
+    private readonly int _hash = HashOf(Key, Parts);
+
     public static KeyValue Of(IKey key, EntityEntry entry) => new(key, [.. key.Properties.Select(entry.ValueOf)]);
 
     public static KeyValue Of(IForeignKey key, EntityEntry entry) =>
@@ -138,13 +147,15 @@ internal readonly record struct KeyValue(IKey Key, object?[] Parts)
         return isEqual;
     }
 
-    public override int GetHashCode()
+    public override int GetHashCode() => _hash;
+
+    private static int HashOf(IKey key, object?[] parts)
     {
-        var hash = Key.GetHashCode();
-        for (var i = 0; i < Parts.Length; i++)
+        var hash = key.GetHashCode();
+        for (var i = 0; i < parts.Length; i++)
         {
-            var comparer = Key.Properties[i].GetKeyValueComparer();
-            hash = HashCode.Combine(hash, Parts[i] is { } part ? comparer.GetHashCode(part) : 0);
+            var comparer = key.Properties[i].GetKeyValueComparer();
+            hash = HashCode.Combine(hash, parts[i] is { } part ? comparer.GetHashCode(part) : 0);
         }
 
         return hash;

@@ -26,6 +26,9 @@ internal sealed class EntitySnapshot(IEntityType type, object entity, Func<IProp
     /// <summary>The state that a save has refused. Later saves refuse only further changes.</summary>
     internal EntitySnapshot? Refused { get; set; }
 
+    /// <summary>Whether the program has detached it too, so that it keeps its values.</summary>
+    internal bool IsReleased { get; set; }
+
     /// <summary>The collections that get later items. Others would only grow with each call.</summary>
     internal INavigationBase[] Loaded { get; init; } = [];
 
@@ -33,10 +36,36 @@ internal sealed class EntitySnapshot(IEntityType type, object entity, Func<IProp
 
     internal KeyValue Key => _key ??= Identify(Type.FindPrimaryKey()!);
 
+    internal KeyValue[] Keys => field ??= [.. Type.GetKeys().Select(key => key == Key.Key ? Key : Identify(key))];
+
     internal IEnumerable<IPropertyBase> ChangedValues => Values.Keys.Where(HasChanged);
 
-    internal bool IsUnchanged => !ChangedValues.Any()
-        && Relations.All(each => each.Key.Items(Entity).SequenceEqual(each.Value, EntityMembers.Identity));
+    // Each call of RunAsync reads it for all snapshots, so it avoids allocations.
+    internal bool IsUnchanged
+    {
+        get
+        {
+            foreach (var (member, value) in Values)
+            {
+                if (!member.IsShadowProperty() && !member.AreEqual(member.Read(Entity), value))
+                {
+                    return false;
+                }
+            }
+
+            foreach (var (navigation, items) in Relations)
+            {
+                if (navigation.IsCollection
+                    ? !navigation.Items(Entity).SequenceEqual(items, EntityMembers.Identity)
+                    : navigation.Read(Entity) != (items is [var item] ? item : null))
+                {
+                    return false;
+                }
+            }
+
+            return true;
+        }
+    }
 
     internal IEnumerable<(INavigationBase Navigation, object Item)> Removed =>
         from each in Relations
@@ -72,10 +101,11 @@ internal sealed class EntitySnapshot(IEntityType type, object entity, Func<IProp
     internal void Relate(INavigationBase navigation, Func<IEnumerable<object>, IEnumerable<object>> change)
     {
         if (!navigation.IsShadowProperty() && Relations.TryGetValue(navigation, out var old)
-            && !change(old).SequenceEqual(old, EntityMembers.Identity))
+            && change(old).ToArray() is var next && !next.SequenceEqual(old, EntityMembers.Identity))
         {
-            navigation.WriteItems(Entity, [.. change(navigation.Items(Entity))]);
-            Relations[navigation] = [.. change(old)];
+            var items = navigation.Items(Entity);
+            navigation.WriteItems(Entity, items.SequenceEqual(old, EntityMembers.Identity) ? next : [.. change(items)]);
+            Relations[navigation] = next;
             Refused?.Relations[navigation] = [.. navigation.Items(Entity)];
         }
     }

@@ -35,13 +35,17 @@ internal sealed class LaterItems(DetachedEntities detached)
         foreach (var rows in groups)
         {
             var (owner, collection) = rows.Key;
-            var present = owner.Relations[collection].Select(item => detached.Find(item)?.Key).ToHashSet();
+
+            // A long collection is searched only for a row that has an earlier entity.
+            var present = rows.Any(row => copies.Contains(row.Key) || detached.Contains(row.Entity))
+                ? owner.Relations[collection].Select(item => detached.Find(item)?.Key).ToHashSet()
+                : [];
             var added = rows.Where(row => present.Add(row.Key))
                 .Select(row => new LaterItem(collection, Separate(row, owner, collection), copies.Contains(row.Key)))
                 .ToList();
             added.ForEach(each => detached.Watch(each.Item));
             owner.Later.AddRange(added);
-            owner.Relate(collection, items => items.Union(added.Select(a => a.Item.Entity), EntityMembers.Identity));
+            owner.Relate(collection, items => Append(items, added.Select(each => each.Item.Entity)));
         }
     }
 
@@ -79,6 +83,13 @@ internal sealed class LaterItems(DetachedEntities detached)
     }
 
     internal void ForgetAttached() => _attached.Clear();
+
+    private static IEnumerable<object> Append(IEnumerable<object> items, IEnumerable<object> added)
+    {
+        var missing = added.ToHashSet(EntityMembers.Identity);
+        missing.ExceptWith(items);
+        return items.Concat(added.Where(missing.Contains));
+    }
 
     private static IEnumerable<INavigationBase> LinksOf(EntitySnapshot row) =>
         row.Relations.Keys.Except(row.Type.OwnedNavigations());

@@ -11,6 +11,9 @@ namespace GrainKeeper.Client.Recipes;
 internal sealed class SavedRows(DetachedEntities detached, LaterItems later)
 {
     private readonly List<Action<ILookup<KeyValue, EntitySnapshot>>> _steps = [];
+
+    // The saved rows and their principals. An index of all snapshots would keep unused entities alive.
+    private readonly HashSet<KeyValue> _affected = [];
     private readonly HashSet<KeyValue> _deleted = [];
     private readonly HashSet<(ISkipNavigation, KeyValue, KeyValue)> _unlinked = [];
     private readonly List<object> _removed = [];
@@ -66,6 +69,7 @@ internal sealed class SavedRows(DetachedEntities detached, LaterItems later)
             if (tracked.Find(key) is { } owner && ownership.PrincipalToDependent is { } navigation)
             {
                 var assign = CaptureOwned(tracked, owner.Entity, navigation);
+                _affected.Add(key);
                 _steps.Add(copies => copies[key].ToList().ForEach(assign));
             }
         }
@@ -86,11 +90,11 @@ internal sealed class SavedRows(DetachedEntities detached, LaterItems later)
     {
         if (_steps.Count + _deleted.Count > 0)
         {
-            var all = snapshots.ToList();
-            var copies = all.SelectMany(copy => copy.Type.GetKeys(), (copy, key) => (copy, key))
-                .ToLookup(e => e.key == e.copy.Key.Key ? e.copy.Key : e.copy.Identify(e.key), e => e.copy);
+            Predicate<KeyValue> isAffected = _affected.Contains;
+            var copies = snapshots.Where(copy => Array.Exists(copy.Keys, isAffected))
+                .SelectMany(copy => copy.Keys, (copy, key) => (copy, key)).ToLookup(e => e.key, e => e.copy);
             _steps.ForEach(step => step(copies));
-            foreach (var copy in all.Where(copy => (_hasMoved || _removed.Count > 0) && !_deleted.Contains(copy.Key)))
+            foreach (var copy in _hasMoved || _removed.Count > 0 ? snapshots.Where(s => !_deleted.Contains(s.Key)) : [])
             {
                 foreach (var navigation in copy.Type.AllNavigations())
                 {
@@ -113,14 +117,19 @@ internal sealed class SavedRows(DetachedEntities detached, LaterItems later)
     {
         (_changes, _hasMoved) = ([], false);
         _steps.Clear();
+        _affected.Clear();
         _removed.Clear();
         _written.Clear();
         _deleted.Clear();
         _unlinked.Clear();
     }
 
-    private void AddCopyStep(Change change, EntitySnapshot row) => _steps.Add(copies =>
-        copies[row.Key].Where(copy => copy.Type == row.Type).ToList().ForEach(copy => CopyValues(change, row, copy)));
+    private void AddCopyStep(Change change, EntitySnapshot row)
+    {
+        _affected.UnionWith(row.Type.GetForeignKeys().Select(row.Identify).Append(row.Key));
+        _steps.Add(copies => copies[row.Key].Where(copy => copy.Type == row.Type).ToList()
+            .ForEach(copy => CopyValues(change, row, copy)));
+    }
 
     private void CopyValues(Change change, EntitySnapshot row, EntitySnapshot copy)
     {
