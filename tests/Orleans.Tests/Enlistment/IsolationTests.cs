@@ -60,6 +60,66 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
     }
 
     [Fact]
+    public async Task Waiting_updates_run_in_their_order_and_commit_although_the_earlier_transaction_aborts()
+    {
+        await using var first = await _bank.AddAsync(30, [_alice]);
+        await _bank.PrepareAsync(first, _alice);
+        await using var second = await _bank.AddAsync(5, [_bob]);
+
+        var seen = await second.EnlistAsync(_bank.Grains, () => AbortDuringAsync(first, _alice.AddTwice()));
+        await second.CommitOrThrowAsync();
+
+        Assert.Equal([1, 1, 3], seen);
+        Assert.Equal((3, 5), (await _alice.Read(), await _bob.Read()));
+    }
+
+    [Fact]
+    public async Task Waiting_exclusive_read_commits_although_the_earlier_transaction_aborts()
+    {
+        await using var first = await _bank.AddAsync(30, [_alice]);
+        await _bank.PrepareAsync(first, _alice);
+        await using var second = await _bank.Keeper.Transactions.BeginAsync();
+
+        var seen = await second.EnlistAsync(_bank.Grains, () => AbortDuringAsync(first, _alice.ReadExclusively()));
+
+        Assert.Equal(0, seen);
+        Assert.IsType<TransactionOutcome.Committed>(await second.CommitAsync());
+    }
+
+    [Fact]
+    public async Task Waiting_update_aborts_at_its_commit_if_it_has_read_the_aborted_version()
+    {
+        await using var first = await _bank.AddAsync(30, [_alice]);
+        await _bank.PrepareAsync(first, _alice);
+        await using var second = await _bank.Keeper.Transactions.BeginAsync();
+        Assert.Equal(30, await second.EnlistAsync(_bank.Grains, _alice.Read));
+
+        await second.EnlistAsync(_bank.Grains, () => AbortDuringAsync(first, _alice.AddTwice()));
+
+        var abort = await Assert.ThrowsAsync<CommitAbortedException>(() => second.CommitOrThrowAsync());
+        Assert.Equal((true, true, 0), (abort.IsTransient, abort.IsNotApplied, await _alice.Read()));
+    }
+
+    [Fact]
+    public async Task Callers_beside_aborting_ones_need_no_retry_and_see_the_earlier_nodes()
+    {
+        var node = (await _bank.Keeper.CreateAsync($"/{Guid.NewGuid():N}")).Path;
+
+        await Parallel.ForAsync(0, 150, new ParallelOptions { MaxDegreeOfParallelism = 6 }, async (i, token) =>
+        {
+            await using var transaction = await _bank.Keeper.Transactions.BeginAsync(cancellationToken: token);
+            var seen = await transaction
+                .EnlistAsync(_bank.Grains, async () => (await _alice.Add(1), await _bob.Add(1)), token);
+            var text = await _bank.Keeper.GetTextAsync(node, cancellationToken: token) + "x";
+            var outcome = await transaction.Tree("root", TreeOperation.SetText(i % 3 == 0 ? "/missing" : node, text))
+                .CommitAsync(token);
+            Assert.Equal(((text.Length, text.Length), i % 3 == 0), (seen, outcome is TransactionOutcome.Aborted));
+        });
+
+        Assert.Equal((100, 100), (await _alice.Read(), await _bob.Read()));
+    }
+
+    [Fact]
     public async Task Grain_does_not_refuse_an_update_because_of_an_aborted_version()
     {
         await using var caller = await _bank.ConnectAsync();
@@ -245,6 +305,13 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
         var database = NpgsqlDataSource.Create($"Host=127.0.0.1:{port};Username=gk;Database=postgres");
         await database.CreateCommand("create table total as select 0 as n").ExecuteNonQueryAsync();
         return database;
+    }
+
+    private async Task<T> AbortDuringAsync<T>(TransactionBuilder earlier, Task<T> call)
+    {
+        await _alice.Activate();
+        await earlier.DisposeAsync();
+        return await call;
     }
 
     private sealed class OwnFactory(IGrainContextAccessor accessor) : TransactionalStateFactory(accessor);

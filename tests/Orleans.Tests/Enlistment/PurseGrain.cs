@@ -17,6 +17,14 @@ public interface IPurse : IGrainWithStringKey
     [Transaction(TransactionOption.CreateOrJoin)]
     Task<int> Read();
 
+    [Transaction(TransactionOption.Join)]
+    [UseExclusiveLock]
+    Task<int> ReadExclusively();
+
+    /// <summary>Starts to add 1, to read, and to add 2, and only then awaits the results.</summary>
+    [Transaction(TransactionOption.Join)]
+    Task<int[]> AddTwice();
+
     [Transaction(TransactionOption.Create)]
     Task AddSeparately(int amount);
 
@@ -63,6 +71,10 @@ public sealed class PurseGrain([TransactionalState(PurseGrain.State)] ITransacti
         c => (c.Value += amount) >= -1_000 ? c.Value : throw new OverflowException("the credit is used up"));
 
     public Task<int> Read() => coins.PerformRead(c => c.Value);
+
+    public Task<int> ReadExclusively() => Read();
+
+    public Task<int[]> AddTwice() => Task.WhenAll(Add(1), Read(), Add(2));
 
     public Task AddSeparately(int amount) => Add(amount);
 

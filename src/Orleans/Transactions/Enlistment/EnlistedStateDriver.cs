@@ -36,6 +36,9 @@ internal sealed class EnlistedStateDriver(
 
     public SharedLock Readers => field ??= new(grain, name, silo);
 
+    /// <summary>Whether the holder of the lock must wait for an earlier writer.</summary>
+    public bool HasPredecessor => _core.FindPredecessor() is not null;
+
     private static long Now => Environment.TickCount64;
 
     private ITransactionalResourceExtension Resource => grain.GetGrainExtension<ITransactionalResourceExtension>();
@@ -46,14 +49,17 @@ internal sealed class EnlistedStateDriver(
     public static string? FindRecord(string? manager) =>
         manager?.StartsWith(ManagerPrefix, StringComparison.Ordinal) == true ? manager[ManagerPrefix.Length..] : null;
 
-    /// <summary>Waits, with the lock, until earlier writers have finished. Returns whether it has waited.</summary>
-    public async Task<bool> WaitForPredecessorsAsync(Guid id, string record, long since)
+    /// <summary>Waits, with the lock, until earlier writers have finished.</summary>
+    /// <param name="id">Orleans' id of the transaction.</param>
+    /// <param name="record">Names its record.</param>
+    /// <param name="since">When the access began to wait for the lock, in milliseconds.</param>
+    /// <param name="began">When it first got the lock. The time limit begins then.</param>
+    public async Task WaitForPredecessorsAsync(Guid id, string record, long since, long began)
     {
         var branch = OnLocked(id, record, since);
         TimeSpan[] lockTimeouts = [silo.Options.Value.LockTimeout, ClusterResource.LockTimeout];
         var limit = Math.Min(lockTimeouts.Max().TotalMilliseconds, Timeout.TotalMilliseconds);
-        var (began, hasWaited) = (Now, false);
-        for (; _core.FindPredecessor() is { } earlier; hasWaited = true)
+        while (_core.FindPredecessor() is { } earlier)
         {
             if (branch.Stage != GrainBranchStage.Locked)
             {
@@ -76,9 +82,13 @@ internal sealed class EnlistedStateDriver(
             await changed.Task.WaitAsync(_core.Unapplied.Count > 0 && pause < Tick ? pause : Tick).ConfigureAwait(
                 ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
         }
+    }
 
+    /// <summary>Notes an exclusive access, after which reads must show the nodes of its predecessors.</summary>
+    public void OnTurn(Guid id, string record, long since)
+    {
+        OnLocked(id, record, since);
         silo.Inquiry.RefreshReads();
-        return hasWaited;
     }
 
     /// <inheritdoc cref="IEnlistedGrain.PrepareAsync"/>

@@ -36,49 +36,24 @@ internal sealed class OrderedStateFactory(ITransactionalStateFactory inner, IGra
         : TransactionalState<TState>(config, accessor, copier, runtime, logger), ITransactionalState<TState>
         where TState : class, new()
     {
-        private readonly Turns _turns = new(accessor.GrainContext, config.StateName);
+        private readonly StateTurns<TState> _turns = new(accessor.GrainContext, config.StateName);
 
         Task<TResult> ITransactionalState<TState>.PerformRead<TResult>(Func<TState, TResult> readFunction) =>
-            _turns.Order(PerformRead(readFunction), isUpdate: false, () => PerformRead(_ => 0));
+            _turns.Order(PerformRead, readFunction, isUpdate: false);
 
         Task<TResult> ITransactionalState<TState>.PerformUpdate<TResult>(Func<TState, TResult> updateFunction) =>
-            _turns.Order(PerformUpdate(updateFunction), isUpdate: true, () => PerformRead(_ => 0));
+            _turns.Order(PerformUpdate, updateFunction, isUpdate: true);
     }
 
     /// <summary>A state of the program's own factory.</summary>
-    private sealed class Wrapped<TState>(ITransactionalState<TState> state, Turns turns) : ITransactionalState<TState>
+    private sealed class Wrapped<TState>(ITransactionalState<TState> state, StateTurns<TState> turns)
+        : ITransactionalState<TState>
         where TState : class, new()
     {
         public Task<TResult> PerformRead<TResult>(Func<TState, TResult> readFunction) =>
-            turns.Order(state.PerformRead(readFunction), isUpdate: false, () => state.PerformRead(_ => 0));
+            turns.Order(state.PerformRead, readFunction, isUpdate: false);
 
         public Task<TResult> PerformUpdate<TResult>(Func<TState, TResult> updateFunction) =>
-            turns.Order(state.PerformUpdate(updateFunction), isUpdate: true, () => state.PerformRead(_ => 0));
-    }
-
-    private sealed class Turns(IGrainContext grain, string name)
-    {
-        public Task<TResult> Order<TResult>(Task<TResult> access, bool isUpdate, Func<Task> read) =>
-            TransactionContext.GetTransactionInfo() is { } info && (isUpdate || info.UseExclusiveLock)
-            && EnlistmentFilter.FindRecord(info) is { } record
-            && grain.GetComponent<StateDrivers>()?.GetValueOrDefault(name) is { } driver
-                ? WaitAsync(access, driver, info.TransactionId, record, read)
-                : access;
-
-        private static async Task<TResult> WaitAsync<TResult>(
-            Task<TResult> access, EnlistedStateDriver driver, Guid id, string record, Func<Task> read)
-        {
-            // The function's own exception waits too, because it may depend on a version that aborts.
-            var since = Environment.TickCount64;
-            await Task.WhenAny(access);
-            if (access.Exception?.InnerException is not OrleansTransactionException
-                && await driver.WaitForPredecessorsAsync(id, record, since))
-            {
-                // This throws if an abort has broken the lock during the wait.
-                await read();
-            }
-
-            return await access;
-        }
+            turns.Order(state.PerformUpdate, updateFunction, isUpdate: true);
     }
 }

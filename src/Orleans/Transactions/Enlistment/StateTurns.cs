@@ -1,0 +1,116 @@
+using Orleans.Transactions;
+using TransactionInfo = Orleans.Transactions.TransactionInfo;
+
+namespace GrainKeeper.Orleans.Enlistment;
+
+/// <summary>
+/// Runs the function of an exclusive, enlisted access once, when it has the lock and no predecessor is unfinished. So
+/// it need not abort with a predecessor. This class runs on the scheduler of its activation.
+/// </summary>
+internal sealed class StateTurns<TState>(IGrainContext grain, string name)
+{
+    // The last unfinished access of each transaction. Its next one must not overtake it.
+    private readonly Dictionary<Guid, Task> _last = [];
+    private bool _isInFunction;
+
+    /// <summary>Passes a function to Orleans' <c>PerformRead</c> or <c>PerformUpdate</c>.</summary>
+    public Task<T> Order<T>(Func<Func<TState, T>, Task<T>> perform, Func<TState, T> function, bool isUpdate)
+    {
+        // Orleans refuses a nested access.
+        if (_isInFunction || TransactionContext.GetTransactionInfo() is not { } info
+            || EnlistmentFilter.FindRecord(info) is not { } record
+            || grain.GetComponent<StateDrivers>()?.GetValueOrDefault(name) is not { } driver)
+        {
+            return perform(function);
+        }
+
+        return isUpdate || info.UseExclusiveLock
+                ? EnqueueAsync(info.TransactionId, () => RunAsync(perform, function, isUpdate, driver, info, record))
+            : _last.ContainsKey(info.TransactionId) ? EnqueueAsync(info.TransactionId, () => perform(function))
+            : perform(function);
+    }
+
+    private async Task<T> EnqueueAsync<T>(Guid id, Func<Task<T>> access)
+    {
+        var earlier = _last.GetValueOrDefault(id, Task.CompletedTask);
+        var finished = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        _last[id] = finished.Task;
+        try
+        {
+            await earlier;
+            return await access();
+        }
+        finally
+        {
+            if (_last[id] == finished.Task)
+            {
+                _last.Remove(id);
+            }
+
+            finished.SetResult();
+        }
+    }
+
+    private async Task<T> RunAsync<T>(
+        Func<Func<TState, T>, Task<T>> perform,
+        Func<TState, T> function,
+        bool isUpdate,
+        EnlistedStateDriver driver,
+        TransactionInfo info,
+        string record)
+    {
+        var (since, hasRun, isPostponed) = (Environment.TickCount64, false, false);
+        for (long? began = null; ;)
+        {
+            (var wasPostponed, isPostponed) = (isPostponed, false);
+            try
+            {
+                var result = await perform(RunOrPostpone);
+                if (!isPostponed)
+                {
+                    return result;
+                }
+            }
+            catch (OrleansBrokenTransactionLockException) when (wasPostponed && !hasRun)
+            {
+                // The predecessor's abort has broken the lock, but the postponed access has not used the state.
+                Uncount(info, isUpdate);
+                continue;
+            }
+            finally
+            {
+                if (hasRun)
+                {
+                    driver.OnTurn(info.TransactionId, record, since);
+                }
+            }
+
+            await driver.WaitForPredecessorsAsync(info.TransactionId, record, since, began ??= Environment.TickCount64);
+        }
+
+        T RunOrPostpone(TState state)
+        {
+            isPostponed = driver.HasPredecessor;
+            hasRun = _isInFunction = !isPostponed;
+            try
+            {
+                return isPostponed ? default! : function(state);
+            }
+            finally
+            {
+                _isInFunction = false;
+            }
+        }
+    }
+
+    // Orleans compares these counts with those of the lock, so any other access under the broken lock still aborts.
+    private void Uncount(TransactionInfo info, bool isUpdate)
+    {
+        var state = new ParticipantId(name, grain.GrainReference, default);
+        if (info.Participants.TryGetValue(state, out var count))
+        {
+            info.Participants[state] =
+                isUpdate ? count with { Writes = count.Writes - 1 } : count with { Reads = count.Reads - 1 };
+        }
+    }
+}
