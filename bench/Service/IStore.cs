@@ -26,6 +26,8 @@ internal interface IStore
 
 internal sealed class GrainKeeperStore(GrainKeeperClient client, string server) : IStore
 {
+    public GrainKeeperClient Client => client;
+
     public static async Task<IStore> ConnectAsync(string server, ClientTls? tls) => new GrainKeeperStore(
         await GrainKeeperClient.ConnectAsync(
             new GrainKeeperClientOptions { Servers = ConnectString.Parse(server), Tls = tls }),

@@ -28,6 +28,7 @@ internal sealed class Loads(Func<int, Task<IStore>> connect, int siloPort, strin
 
         var shared = _clients[0];
         _databases ??= [.. "ab".Select(name => NpgsqlDataSource.Create($"{postgres};Database={name}"))];
+        var commits = new LockedCommits($"{postgres};Port={measurement.SqlPort}");
         return measurement.Load switch
         {
             "get" => caller => shared.GetAsync(Keys[caller]),
@@ -38,6 +39,9 @@ internal sealed class Loads(Func<int, Task<IStore>> connect, int siloPort, strin
             "grain" => await PrepareGrainsAsync(shared),
             "linearizable" => caller => ((GrainKeeperStore)shared).GetLatestAsync(Keys[caller]),
             "commit" => caller => ((GrainKeeperStore)shared).CommitAsync(_databases, caller),
+            "advisory" => commits.WithAdvisoryLockAsync,
+            "run-1" or "run-2" or "run-8" =>
+                await commits.PrepareAsync(((GrainKeeperStore)shared).Client, measurement.Load[^1] - '0'),
             _ => throw new ArgumentException($"the load {measurement.Load} is unknown"),
         };
     }

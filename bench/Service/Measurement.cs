@@ -8,7 +8,8 @@ namespace GrainKeeper.Benchmarks.Service;
 /// <param name="Callers">The number of callers. Each repeats the operation without a pause.</param>
 /// <param name="Seconds">The duration.</param>
 /// <param name="Rate">If not 0, operations begin at random times instead, this many a second.</param>
-internal sealed record Measurement(string Load, int Callers, double Seconds, int Rate = 0)
+/// <param name="SqlPort">The port at which <see cref="LockedCommits"/> reach PostgreSQL.</param>
+internal sealed record Measurement(string Load, int Callers, double Seconds, int Rate = 0, int SqlPort = 0)
 {
     /// <summary>Only so many callers measure latencies, because the clock costs a part of a fast operation.</summary>
     private const int TimedCallers = 16;

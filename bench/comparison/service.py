@@ -13,11 +13,12 @@ from .ensemble import Ensemble, processor_seconds, server_facts
 from .postgres import Postgres
 from .process import StepFailed, started
 from .rows import DEPLOYED, MINIMAL, OURS, PLAIN, POSTGRES, REDIS, ZOOKEEPER
-from .service_rows import FAR, LOADS, NEAR, Load
+from .service_rows import FAR, LOADS, LOCKED_COMMITS, NEAR, Load
 from .tools import build_service
 
 ONE_WAY_US, FLUSH_US = 500, 1_500
 RELAY_OFFSET = 10
+SQL_RELAY = 90 - RELAY_OFFSET
 TLS = 'TLS'
 GROUPS = {
     **{group: [load for load in LOADS.values() if load.note == group] for group in (NEAR, FAR)},
@@ -47,7 +48,8 @@ class Deployment(ExitStack):
         if side not in self.services:
             self.services[side] = self._start_service(side)
         service, pids = self.services[side]
-        command = json.dumps({'load': load.load, 'callers': load.callers, 'seconds': seconds, 'rate': load.rate})
+        command = json.dumps({'load': load.load, 'callers': load.callers, 'seconds': seconds, 'rate': load.rate,
+                              'sql_port': self._setting.base + SQL_RELAY})
         before = sum(map(processor_seconds, pids))
         if service.poll() is None:
             print(command, file=service.stdin, flush=True)
@@ -88,6 +90,7 @@ class Deployment(ExitStack):
     def _slow_down(self):
         """The logs are in memory, so that the three simulated disks do not delay each other."""
         tools, ports = self._setting.tools, [self._setting.base + kind + i for kind in (100, 200) for i in (1, 2, 3)]
+        ports.append(self._setting.base + SQL_RELAY)
         memory = self.enter_context(tempfile.TemporaryDirectory(prefix='gk-bench-', dir='/dev/shm'))
         try:
             os.close(os.open(f'{memory}/probe', os.O_CREAT | os.O_DIRECT))
@@ -119,7 +122,7 @@ class ServiceBlock(Block):
     def _measure(setting, results, cells, rounds, group):
         build_service(setting)
         with Deployment(setting, group) as deployment:
-            if any(side == POSTGRES or load.load == 'commit' for load, side in cells):
+            if any(side == POSTGRES or load.load in ('commit', *LOCKED_COMMITS) for load, side in cells):
                 deployment.start_postgres()
 
             # The runtimes compile in several tiers. Without the delays they reach the last one sooner.

@@ -25,6 +25,10 @@ class Load:
         return 'p50_us' if self.rate else 'ops_s'
 
 
+LOCKED_COMMITS = {'advisory': 'advisory lock, update and commit', 'run-1': '`RunAsync` with one lock',
+                  'run-2': '`RunAsync` with two locks', 'run-8': '`RunAsync` with eight locks'}
+
+
 def _callers(n):
     return 'one caller' if n == 1 else f'{n} callers'
 
@@ -42,6 +46,7 @@ LOADS = {load.name: load for load in (
     *(Load(f'far-{kind}-lock', f'lock with a {kind} name', f'{kind}-lock') for kind in ('new', 'used')),
     Load('far-handover', 'handovers among 16 clients', 'handover', 16),
     Load('far-commit', 'commit over own connections', 'commit'),
+    *(Load(f'far-{load}', title, load) for load, title in LOCKED_COMMITS.items()),
     *(Load(f'far-set-{n}', f'set, {n:,} a second at random times', 'set', rate=n) for n in (1_000, 5_000)),
 )}
 
