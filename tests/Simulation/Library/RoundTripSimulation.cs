@@ -1,3 +1,4 @@
+using System.Data.Common;
 using GrainKeeper.Client;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
@@ -34,19 +35,24 @@ internal sealed class RoundTripSimulation
     /// <summary>Returns the round trips of a call's second execution, in steps of a half.</summary>
     /// <param name="call">The call. The node /n exists in root, and grains have the kind "account".</param>
     /// <param name="server">The server of the client's session.</param>
-    public static (double ToServer, double BetweenServers) Count(Func<GrainKeeperClient, Task> call, int server = 1)
+    public static (double ToServer, double BetweenServers) Count(Func<GrainKeeperClient, Task> call, int server = 1) =>
+        Count((client, _) => call(client), server);
+
+    /// <summary>The same for a call with a connection to a nearby <see cref="GuardedDatabase"/>.</summary>
+    public static (double ToServer, double BetweenServers) Count(
+        Func<GrainKeeperClient, DbConnection, Task> call, int server = 1, bool detectsRollbacks = false)
     {
         return (Measure(new(OneWay, 0)), Measure(new(0, OneWay)));
 
         double Measure(RoundTripSimulation simulation)
         {
             var time = 0.0;
-            VirtualThread.RunIn(null, () => time = simulation.Run(call, server));
+            VirtualThread.RunIn(null, () => time = simulation.Run(call, server, detectsRollbacks));
             return Math.Round(time / OneWay) / 2;
         }
     }
 
-    private long Run(Func<GrainKeeperClient, Task> call, int server)
+    private long Run(Func<GrainKeeperClient, DbConnection, Task> call, int server, bool detectsRollbacks)
     {
         var (checker, programs) = (new LibraryChecker(_loop), new List<LibraryProgram>());
         var runner = new ProgramRunner(_loop, _random, checker, programs);
@@ -58,6 +64,7 @@ internal sealed class RoundTripSimulation
             Servers = ConnectString.Parse($"server:{server}"),
             SessionTimeout = TimeSpan.FromSeconds(10),
             MaxWritesInFlight = 128,
+            DetectRollbacks = detectsRollbacks,
         };
         var dialer = new VirtualDialer(_loop, i => root.Servers[i], root.NextConnection, _random.Fork(), 128, 0)
         {
@@ -70,11 +77,12 @@ internal sealed class RoundTripSimulation
 
         async Task MeasureAsync(CancellationToken token)
         {
+            await using var database = new GuardedDatabase(_loop, new SimRandom(1), _cluster).Connect(program);
             await client.CreateAsync("/n", cancellationToken: token);
-            await call(client);
+            await call(client, database);
             await program.SleepAsync(EventLoop.Second, token);
             var start = _loop.Now;
-            await call(client);
+            await call(client, database);
             time = _loop.Now - start;
         }
     }
