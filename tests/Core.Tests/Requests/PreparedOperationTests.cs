@@ -138,9 +138,20 @@ public sealed class PreparedOperationTests
         Assert.All(invalid, payload => Assert.Throws<FormatException>(() => TreeOperations.Decode(payload)));
     }
 
+    [Fact]
+    public void Each_dry_run_leaves_space_for_the_header_of_the_commit()
+    {
+        var leader = new TestLeader(TestLeader.Defaults with { MaxTxnBytes = 1_000 });
+
+        Assert.Equal([BadArguments, Ok, Ok], [DryRun(500), DryRun(400), DryRun(400)]);
+
+        ErrorCode DryRun(int size) =>
+            leader.Preparer.DryRun(leader.Request(Multi(SetData("/", new string('x', size)))), default, 0, out _);
+    }
+
     private static List<LockRequest> NeedsOf(Write write)
     {
-        var needs = new List<LockRequest>();
+        List<LockRequest> needs = [new("/of/an/earlier/request"u8.ToArray(), LockMode.NodeExclusive, 0)];
         LockRequestCollector.Collect(new WriteRequest(1, 1, write.Type, Credentials.None, write.Body), needs);
         return needs;
     }

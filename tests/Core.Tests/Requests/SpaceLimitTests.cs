@@ -30,7 +30,7 @@ public sealed class SpaceLimitTests
     [Fact]
     public void Outstanding_removal_frees_exactly_its_part_of_inner_and_outer_quotas()
     {
-        _leader.Given(Quota("/a", nodes: 4), Quota("/a/b", 2, 3), Create("/a"), Create("/a/b", "1"));
+        _leader.Given(Quota("/a", 4, 4), Quota("/a/b", 2, 3), Create("/a"), Create("/a/b", "1"));
         _leader.Expect(Ok, Create("/a/b/c", "23"), RemoveAll("/a"));
 
         _leader.Expect(Ok, Create("/a"), Create("/a/b", "123"), Create("/a/b/c"));

@@ -164,6 +164,16 @@ public sealed class SessionLifetimeTests
     public void Id_keeps_the_bits_of_the_start_that_prevent_its_reuse(int server, long id) =>
         Assert.Equal(id, new SessionIdGenerator(new ServerId(server), 0xab_cdef_0123_4000).Next(new SessionTable()));
 
+    [Fact]
+    public void Sessions_are_listed_in_the_same_order_on_all_servers()
+    {
+        var table = new SessionTable();
+        table.Set(8, 1_000);
+        table.Set(7, 1_000);
+
+        Assert.Equal([7L, 8L], table.ToSortedArray().Select(session => session.Key));
+    }
+
     private long ExpiryTime()
     {
         var expired = new List<long>();

@@ -106,4 +106,17 @@ public sealed class DetachedSubtreeTests
 
         Assert.Equal((0, 3), (_tree.EphemeralCount, _tree.Store.DetachedNodes));
     }
+
+    [Fact]
+    public void ZooKeepers_hash_is_not_changed_by_nodes_that_were_deleted_before_it_began()
+    {
+        _tree.Add("/a", "/a/b", "/a/c");
+        _tree.Delete("/a/b", "/a/c", "/a");
+        var copy = _tree.Copy();
+
+        _tree.BeginHashing();
+        copy.BeginHashing();
+
+        Assert.Equal((copy.Hash, false), (_tree.Hash, _tree.HasFreeableNodes));
+    }
 }

@@ -124,6 +124,15 @@ public sealed class MalformedTreeDataTests
     public void Sequence_number_alone_is_not_an_absolute_path() =>
         Assert.Equal(new(PathRule.NotAbsolute, 0), PathValidator.Check([], sequential: true));
 
+    [Fact]
+    public void Nothing_may_follow_an_ACL()
+    {
+        byte[] acl = [.. AclList.Open.Encoded, 0];
+
+        AssertRefused("an ACL", () => AclList.Decode(acl));
+        AssertRefused("an ACL", () => AclList.CheckEncoded(acl));
+    }
+
     private static void AssertRefused(string problem, Action read) =>
         Assert.Contains(problem, Assert.Throws<FormatException>(read).Message, StringComparison.Ordinal);
 

@@ -83,9 +83,21 @@ public sealed class OrderedListingTests
         Assert.Equal((false, top + 1), (walk.NeedsSteps, walk.Next([])));
     }
 
+    [Fact]
+    public void Name_precedes_the_longer_ones_that_begin_with_it()
+    {
+        _tree.Add("/t", "/t/ab", "/t/a", "/t/zz");
+
+        Assert.Equal(["a", "ab", "zz"], Walk());
+    }
+
     private List<string> Walk(string prefix = "", string after = "")
     {
         var (walk, paths) = (new SubtreeWalk(_tree.Store, AclList.Open.Equals), new List<string>());
+        walk.Begin(0, [], []);
+        walk.Next([]);
+
+        // The walk is reused after an unfinished listing.
         walk.Begin(_tree.Store.Find("/t"u8), TreeText.Utf8(prefix), TreeText.Utf8(after));
         while (!walk.NeedsSteps && walk.Next(TreeText.Utf8(prefix)) is >= 0 and var node)
         {

@@ -164,6 +164,15 @@ public sealed class SnapshotReplayTests
         }
     }
 
+    [Fact]
+    public void Replayed_create_gives_a_later_node_with_children_its_own_kind()
+    {
+        var copy = Replay(TreeSteps.Load(new Zxid(10), _final.OpenState().Slice()), 11);
+
+        Assert.Equal(7, copy.Get("/e").EphemeralOwner);
+        Assert.Empty(Replay(copy, 13).EphemeralsOf(7).Paths());
+    }
+
     private DataTree Replay(DataTree tree, int last)
     {
         for (var i = (int)tree.LastApplied.Value; i < last; i++)
