@@ -263,7 +263,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
                 if (answer is { IsFinished: true } or { Status: TransactionStatus.Unknown, IsFinishing: false }
                     || (answer is { Status: TransactionStatus.Committed, IsFinishing: false }
                         && (await ShowAsync(id, token).OnPool()).Lines
-                            .Any(l => l.Party == "coordinator" && l.What.StartsWith("done", StringComparison.Ordinal))))
+                            .Any(l => TransactionReportCodec.IsEnd(l.Party, l.What))))
                 {
                     return true;
                 }
