@@ -258,6 +258,41 @@ public sealed class CoordinatorVoteTests
         Assert.Equal(To("a,b,c", "Inquiry"), c.Submit(ThreePhase, A));
     }
 
+    [Fact]
+    public void Missing_vote_aborts_three_phase_commit()
+    {
+        var c = Begin(ThreePhase);
+        c.From("a,c", Yes);
+        c.Wait(Limits.VoteTimeout - 1);
+
+        Assert.Equal(
+            ["decided Abort", "reply aborted [] no vote within 10000 ms from b", .. To("a,b,c", "Rollback")],
+            c.Wait(1));
+    }
+
+    [Theory]
+    [InlineData(2_000, 0)]
+    [InlineData(2_001, 1)]
+    public void Timeout_is_a_conflict_only_if_it_shortens_the_requested_wait_for_locks(int lockWait, int conflicts)
+    {
+        var c = new TransactionStateMachineProbe(
+            TransactionStateMachineFactory.Create(Key("coordinator"), TwoPhase, Limits, [], true, () => 1));
+        var operations = new Dictionary<ParticipantId, ReadOnlyMemory<byte>> { [A] = new byte[1], [B] = new byte[1] };
+        c.Step(new TransactionInput.Submit(new(TwoPhase, operations) { LockWait = lockWait })
+        {
+            Plan = LockPlan.InOrder,
+        });
+        c.Wait(Limits.VoteTimeout - 2_000);
+        c.From("a", Lock(LockStatus.Final));
+
+        c.Wait(2_000);
+
+        var outcome = c.Effects.OfType<TransactionEffect.Completed>().Single().Outcome;
+        Assert.Equal(
+            Enumerable.Repeat((B, NoCause.Conflict), conflicts),
+            Assert.IsType<SubmissionOutcome.Aborted>(outcome).Votes.Select(v => (v.Participant, v.Cause)));
+    }
+
     [Theory]
     [InlineData(TwoPhase)]
     [InlineData(ThreePhase)]

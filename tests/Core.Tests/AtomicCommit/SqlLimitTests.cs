@@ -43,6 +43,14 @@ public sealed class SqlLimitTests
     }
 
     [Fact]
+    public void Number_keeps_its_sign_and_fraction() =>
+        Assert.Equal(-12.5m, new SqlValue.Numeric("-12.50").ToDecimal());
+
+    [Fact]
+    public void Operations_without_a_statement_are_refused() =>
+        Assert.Throws<FormatException>(() => new SqlOperations([]).Demand());
+
+    [Fact]
     public void Too_many_statements_and_a_wrong_number_are_refused()
     {
         Assert.Throws<FormatException>(

@@ -1,3 +1,4 @@
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Requests.Locks;
@@ -126,6 +127,21 @@ public sealed class PreparedOperationTests
         static byte[] Encode(AclList acl) => TreeOperations.Encode(Credentials.None, Multi(
             Check("/p"), Create("/p/a", acl: acl), Create("/p/open"), Create("/p/c", CreateMode.Container, acl: acl),
             Create("/p/t", CreateMode.PersistentTtl, acl: acl), Delete("/p/open")).Body);
+    }
+
+    [Fact]
+    public void Largest_prepared_operation_fits_into_a_transaction_with_the_longest_key()
+    {
+        const int Limit = 1_000;
+        var leader = new TestLeader(TestLeader.Defaults with { MaxTxnBytes = Limit }) { Session = 0 };
+        var largest = Enumerable.Range(0, Limit).Select(n => leader.Request(Multi(Create("/a", new string('x', n)))))
+            .Last(request => leader.Preparer.DryRun(request, leader.NextZxid, leader.Wall, out _) == Ok);
+        var key = new byte[TransactionId.MaxLength + ParticipantId.MaxLength];
+
+        var commit = leader.Preparer.FinishPrepared(key, largest, leader.NextZxid, leader.Wall);
+
+        Assert.InRange(commit.Length, Limit / 2, Limit);
+        Assert.Equal(Ok, leader.Propose(commit));
     }
 
     [Fact]

@@ -19,6 +19,8 @@ internal sealed class FakeApplication : IZabApplication
 
     public List<string> Events { get; } = [];
 
+    public bool RefusesSlices { get; set; }
+
     public Action<Zxid, Txn>? OnDeliver { get; set; }
 
     public Action<ReplicaRole, ZabPhase>? OnRole { get; set; }
@@ -146,7 +148,8 @@ internal sealed class FakeApplication : IZabApplication
     {
         private readonly List<byte> _bytes = [];
 
-        public void Write(ReadOnlySpan<byte> slice) => _bytes.AddRange(slice);
+        public void Write(ReadOnlySpan<byte> slice) =>
+            _bytes.AddRange(application.RefusesSlices ? throw new FormatException("unreadable") : slice);
 
         public void Complete(Zxid zxid)
         {

@@ -321,6 +321,29 @@ public sealed class LearnerStageTests
         Assert.Equal(restarts, server.Step(new ZabInput.ConfigurationCommitted(Z(1, reported))).Elect(1).Restarts);
     }
 
+    [Theory]
+    [InlineData(Promising, 3)]
+    [InlineData(InLog, 4)]
+    public void Repeated_promise_waits_for_the_writes_of_the_earlier_attempt(int stage, uint last)
+    {
+        var server = At(stage).Disconnect(3).Elect(3);
+
+        Assert.Empty(server.Answer(3, new LeaderInfo(new(2))));
+        Assert.Single(server.FlushAll().TakeSent());
+        Assert.Equal(new AckEpoch(new(1), Z(1, last), default, false, new(2)), server.Messages[^1]);
+    }
+
+    [Fact]
+    public void Unreadable_chunk_is_neither_stored_nor_confirmed()
+    {
+        var server = At(InSnapshot);
+        server.Application.RefusesSlices = true;
+
+        Assert.Equal(["3: LEAVING"], server.Answer(3, new SnapshotChunk(0, true, default)));
+        Assert.Equal(["abandon state"], server.Writes);
+        Assert.Equal((1, Z(1, 4)), (server.Faults.Count, server.FlushAll().Disk.Last));
+    }
+
     [Fact]
     public void Joining_learner_stays_when_a_committed_list_takes_its_vote()
     {

@@ -231,6 +231,17 @@ public sealed class OriginCheckTests
         Assert.False(new OriginEvidence(default, new ServerId(3)).Covers(new(3), isWitness: true, Foreign));
     }
 
+    [Theory]
+    [InlineData(3, true)]
+    [InlineData(2, false)]
+    [InlineData(null, false)]
+    public void Leader_vouches_only_for_the_witness_that_its_state_names(int? named, bool isCovered)
+    {
+        var evidence = new OriginEvidence(Own, named is { } id ? new ServerId(id) : null);
+
+        Assert.Equal(isCovered, evidence.Covers(new(3), isWitness: true, new(HistoryId.None, true, default)));
+    }
+
     [Fact]
     public void Identity_is_created_neither_before_the_epoch_is_established_nor_beside_an_existing_one()
     {

@@ -199,6 +199,15 @@ public sealed class RecoverySourceTests
         Assert.Null(Plan(EmptyReport(1) with { Loss = loss }, EmptyReport(2)).Obstacle);
     }
 
+    [Fact]
+    public void Source_without_a_server_list_uses_that_of_the_others()
+    {
+        var plan = Plan(Report(1) with { Configuration = null }, Report(2));
+
+        Assert.Equal([new ServerId(3)], plan.Absent);
+        Assert.Null(plan.Obstacle);
+    }
+
     [Theory]
     [InlineData("opp", "how to move its copy")]
     [InlineData("wpp", "choose another copy")]

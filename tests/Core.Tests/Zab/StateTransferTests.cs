@@ -247,7 +247,6 @@ public sealed class StateTransferTests
         Assert.True(window.HasCapacity);
     }
 
-    /// <summary>Has logged 2.1 and 2.2, but has applied only 1.3.</summary>
     [Fact]
     public void Snapshot_at_the_last_commit_is_written_and_confirmed_chunk_by_chunk()
     {
@@ -303,6 +302,7 @@ public sealed class StateTransferTests
         }
     }
 
+    /// <summary>Has logged 2.1 and 2.2, but has applied only 1.3.</summary>
     private static ZabProbe FormerFollower() =>
         Started().Follow().Receive(3, new Proposals(Ts(2, 1, 2), default)).FlushAll().Disconnect(3);
 }

@@ -201,6 +201,26 @@ public sealed class WitnessTransferTests
     }
 
     [Fact]
+    public void Witness_sends_its_whole_log_to_a_leader_without_transactions()
+    {
+        var witness = Started("wpp").Elect(3).Receive(3, new LeaderInfo(new(1)), new HistoryRequest(Zxid.Zero));
+
+        Assert.Equal(["3: PART after 0.0: 1.1..1.3"], witness.Drain().CompleteAllReads().TakeSent());
+    }
+
+    [Fact]
+    public void Witness_continues_after_the_start_of_an_epoch_if_its_log_begins_there()
+    {
+        var witness = Started("wpp").Elect(3).Receive(3, new LeaderInfo(new(2))).FlushAll();
+        witness.Receive(3, new SyncSnapshot(Z(2, 0), default), new SnapshotChunk(0, true, default));
+        witness.Receive(3, new Proposals(Ts(2, 1, 2), default)).FlushAll().Disconnect(3).Elect(2);
+
+        witness.Receive(2, new LeaderInfo(new(3))).FlushAll().Receive(2, new HistoryRequest(Z(2, 0)));
+
+        Assert.Equal(["2: PART after 2.0: 2.1..2.2"], witness.Drain().CompleteAllReads().TakeSent());
+    }
+
+    [Fact]
     public void Search_begins_at_the_start_of_a_purged_log_and_accepts_no_further_history()
     {
         var server = Started("ppw").Seed(2, T(2, 1));
