@@ -24,7 +24,7 @@ if (options.Hashes)
 if (options.Explored is { } world)
 {
     var explored = world.Explore(options.Bound, options.Threads, parts: options.Sample);
-    Console.WriteLine(explored);
+    Console.WriteLine(options.Sample > 1 ? $"{explored} (a sample: one of {options.Sample} runs)" : $"{explored}");
     return explored.Holds ? 0 : 1;
 }
 
