@@ -43,4 +43,45 @@ public sealed class OwnedNodeTests
             await entry.RemoveAsync();
         }
     }
+
+    [Fact]
+    public async Task Cleanup_waits_for_each_abandoned_node()
+    {
+        var replica = new LoopbackReplica();
+        await using var client = await replica.ConnectAsync();
+
+        var endedAtOnce = await RecipeCall.RunAsync(client, null, "/a", AbandonAsync, CancellationToken.None);
+
+        Assert.Equal((false, 0), (endedAtOnce, replica.Status.Ephemerals));
+        await replica.StopAsync();
+
+        async Task<bool> AbandonAsync(RecipeCall call)
+        {
+            var created = new OwnedNode(client, "/a", CreateMode.Ephemeral);
+            await created.CreateAsync(call, default);
+            replica.Clock.Stop();
+            call.Abandon(created);
+            call.Abandon(new OwnedNode(client, "/never-created", CreateMode.Ephemeral));
+            var cleanup = call.WaitForCleanupAsync();
+            var isCompleted = cleanup.IsCompleted;
+            await cleanup;
+            replica.Clock.Resume();
+            return isCompleted;
+        }
+    }
+
+    [Fact]
+    public async Task Node_below_an_existing_parent_needs_no_permission_to_create_that_parent()
+    {
+        var replica = new LoopbackReplica();
+        await using var client = await replica.ConnectAsync();
+        await client.CreateAsync("/p");
+        await client.SetAclAsync("/", AclList.ReadOnly);
+        var node = new OwnedNode(client, "/p/a", CreateMode.Ephemeral);
+
+        var stat = await RecipeCall.RunAsync(client, null, "/p", c => node.KeepAsync(c, default), default);
+
+        Assert.Equal(client.SessionId, stat.EphemeralOwner);
+        await replica.StopAsync();
+    }
 }

@@ -1,5 +1,6 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
+using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Tests.Recipes;
 
@@ -38,5 +39,24 @@ public sealed class RecipeRetryTests : RecipeTest
         await Eventually.Is(() => stop.IsCancellationRequested, "the leadership");
         Replica.Clock.Resume();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => SoonAsync(run));
+    }
+
+    [Fact]
+    public async Task Addition_with_an_unknown_outcome_is_not_repeated()
+    {
+        Replica.ReplyCacheSize = 0;
+        var counter = new DistributedCounter(await ConnectAsync(), "/c");
+        await counter.AddAsync();
+        var writes = 0;
+        Replica.OnFrames = batch =>
+        {
+            Replica.DropsReplies = RequestsIn(batch).Contains(OpCode.SetData) && ++writes == 1;
+            return true;
+        };
+        Replica.OnProcessed = _ => !Replica.DropsReplies;
+
+        var error = await Assert.ThrowsAnyAsync<GrainKeeperException>(() => SoonAsync(counter.AddAsync()));
+
+        Assert.Equal((true, 2L, 1), (error.IsOutcomeUnknown, await counter.GetAsync(), writes));
     }
 }

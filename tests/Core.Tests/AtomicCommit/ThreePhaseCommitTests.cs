@@ -341,6 +341,15 @@ public sealed class ThreePhaseCommitTests
         Assert.Equal(["a ← StateReport (pre-committed)"], p.Receive("a", new TransactionMessage.StateRequest()));
     }
 
+    [Fact]
+    public void Coordinator_does_not_start_with_a_logged_commit_that_names_no_participants()
+    {
+        var error = Assert.Throws<InvariantViolationException>(() => CommitRoles.Start(
+            "coordinator", CommitProtocol.ThreePhase, [new TransactionRecord.Decided(Decision.Commit, null, "")]));
+
+        Assert.Contains("the coordinator's log", error.Message, StringComparison.Ordinal);
+    }
+
     private static TransactionStateMachineProbe Coordinator() => new(new ThreePhaseCoordinator(FailureFreeTransaction.Id, FailureFreeTransaction.Options, [], mayBegin: true));
 
     /// <summary>A coordinator without records that has received the transaction again.</summary>
