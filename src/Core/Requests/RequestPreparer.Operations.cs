@@ -20,12 +20,20 @@ internal sealed partial class RequestPreparer
             case OpCode.Create or OpCode.Create2 or OpCode.CreateContainer or OpCode.CreateTtl:
                 var create = CreateRequest.Read(ref reader, type);
                 var created = PathAt(request.Body, start, create.Path.Length);
+                var isTry = request.IsConditional && IsOfTry(create, reader);
                 if (request.IsConditional && HasRivals(created, request.Who, ref reader))
                 {
                     return ErrorCode.NotEmpty;
                 }
 
-                return Create(type, created, create, request, writer, zxid, wall, IsTemporary(create, request, reader));
+                var isTemporary = IsTemporary(create, request, reader);
+                var result = Create(type, created, create, request, writer, zxid, wall, isTemporary);
+                if (isTry && result is ErrorCode.QuotaExceeded or ErrorCode.SystemError)
+                {
+                    ReleaseEmptyParent(created);
+                }
+
+                return result;
             case OpCode.Delete:
                 var delete = PathVersionRequest.Read(ref reader);
                 return Delete(PathAt(request.Body, start, delete.Path.Length), delete.Version, request.Who, writer, zxid);

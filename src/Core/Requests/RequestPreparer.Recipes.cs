@@ -7,7 +7,7 @@ namespace GrainKeeper.Core.Requests;
 /// <content>The rules for the recipes of GrainKeeper's client: tries, placeholders, and the use of reserves.</content>
 internal sealed partial class RequestPreparer
 {
-    /// <summary>The placeholder in a reserve whose last child the last prepared request deletes; or empty.</summary>
+    /// <summary>The placeholder in a reserve that the last prepared request leaves unused; or empty.</summary>
     public ReadOnlyMemory<byte> ReleasedInReserve { get; private set; }
 
     /// <summary>
@@ -34,6 +34,25 @@ internal sealed partial class RequestPreparer
         writer.End();
         payload = _slabAllocator.Take(_scratch);
         return true;
+    }
+
+    /// <summary>Whether a conditional create belongs to a try. A waiter's entry has no limit for its rivals.</summary>
+    private static bool IsOfTry(in CreateRequest create, JuteReader condition) =>
+        Placeholder.IsMode((CreateMode)create.Flags) || condition.ReadInt() != int.MaxValue;
+
+    /// <summary>Whether a placeholder may be deleted without waiting for its first child.</summary>
+    private static bool IsEmptyInReserve(in OutstandingNode node) =>
+        node is { Children: 0, IsUnwritten: true } && Placeholder.UsesReserve(node.Lifetime);
+
+    /// <summary>The parents of refused tries could fill a reserve. A waiter still needs its parent.</summary>
+    private void ReleaseEmptyParent(ReadOnlyMemory<byte> path)
+    {
+        var parentPath = ParentOf(path, path.Span.LastIndexOf((byte)'/'));
+        Invariant.That(changes.TryGet(parentPath.Span, out var parent));
+        if (IsEmptyInReserve(parent))
+        {
+            ReleasedInReserve = parentPath;
+        }
     }
 
     /// <summary>Returns the error of a create of a persistent node that exists.</summary>

@@ -163,7 +163,8 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
         {
             NodeKind.Container => node.CVersion > 0,
             NodeKind.Ttl when !Placeholder.Is(node.Kind, node.Lifetime) => wall - node.Mtime > node.Lifetime,
-            _ => Placeholder.IsUnused(node.Kind, node.Lifetime, node.Stat, wall) && CanBeCreatedAgain(path, node),
+            _ => (IsEmptyInReserve(node) || Placeholder.IsUnused(node.Kind, node.Lifetime, node.Stat, wall))
+                && CanBeCreatedAgain(path, node),
         };
         if (!due)
         {

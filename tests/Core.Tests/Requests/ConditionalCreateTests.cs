@@ -1,3 +1,4 @@
+using System.Text;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Tree;
@@ -58,11 +59,42 @@ public sealed class ConditionalCreateTests
         _leader.Expect(result, Try(path, 1, ""));
     }
 
+    [Theory]
+    [InlineData(SystemError)]
+    [InlineData(QuotaExceeded)]
+    public void Try_without_space_releases_only_an_unused_placeholder_in_the_reserve(ErrorCode refusal)
+    {
+        _leader.Given(Create("/t"), Create("/t/early", Placeholder.Mode));
+        _leader.Given([.. Enumerable.Range(0, 32).Select(i => Create($"/t/{i}"))]);
+        _leader.Capacity.Set(new(0, 100_000, 100_000));
+        _leader.Given([.. "abc".Select(name => Create($"/t/{name}", Placeholder.Mode))]);
+        _leader.Given(Enter("/t/b/_c_"), SetAcl("/t/c", AclList.Open));
+        _leader.Capacity.Set(new(100_000, 100_000, 100_000));
+        _leader.Given(Quota("/t", nodes: refusal == QuotaExceeded ? 1 : 100)).IsConditional = true;
+        _leader.Capacity.Set(new(0, 0, 100_000));
+
+        Assert.Equal("/t/a", Released(Try("/t/a/_c_", 1, "")));
+        Assert.Equal("/t/a", Released(Unless(Create("/t/a/l", Placeholder.Mode), int.MaxValue, "")));
+        Assert.Empty(Released(Try("/t/a/_c_", int.MaxValue, "")));
+        Assert.All(["early", "b", "c"], name => Assert.Empty(Released(Try($"/t/{name}/_c_", 2, ""))));
+        _leader.IsConditional = false;
+        _leader.Expect(Nothing, Collect("/t/early"), Collect("/t/b"), Collect("/t/c"));
+        _leader.Expect(Ok, Collect("/t/a"));
+
+        string Released(Write write)
+        {
+            _leader.Expect(refusal, write);
+            return Encoding.UTF8.GetString(_leader.Preparer.ReleasedInReserve.Span);
+        }
+    }
+
     private static Write Enter(string path) => Create(path, CreateMode.EphemeralSequential);
 
-    private static Write Try(string path, int limit, string rivals) => new(OpCode.Create2, Frames.Bytes(writer =>
+    private static Write Try(string path, int limit, string rivals) => Unless(Enter(path), limit, rivals);
+
+    private static Write Unless(Write create, int limit, string rivals) => new(OpCode.Create2, Frames.Bytes(writer =>
     {
-        writer.WriteRaw(Enter(path).Body);
+        writer.WriteRaw(create.Body);
         writer.WriteInt(limit);
         writer.WriteString(rivals);
     }));
