@@ -97,6 +97,28 @@ public sealed class CombinedStatementTests(GuardDatabases databases) : RecipeTes
     }
 
     [Theory]
+    [InlineData("SET sql_select_limit = 2")]
+    [InlineData("ALTER TABLE grainkeeper_locks DROP PRIMARY KEY, ADD UNIQUE (lock_id)")]
+    [InlineData("ALTER TABLE grainkeeper_locks DROP PRIMARY KEY, ADD UNIQUE (lock_id), ADD id SERIAL PRIMARY KEY")]
+    public async Task Check_in_MySQL_needs_only_a_unique_key_and_one_row_per_result(string setup)
+    {
+        var (database, client) = ((await databases.ResetAsync("mariadb")).With("Pooling=false"), await ConnectAsync());
+        await using DbConnection connection = await database.OpenAsync(), other = await database.OpenAsync();
+        await connection.ExecuteAsync(setup);
+
+        // MariaDB also locks the gaps of a secondary index, so the other rows must exist.
+        await client.RunAsync(["/a", "/b"], other, (_, _) => Task.CompletedTask);
+        var all = await AcquireAllAsync(client, connection, 4);
+        await using var open = await all[0].BeginTransactionAsync(connection);
+
+        await client.RunAsync(["/a", "/b"], other, (_, _) => Task.CompletedTask, new GuardOptions { MaxAttempts = 1 });
+        await connection.ExecuteAsync(Increment, null, open);
+        await all[0].CommitAsync(open);
+
+        Assert.Equal((6, 1), (await database.ClaimsAsync(), await database.ValueAsync()));
+    }
+
+    [Theory]
     [InlineData("postgres")]
     [InlineData("snapshots")]
     public async Task Conflict_in_a_check_ends_only_the_displaced_holding(string kind)

@@ -86,7 +86,7 @@ internal sealed record LockTable(SqlDialect Dialect, string? Schema)
     /// <summary>Whether <see cref="ClaimForWork"/> is available.</summary>
     internal bool CombinesClaims => Dialect is SqlDialect.Postgres or SqlDialect.MySql;
 
-    /// <summary>The most rows of one <see cref="Check"/>. MariaDB turns a list of 1,000 values into a join.</summary>
+    /// <summary>The most rows of one <see cref="Check"/>.</summary>
     internal int RowsPerCheck => Dialect is SqlDialect.SqlServer or SqlDialect.Standard ? 1 : 500;
 
     // The cleanup takes no locks, so that a suspended holder of another row does not block it.
@@ -146,9 +146,13 @@ internal sealed record LockTable(SqlDialect Dialect, string? Schema)
 
     internal string Read(string id) => $"SELECT holder FROM {FullName} {Key(id)}";
 
-    /// <summary>Reads ids and holders. After a scan, InnoDB would keep the rows of other holders locked.</summary>
-    internal string ReadAll(string[] ids) => $"SELECT lock_id, holder FROM {FullName} "
-        + (Dialect == SqlDialect.MySql && ids.Length > 1 ? $"FORCE INDEX (PRIMARY) {Keys(ids)}" : Keys(ids));
+    /// <summary>
+    /// Reads ids and holders. MySQL gets a statement for each row: for a list it can scan the table, and lock the rows
+    /// of other holders. A hint for the index would fail in a view, or in a table with another primary key.
+    /// </summary>
+    internal string ReadAll(string[] ids, string? locking = null) => string.Join("; ", ids
+        .Distinct().Chunk(Dialect == SqlDialect.MySql ? 1 : ids.Length)
+        .Select(some => $"SELECT lock_id, holder FROM {FullName} {Keys(some)}{locking}"));
 
     /// <summary>
     /// Returns the query that locks rows against claims, but not against other checks, in the order of their ids. It
@@ -158,7 +162,7 @@ internal sealed record LockTable(SqlDialect Dialect, string? Schema)
     internal (string Text, int Reads) Check(params string[] ids) => Dialect switch
     {
         SqlDialect.Postgres => ($"{ReadAll(ids)} ORDER BY lock_id COLLATE \"C\" FOR SHARE", 1),
-        SqlDialect.MySql => ($"{ReadAll(ids)} LOCK IN SHARE MODE; {ReadAll(ids)}", 2),
+        SqlDialect.MySql => ($"{ReadAll(ids, " LOCK IN SHARE MODE")}; {ReadAll(ids)}", 2),
         SqlDialect.SqlServer =>
             ($"SELECT lock_id, holder FROM {FullName} WITH (REPEATABLEREAD, ROWLOCK) {Keys(ids)}; {ReadAll(ids)}", 2),
 
