@@ -2,6 +2,7 @@ using System.Text;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Tests.Recipes;
+using GrainKeeper.Client.Tests.Recipes.Contract;
 using Microsoft.Data.Sqlite;
 
 namespace GrainKeeper.Client.Tests.Guard;
@@ -44,9 +45,7 @@ public sealed class LockTriesTests : RecipeTest
         await SoonAsync(hasSentAll);
 
         await (isCancelled ? stop.CancelAsync() : Task.CompletedTask);
-        Replica.SwitchOff(1, 2, 3);
-        Replica.DropsReplies = false;
-        Replica.SwitchOn(1, 2, 3);
+        Reconnect(Replica);
 
         await Record.ExceptionAsync(() => run);
         Assert.Equal(isCancelled ? null : "1111", run.IsCanceled ? null : await run);
@@ -74,6 +73,59 @@ public sealed class LockTriesTests : RecipeTest
         await Assert.ThrowsAsync<OperationTimeoutException>(() => RunAsync(client, new() { LockTimeout = default }));
 
         Assert.False(hasTried.IsCompleted);
+    }
+
+    [Fact]
+    public async Task Tries_of_many_calls_do_not_fill_the_request_queue()
+    {
+        var client = await ConnectAsync(LoopbackReplica.Options() with { MaxOutstanding = 200 });
+        Replica.DropsReplies = true;
+
+        var runs = Enumerable.Range(0, 20).Select(caller => RunBehindOneLockAsync(client, caller, 7)).ToList();
+
+        Assert.InRange(client.Session.Outstanding, 20, 100);
+        Reconnect(Replica);
+        await SoonAsync(Task.WhenAll(runs));
+    }
+
+    [Fact]
+    public async Task Calls_that_take_turns_fit_into_the_reserve_of_a_full_quota()
+    {
+        await using var w = await ContractWorld.StartAsync();
+        await w.LimitAsync(1);
+        w.Replica.DropsReplies = true;
+
+        var runs = Task.WhenAll(Enumerable.Range(0, 8).Select(caller => RunBehindOneLockAsync(w.Client, caller, 5)));
+
+        Reconnect(w.Replica);
+        Assert.Null(await Record.ExceptionAsync(() => SoonAsync(runs)));
+    }
+
+    [Fact]
+    public async Task Client_makes_no_tries_after_a_quota_has_refused_one()
+    {
+        await using var w = await ContractWorld.StartAsync();
+        await w.LimitAsync(1);
+
+        await Assert.ThrowsAsync<QuotaExceededException>(() => RunBehindOneLockAsync(w.Client, 0, 16));
+
+        Assert.Empty(LockTries.Of(w.Client).Start(Locks, default));
+    }
+
+    private static void Reconnect(LoopbackReplica replica)
+    {
+        replica.SwitchOff(1, 2, 3);
+        replica.DropsReplies = false;
+        replica.SwitchOn(1, 2, 3);
+    }
+
+    private static async Task RunBehindOneLockAsync(GrainKeeperClient client, int caller, int ownLocks)
+    {
+        await using var connection = new SqliteConnection("Data Source=:memory:");
+        await connection.OpenAsync();
+        await connection.CreateLockTableAsync();
+        var locks = Enumerable.Range(0, ownLocks).Select(i => $"/own{caller}-{i}").Append("/all");
+        await client.RunAsync(locks, connection, (_, _) => Task.CompletedTask);
     }
 
     /// <returns>The entries during the work.</returns>

@@ -21,8 +21,6 @@ namespace GrainKeeper.Client.Recipes;
 /// <param name="kind">The part of the name before the sequence number.</param>
 internal sealed class Contender(RecipeCall call, string parent, string kind = "lock-")
 {
-    private const int MaxRefusals = 5;
-
     /// <summary>Longer timeouts exceed the range of timers, and count as infinite.</summary>
     private static readonly TimeSpan MaxTimeout = TimeSpan.FromDays(49);
 
@@ -33,6 +31,9 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
     private int _refusals;
 
     internal ReadOnlyMemory<byte> Data { get; init; }
+
+    /// <summary>How often to enter again after a quota has refused the entry.</summary>
+    internal int MaxRefusals { get; init; } = 5;
 
     /// <summary>Only the earlier entries whose names contain this text count.</summary>
     internal string Rivals { get; init; } = string.Empty;

@@ -240,9 +240,8 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
     /// <returns>The releases of the later locks.</returns>
     private async Task<List<Task>> TryAllAsync(GrainKeeperClient client, string[] paths, CancellationToken token)
     {
-        var tries = Array.ConvertAll(paths, p => new DistributedLock(client, p).TryAcquireAsync(TimeSpan.Zero, token));
         var (keeps, releases) = (true, new List<Task>());
-        foreach (var each in tries)
+        foreach (var each in LockTries.Of(client).Start(paths, token))
         {
             await each.EndedOnPool();
             if (!each.IsCompletedSuccessfully || each.Result is not { } held)
