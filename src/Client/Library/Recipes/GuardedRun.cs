@@ -130,6 +130,8 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
     /// <summary>Whether another mechanism has used up its own attempts for this failure.</summary>
     protected virtual bool IsExhausted(Exception error) => false;
 
+    private static bool CanWait(TimeSpan time) => time == Timeout.InfiniteTimeSpan || time >= MinTimeoutForTries;
+
     private string[] Validate(IEnumerable<string> locks)
     {
         ArgumentOutOfRangeException.ThrowIfLessThan(options.MaxAttempts, 1);
@@ -211,8 +213,7 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
         {
             for (var round = 0; Holdings.Count < paths.Length; round++)
             {
-                if (round < MaxRoundsOfTries && Holdings.Count < paths.Length - 1
-                    && (limit == Timeout.InfiniteTimeSpan || limit >= MinTimeoutForTries))
+                if (round < MaxRoundsOfTries && Holdings.Count < paths.Length - 1 && CanWait(limit))
                 {
                     releases.AddRange(await TryAllAsync(client, paths[Holdings.Count..], token).OnPool());
                 }
@@ -267,7 +268,10 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
         var left = limit == Timeout.InfiniteTimeSpan ? limit : limit > waited ? limit - waited : TimeSpan.Zero;
         try
         {
-            Holdings.Add(await new DistributedLock(client, path).TryAcquireAsync(left, token).OnPool()
+            var acquisition = CanWait(left)
+                ? LockTries.Of(client).WaitAsync(path, left, token)
+                : new DistributedLock(client, path).TryAcquireAsync(left, token);
+            Holdings.Add(await acquisition.OnPool()
                 ?? throw new OperationTimeoutException(
                     $"the lock {path} is still busy after {limit.TotalSeconds:0.###} s, and nothing was written: "
                         + "find its holder with 'gk locks', or increase LockTimeout",

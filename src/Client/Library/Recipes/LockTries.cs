@@ -15,6 +15,9 @@ internal sealed class LockTries(GrainKeeperClient client)
     // A try has up to three requests, so all tries use less than a fifth of the queue's free places.
     private const int FreePlacesPerTry = 16;
 
+    // The pauses between so many refusals take about three seconds.
+    private const int RefusalsAfterTries = 8;
+
     private static readonly TimeSpan PauseAfterRefusal = TimeSpan.FromMinutes(1);
     private static readonly ConditionalWeakTable<GrainKeeperClient, LockTries> _all = [];
 
@@ -27,6 +30,10 @@ internal sealed class LockTries(GrainKeeperClient client)
     /// <summary>Starts a try for each lock, or none. The result of a try is null if its lock is busy.</summary>
     internal Task<Holding?>[] Start(string[] paths, CancellationToken token) =>
         TryReserve(paths.Length) ? Array.ConvertAll(paths, path => TryAsync(path, token)) : [];
+
+    /// <summary>Waits for a lock. It outlasts the tries of other calls, which can briefly fill a reserve.</summary>
+    internal Task<Holding?> WaitAsync(string path, TimeSpan timeout, CancellationToken token) =>
+        ContendAsync(path, timeout, RefusalsAfterTries, token);
 
     private bool TryReserve(int count)
     {
@@ -46,7 +53,8 @@ internal sealed class LockTries(GrainKeeperClient client)
     {
         try
         {
-            return await RecipeCall.RunAsync(client, "Lock.TryAcquire", path, ContendAsync, token).OnPool();
+            // A wait for the reserve would keep the other tries from freeing it.
+            return await ContendAsync(path, TimeSpan.Zero, refusals: 0, token).OnPool();
         }
         catch (GrainKeeperException e) when (RecipeCall.IsFull(e) || e.Code == ErrorCode.Throttled)
         {
@@ -59,9 +67,13 @@ internal sealed class LockTries(GrainKeeperClient client)
             using var scope = _gate.EnterScope();
             _running--;
         }
-
-        // A wait for the reserve would keep the other tries from freeing it.
-        Task<Holding?> ContendAsync(RecipeCall call) =>
-            new Contender(call, path) { MaxRefusals = 0 }.TryAcquireAsync(TimeSpan.Zero);
     }
+
+    private Task<Holding?> ContendAsync(string path, TimeSpan timeout, int refusals, CancellationToken token) =>
+        RecipeCall.RunAsync(
+            client,
+            "Lock.TryAcquire",
+            path,
+            call => new Contender(call, path) { MaxRefusals = refusals }.TryAcquireAsync(timeout),
+            token);
 }
