@@ -150,6 +150,10 @@ internal sealed class Applications
         catch (Exception e) when (e.IsTransient || e is OperationCanceledException)
         {
             _world.Trace.Write(Program.Name, $"fails: {e.Message}");
+
+            // The wait for the locks outlasts all faults, so only a deadlock reaches its limit.
+            _world.Checker.Require(
+                e is not OperationTimeoutException { IsNotApplied: true }, "calls do not deadlock", Program.Name);
             permitted = e.IsNotApplied || e is OperationCanceledException ? 0 : 1;
             Check(commits);
         }
