@@ -1,6 +1,6 @@
 # Sourced by ./test --long. Each part runs alone, and builds what it needs.
 parts=(tests moves portable platforms browser samples services clickhouse tutorial regions packages
-  kubernetes guard seeds explore combined client broken faults bench)
+  kubernetes guard seeds explore combined client broken coverage faults bench)
 
 # run_long [MINUTES] [PART...]: runs the parts, and prints the result and the time of each.
 run_long() {
@@ -189,6 +189,9 @@ long_combined() { built tests/Simulation && simulate --combined --seeds 5000; }
 long_client() { built tests/Simulation && simulate --client --seeds 5000 && simulate --applications --seeds 2000; }
 
 long_broken() { tests/BrokenRules/run; }
+
+# The floors apply to the quick tier at its ordinary depth.
+long_coverage() { env -u GRAINKEEPER_LONG -u GK_FUZZ_SECONDS -u ZAB_SEEDS tests/Coverage/run; }
 
 # Random faults: half of the time in the simulator, and half on real servers.
 long_faults() {
