@@ -26,7 +26,7 @@ internal static class OlderHello
 
     /// <summary>
     /// Formats the silo of a server that exchanges facts: its generation has a leading zero. Earlier listeners refuse
-    /// another version and a longer hello, but read the same number. The proofs cover the zero, so nobody can make two
+    /// another version and a longer hello, but read the same number. Proofs cover the zero, so no relay can make two
     /// newer servers omit their facts, which a second attempt with the earlier version would allow.
     /// </summary>
     public static string OfferFacts(SiloAddress silo)

@@ -6,7 +6,7 @@ using static GrainKeeper.Core.Tests.Election.ElectionProbe;
 
 namespace GrainKeeper.Core.Tests.Election;
 
-/// <summary>Tests whom server 1 polls, awaits and counts while connections and lists change.</summary>
+/// <summary>Tests which peers server 1 polls, awaits and counts while connections and lists change.</summary>
 public sealed class PollMembershipTests
 {
     private static readonly VoteReply ForFirst = new(1, VoteFor(1), Looking);
