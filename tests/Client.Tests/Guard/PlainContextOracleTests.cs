@@ -10,7 +10,7 @@ namespace GrainKeeper.Client.Tests.Guard;
 [Trait("Tier", "Full")]
 public sealed class PlainContextOracleTests(ITestOutputHelper output) : RecipeTest
 {
-    private const int Seeds = 1500;
+    private const int Seeds = 300;
 
     internal enum Outcome
     {
@@ -22,11 +22,16 @@ public sealed class PlainContextOracleTests(ITestOutputHelper output) : RecipeTe
         Invalid,
     }
 
-    [Fact]
-    public async Task Seeded_program_stores_the_same_or_is_refused_before_a_wrong_write()
+    [Theory]
+    [InlineData(0)]
+    [InlineData(Seeds)]
+    [InlineData(2 * Seeds)]
+    [InlineData(3 * Seeds)]
+    [InlineData(4 * Seeds)]
+    public async Task Seeded_program_stores_the_same_or_is_refused_before_a_wrong_write(int first)
     {
         var (client, results) = (await ConnectAsync(), new List<(Outcome Outcome, int Steps, string Text)>());
-        for (var seed = 0; seed < Seeds; seed++)
+        for (var seed = first; seed < first + Seeds; seed++)
         {
             results.Add(await CompareAsync(client, seed));
         }
