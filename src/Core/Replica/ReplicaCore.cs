@@ -542,6 +542,12 @@ public sealed class ReplicaCore : IZabApplication
 
     private void Begin(Now now, bool moreFollows, List<Effect> effects)
     {
+        if (_peer.Phase == ZabPhase.Broadcast)
+        {
+            // Time without a leader does not count, so that callers still learn their outcomes after an outage.
+            _state.TransactionRecordTable.Age(now.Monotonic - _now.Monotonic);
+        }
+
         _now = now;
         _stoppedAt ??= now.Monotonic;
         _connections.Begin();

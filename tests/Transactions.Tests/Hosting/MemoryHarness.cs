@@ -3,6 +3,7 @@ using System.Collections.Concurrent;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Transactions;
@@ -80,12 +81,15 @@ internal sealed class MemoryHarness
         protocol == CommitProtocol.PaxosCommit ? 3 : 0,
         protocol == CommitProtocol.PaxosCommit ? [1, 2, 3] : null);
 
+    /// <summary>The number of roles in the log of a host.</summary>
+    public int CountStored(string name) => _hosts[name].Log.Count;
+
     /// <summary>Starts a new incarnation of a host from its log.</summary>
-    public void Lead(string name)
+    public void Lead(string name, Lineage lineage = default)
     {
         var (host, log) = _hosts[name];
         var records = log.Copy();
-        host.Lead(log, ++_epoch, StoredTransactionRole.TakeUnsettled(records), settled: records);
+        host.Lead(log, ++_epoch, StoredTransactionRole.TakeUnsettled(records), lineage: lineage, settled: records);
     }
 
     public async Task<TransactionAnswer> SubmitAsync(TransactionRequest request, bool waits = true)
@@ -122,6 +126,11 @@ internal sealed class MemoryHarness
         for (var turn = 0; turn < 20; turn++)
         {
             await Task.WhenAll(_hosts.Values.Select(h => h.Host.InvokeAsync(() => true)));
+        }
+
+        foreach (var tree in Names[..Servers.Length])
+        {
+            _hosts[tree].Log.Age(milliseconds);
         }
 
         await Task.WhenAll(_hosts.Values.Select(h => h.Host.SkipAsync(milliseconds)));
@@ -200,6 +209,14 @@ internal sealed class MemoryHarness
         private readonly TransactionRecordTable _table = new();
 
         public int Count => _table.RoleCount;
+
+        public void Age(int milliseconds)
+        {
+            lock (_gate)
+            {
+                _table.Age(milliseconds);
+            }
+        }
 
         public TransactionRecordTable Copy()
         {

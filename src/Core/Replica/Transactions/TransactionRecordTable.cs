@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Buffers.Binary;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
@@ -20,11 +21,16 @@ public sealed class TransactionRecordTable
     private const int BytesOfLength = 3;
     private const int BytesOfSettledRole = 32;
     private const int BytesOfUnsettledRole = 384;
+
+    /// <summary>The resolution of a role's age in ms. Roles with equal times take less memory.</summary>
+    private const int AgeUnit = 1_000;
+
     private readonly Dictionary<TransactionRoleKey, TransactionRecordSet> _unsettled = [];
     private readonly ByteBuffer _buffer = new();
     private PackedRoles _settled = new();
     private long _unsettledBytes;
     private long _settledSnapshotBytes;
+    private long _age;
 
     /// <summary>The number of transaction roles with records.</summary>
     public int RoleCount => _unsettled.Count + _settled.Count;
@@ -53,6 +59,9 @@ public sealed class TransactionRecordTable
     /// <summary>A time before which all records restored from a snapshot were written, in milliseconds since the Unix epoch. It is the time of the first transaction applied after the restore, and 0 until then.</summary>
     public long KnownSince { get; private set; }
 
+    /// <summary>The newest id whose coordinator this server knows to be forgotten, or null.</summary>
+    internal TransactionId? LastForgotten { get; private set; }
+
     /// <summary>The records of a role, or null.</summary>
     public TransactionRecordSet? Find(TransactionRoleKey key) => _unsettled.GetValueOrDefault(key)
         ?? (_settled.Find(key) is { } packed ? TransactionRecordSet.Unpack(key, packed.Span) : null);
@@ -71,7 +80,7 @@ public sealed class TransactionRecordTable
     public TransactionRecordTable Copy()
     {
         var copy = new TransactionRecordTable { KnownSince = KnownSince, _settled = _settled.Copy() };
-        copy._settledSnapshotBytes = _settledSnapshotBytes;
+        (copy._settledSnapshotBytes, copy._age, copy.LastForgotten) = (_settledSnapshotBytes, _age, LastForgotten);
         foreach (var role in _unsettled.Values)
         {
             copy.Add(role);
@@ -113,6 +122,23 @@ public sealed class TransactionRecordTable
         }
     }
 
+    /// <summary>Makes the settled roles older. Ages are local to this server, and begin at 0 after a load.</summary>
+    internal void Age(long milliseconds) => _age += milliseconds;
+
+    /// <summary>Returns the time in ms for which a role has at least been settled; 0 for other roles.</summary>
+    internal long AgeOf(TransactionRoleKey key) => _settled.Find(key) is { } packed
+        ? Math.Max(0, _age - ((long)BinaryPrimitives.ReadUInt32LittleEndian(packed.Span[^sizeof(uint)..]) * AgeUnit))
+        : 0;
+
+    /// <summary>Updates <see cref="LastForgotten"/> at the end of a role's retention.</summary>
+    internal void OnForgotten(TransactionRoleKey key)
+    {
+        if (key.Role == TransactionRole.Coordinator && !(key.Id <= LastForgotten))
+        {
+            LastForgotten = key.Id;
+        }
+    }
+
     internal void Apply(in TxnOperation operation, long time)
     {
         var bytes = operation.Data.ToArray();
@@ -124,9 +150,9 @@ public sealed class TransactionRecordTable
         {
             Finish(TransactionRecordCodec.DecodeKey(bytes));
         }
-        else
+        else if (Remove(TransactionRecordCodec.DecodeKey(bytes)) is { } forgotten)
         {
-            Remove(TransactionRecordCodec.DecodeKey(bytes));
+            OnForgotten(forgotten.Key);
         }
     }
 
@@ -156,6 +182,8 @@ public sealed class TransactionRecordTable
         {
             _buffer.Clear();
             role.Pack(_buffer);
+            BinaryPrimitives.WriteUInt32LittleEndian(_buffer.GetSpan(sizeof(uint)), (uint)(_age / AgeUnit) + 1);
+            _buffer.Advance(sizeof(uint));
             _settled.Add(role.Key, _buffer.Written);
             _settledSnapshotBytes += SnapshotBytesOf(role);
         }

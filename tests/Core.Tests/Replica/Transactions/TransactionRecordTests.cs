@@ -41,6 +41,47 @@ public class TransactionRecordTests
     }
 
     [Fact]
+    public void Settled_role_ages_on_every_server_from_its_last_record_while_the_tree_has_a_leader()
+    {
+        static long AgeOf(TestServer server, int number) =>
+            server.Core.StoredTransactionRecords.AgeOf(TransactionLogProbe.Key(number));
+        Leader.Write(TransactionLogProbe.Entry(1));
+        Leader.Write(TransactionLogProbe.Entry(2));
+        _ensemble.Run();
+        _ensemble.Advance(20_000);
+        Leader.Write(TransactionLogProbe.Entry(2));
+        _ensemble.Run();
+        _ensemble.Advance(10_000);
+
+        Assert.All(_ensemble.Servers, server => Assert.InRange(AgeOf(server, 1), 27_000, 30_000));
+        Assert.All(_ensemble.Servers, server => Assert.InRange(AgeOf(server, 2), 7_000, 10_000));
+
+        var survivor = _ensemble.Follower;
+        _ensemble.Servers.FindAll(server => server != survivor).ForEach(_ensemble.Kill);
+        _ensemble.Advance(120_000);
+        Assert.InRange(AgeOf(survivor, 1), 27_000, 45_000);
+    }
+
+    [Fact]
+    public void Every_server_knows_the_newest_forgotten_coordinator_that_had_records()
+    {
+        foreach (var number in new[] { 2, 1 })
+        {
+            var id = TransactionLogProbe.Id(number);
+            Leader.Write(new KeyedTransactionRecord(id, TransactionRole.Coordinator, new TransactionRecord.End()));
+            Leader.Forget(new(id, TransactionRole.Coordinator));
+        }
+
+        Leader.Write(TransactionLogProbe.Entry(3));
+        Leader.Forget(TransactionLogProbe.Key(3));
+        Leader.Forget(new(TransactionLogProbe.Id(4), TransactionRole.Coordinator));
+        _ensemble.Run();
+
+        Assert.All(_ensemble.Servers, server =>
+            Assert.Equal(TransactionLogProbe.Id(2), server.Core.StoredTransactionRecords.LastForgotten));
+    }
+
+    [Fact]
     public void Size_in_a_snapshot_includes_the_packed_roles_until_they_are_forgotten()
     {
         const int Roles = 200;

@@ -155,7 +155,7 @@ public sealed class CoordinatorAdmission(
             return SubmissionRefusal.Unknown;
         }
 
-        return id.Incarnation < incarnation.Number && MayHaveForgotten(until) ? SubmissionRefusal.TooLate : null;
+        return id.Incarnation < incarnation.Number && MayHaveForgotten(id, until) ? SubmissionRefusal.TooLate : null;
     }
 
     /// <summary>
@@ -175,11 +175,13 @@ public sealed class CoordinatorAdmission(
     /// Whether the outcome of a transaction of an earlier incarnation may have been forgotten. The time since this
     /// incarnation started is measured by this server's clock. The id's deadline is compared with the previous leader's
     /// clock. It is compared with this server's wall clock only if the previous leader's clock is unknown.
+    /// Whatever these clocks show, an id has expired if it is not newer than a forgotten one.
     /// </summary>
-    private bool MayHaveForgotten(long until)
+    private bool MayHaveForgotten(TransactionId id, long until)
     {
         var now = Environment.Now;
         return now.Monotonic - _startedAt >= incarnation.Options.Commit.Retention / 2
+            || id <= incarnation.Remembered.LastForgotten
             || until < (clockBefore is { } before ? now.Monotonic + before : now.Wall);
     }
 

@@ -240,6 +240,11 @@ public sealed class HostIncarnation
     /// <summary>Drops a role with its records. Its callers receive no outcome.</summary>
     public void Forget(HostedTransactionRole role)
     {
+        if (role.Machine?.Decision == Decision.Commit)
+        {
+            Remembered.OnForgotten(role.Key);
+        }
+
         Remove(role);
         Environment.Forget(role.Key);
     }

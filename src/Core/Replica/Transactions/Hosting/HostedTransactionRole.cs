@@ -269,10 +269,9 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
         {
             Step(new TransactionInput.Tick());
         }
-        else if (MayBePacked)
+        else if (Summarize() is { } state)
         {
-            var state = Machine.Summarize() with { Since = Since, IsReported = OnDecided is not null };
-            incarnation.Remembered.Add(key, state with { IsOlder = IsOlder });
+            incarnation.Remembered.Add(key, state);
             incarnation.Remove(this);
         }
         else
@@ -280,6 +279,11 @@ public sealed class HostedTransactionRole(HostIncarnation incarnation, Transacti
             Schedule();
         }
     }
+
+    /// <summary>Returns the state for <see cref="Recall"/>; null while the role needs its state machine.</summary>
+    internal FinishedRole? Summarize() => MayBePacked
+        ? Machine!.Summarize() with { Since = Since, IsReported = OnDecided is not null, IsOlder = IsOlder }
+        : null;
 
     /// <summary>Passes an input to the state machine, and carries out the effects in their order.</summary>
     public void Step(TransactionInput input)

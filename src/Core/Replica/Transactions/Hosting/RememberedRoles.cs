@@ -29,16 +29,21 @@ public sealed class RememberedRoles(HostIncarnation incarnation, TransactionReco
     private const int MaxLeaders = 128;
 
     private readonly PackedRoles _ended = new();
+
+    /// <summary>Inherited roles that are due before those of this incarnation.</summary>
+    private readonly PackedRoles _aged = new();
     private readonly PackedRoles _unacknowledged = new();
     private readonly PackedRoles _awaitingForget = new();
     private readonly ArrayBufferWriter<byte> _buffer = new();
     private bool _isForgetting;
 
     /// <summary>The number of roles. Other threads may read an earlier value.</summary>
-    public int Count => _ended.Count + _unacknowledged.Count + _awaitingForget.Count + inherited.RoleCount;
+    public int Count =>
+        _aged.Count + _ended.Count + _unacknowledged.Count + _awaitingForget.Count + inherited.RoleCount;
 
     /// <summary>The memory of all roles.</summary>
-    public long Bytes => _ended.Bytes + _unacknowledged.Bytes + _awaitingForget.Bytes + inherited.MemoryBytes;
+    public long Bytes =>
+        _aged.Bytes + _ended.Bytes + _unacknowledged.Bytes + _awaitingForget.Bytes + inherited.MemoryBytes;
 
     /// <summary>The memory of acceptors that wait until all other acceptors know the decision.</summary>
     public long AwaitingBytes => _awaitingForget.Bytes;
@@ -46,24 +51,25 @@ public sealed class RememberedRoles(HostIncarnation incarnation, TransactionReco
     /// <summary>The monotonic time at which <see cref="Tick"/> is due; <see cref="long.MaxValue"/> for never.</summary>
     public long Deadline { get; private set; } = inherited.RoleCount > 0 ? long.MinValue : long.MaxValue;
 
+    /// <inheritdoc cref="TransactionRecordTable.LastForgotten"/>
+    internal TransactionId? LastForgotten => inherited.LastForgotten;
+
     /// <summary>Remembers a role that is about to lose its state machine.</summary>
     public void Add(TransactionRoleKey key, FinishedRole state)
     {
         // A leader beside an acceptor has no records and no caller, so it may end at any time, as in a crash.
         if (key.Role.Kind != TransactionRoleKind.Leader)
         {
-            _buffer.ResetWrittenCount();
-            state.Encode(_buffer);
             var roles = state.AwaitsForget ? _awaitingForget : state.Unacknowledged != 0 ? _unacknowledged : _ended;
-            roles.Add(key, _buffer.WrittenSpan);
-            WakeAt(state.Deadline);
+            Add(roles, key, state);
         }
     }
 
     /// <summary>Gives a role back to the incarnation, with a state machine; null if it is not remembered.</summary>
     public HostedTransactionRole? Wake(TransactionRoleKey key)
     {
-        if ((_ended.Remove(key) ?? _unacknowledged.Remove(key) ?? _awaitingForget.Remove(key)) is { } packed)
+        if ((_ended.Remove(key) ?? _unacknowledged.Remove(key) ?? _awaitingForget.Remove(key) ?? _aged.Remove(key))
+            is { } packed)
         {
             var role = incarnation.Add(Unpack(key, packed));
             role.Schedule();
@@ -73,11 +79,21 @@ public sealed class RememberedRoles(HostIncarnation incarnation, TransactionReco
         return inherited.Remove(key) is { } records ? incarnation.Restore(StoredTransactionRole.Of(records)) : null;
     }
 
+    /// <inheritdoc cref="TransactionRecordTable.OnForgotten"/>
+    internal void OnForgotten(TransactionRoleKey key)
+    {
+        if (!incarnation.IsOfDeletedTree(key))
+        {
+            inherited.OnForgotten(key);
+        }
+    }
+
     /// <summary>Returns copies of the oldest roles of each kind, for lists.</summary>
     /// <param name="limit">The maximum number of each kind.</param>
-    public IEnumerable<HostedTransactionRole> Peek(int limit) => new[] { _unacknowledged, _awaitingForget, _ended }
-        .SelectMany(roles => roles.Snapshot().Take(limit))
-        .Select(role => Unpack(role.Key, role.Value));
+    public IEnumerable<HostedTransactionRole> Peek(int limit) =>
+        new[] { _unacknowledged, _awaitingForget, _aged, _ended }
+            .SelectMany(roles => roles.Snapshot().Take(limit))
+            .Select(role => Unpack(role.Key, role.Value));
 
     /// <summary>Handles a batch of the roles that are due.</summary>
     public void Tick(long now)
@@ -89,7 +105,7 @@ public sealed class RememberedRoles(HostIncarnation incarnation, TransactionReco
 
         for (var i = 0; i < BatchSize && IsActive && inherited.FindOldestSettled() is { } key; i++)
         {
-            Wake(key);
+            Inherit(key, now);
         }
 
         for (var i = incarnation.LeaderCount; i < MaxLeaders && FindDue(_awaitingForget, now) is { } key; i++)
@@ -106,7 +122,7 @@ public sealed class RememberedRoles(HostIncarnation incarnation, TransactionReco
             ? now
             : Math.Min(DeadlineOf(_awaitingForget), Math.Min(DeadlineOf(_ended), DeadlineOf(_unacknowledged)));
         Deadline = long.MaxValue;
-        WakeAt(Math.Max(next, now + BatchPause));
+        WakeAt(Math.Max(Math.Min(next, DeadlineOf(_aged)), now + BatchPause));
         incarnation.CountMemory();
     }
 
@@ -117,6 +133,39 @@ public sealed class RememberedRoles(HostIncarnation incarnation, TransactionReco
 
     private static TransactionRoleKey? FindDue(PackedRoles roles, long now) =>
         roles.FindOldest() is var (key, value) && FinishedRole.DeadlineOf(value.Span) <= now ? key : null;
+
+    private void Add(PackedRoles roles, TransactionRoleKey key, FinishedRole state)
+    {
+        _buffer.ResetWrittenCount();
+        state.Encode(_buffer);
+        roles.Add(key, _buffer.WrittenSpan);
+        WakeAt(state.Deadline);
+    }
+
+    /// <summary>
+    /// Restores a role of an earlier incarnation. Its retention continues, because otherwise nothing would be
+    /// forgotten while the leader changes often.
+    /// </summary>
+    private void Inherit(TransactionRoleKey key, long now)
+    {
+        // After a promotion, another tree may have lost the decision, and needs time to ask for it.
+        var age = incarnation.Lineage.MayHaveLost(key.Id.Incarnation) ? 0 : inherited.AgeOf(key);
+        if (Wake(key) is not { IsRemoved: false } role || age == 0)
+        {
+            return;
+        }
+
+        var deadline = now + incarnation.Options.Commit.Retention - age;
+        if (role.Protocol == 0)
+        {
+            incarnation.Schedule(role, Math.Max(now, deadline));
+        }
+        else if (role.Summarize() is { AwaitsForget: false } state)
+        {
+            Add(_aged, key, state with { Deadline = deadline });
+            incarnation.Remove(role);
+        }
+    }
 
     private void WakeAt(long deadline)
     {
@@ -137,7 +186,7 @@ public sealed class RememberedRoles(HostIncarnation incarnation, TransactionReco
     {
         var environment = incarnation.Environment;
         var requests = new List<(TransactionRoleKey Key, FinishedRole State)>();
-        foreach (var roles in new[] { _unacknowledged, _ended })
+        foreach (var roles in new[] { _unacknowledged, _aged, _ended })
         {
             for (var i = 0; i < BatchSize && FindDue(roles, now) is { } key; i++)
             {
@@ -149,6 +198,7 @@ public sealed class RememberedRoles(HostIncarnation incarnation, TransactionReco
                     || state is { Decision: Decision.Commit, Protocol: not CommitProtocol.PaxosCommit })
                 {
                     requests.Add((key, state));
+                    OnForgotten(key);
                 }
             }
         }
