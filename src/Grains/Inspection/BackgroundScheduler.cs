@@ -4,6 +4,10 @@ namespace GrainKeeper.Grains.Inspection;
 /// Runs asynchronous methods on one thread, which ends when it is idle. The thread pool may have a single thread, so
 /// long computations and file operations there would delay the replicas' event loops.
 /// </summary>
+/// <remarks>
+/// Grain calls must start on the thread pool. Orleans takes an object for each call from a pool of the calling thread,
+/// and returns it to the unlimited pool of the completing thread, so calls from this thread would leak memory.
+/// </remarks>
 internal sealed class BackgroundScheduler(string name) : TaskScheduler
 {
     private static readonly TimeSpan IdleTime = TimeSpan.FromSeconds(2);

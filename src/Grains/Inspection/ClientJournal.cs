@@ -182,7 +182,7 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
             foreach (var peer in peers)
             {
                 // A lost copy is not repeated, because queries ask all servers.
-                SendAsync(peer, bytes).Ignore();
+                Task.Run(() => SendAsync(peer, bytes)).Ignore();
             }
         }
     }

@@ -330,7 +330,7 @@ internal sealed class EnsembleInspector(
             var needed = query.Topic >= InspectionTopic.Settings ? PeerFeature.LockOrder : PeerFeature.Inspection;
             var grain = grains.GetGrain<IServerMonitorGrain>(ServerGrainKey.Format(TreeName.Root, server));
             return liveness.IsUp(server) && !liveness.Features.Lacking(needed).Contains(server)
-                && await grain.Inspect(signer.Create(server, call.Caller), call.Tree, query.Encode())
+                && await Task.Run(() => grain.Inspect(signer.Create(server, call.Caller), call.Tree, query.Encode()))
                     .WaitAsync(timeout, liveness.DownToken(server)) is { } answer
                 ? InspectionReport.Decode(answer)
                 : null;

@@ -1,6 +1,11 @@
+using System.Collections.Concurrent;
 using GrainKeeper.Cluster.Tests.Ensembles;
+using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Contracts.Inspection;
+using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Inspection;
+using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.DependencyInjection;
@@ -40,5 +45,36 @@ public sealed class ClientJournalTests
         SessionClient? Latest(long session) => Journal(2).Complete([new(session, 0, 0, false)]).Single().Client;
 
         bool HasAllNames() => Journal(2).Find(ended, zxids).All(found => found?.Claimed == name);
+    }
+
+    [Fact]
+    public async Task Grain_calls_start_on_the_thread_pool_so_that_the_object_pools_of_Orleans_do_not_grow()
+    {
+        var filter = new ThreadRecorder();
+        await using var cluster = new MiniCluster(3, withGrains: true, configureSilo: silo =>
+            silo.Services.AddSingleton<IEnumerable<IOutgoingGrainCallFilter>>([filter]));
+        await cluster.StartAsync([.. cluster.Ids]);
+        await cluster.WaitForLeaderAsync();
+        await cluster.WaitUntilSynchronizedAsync();
+        var inspector = cluster[1].Services.GetRequiredService<IEnsembleInspector>();
+        string[] methods = [nameof(IServerMonitorGrain.AddClients), nameof(IServerMonitorGrain.Inspect)];
+
+        await using var client = await cluster.ConnectAsync(1);
+        await BackgroundScheduler.Reports.RunAsync(() =>
+            inspector.AnswerAsync("root", Credentials.Server, new InspectionQuery(InspectionTopic.Traffic)));
+
+        await Eventually.Is(() => !methods.Except(filter.Calls.Select(call => call.Method)).Any(), "both calls");
+        Assert.Empty(filter.Calls.Where(call => !call.IsOnPool).Select(call => call.Method).Intersect(methods));
+    }
+
+    private sealed class ThreadRecorder : IOutgoingGrainCallFilter
+    {
+        public ConcurrentQueue<(string Method, bool IsOnPool)> Calls { get; } = new();
+
+        public Task Invoke(IOutgoingGrainCallContext context)
+        {
+            Calls.Enqueue((context.MethodName, Thread.CurrentThread.IsThreadPoolThread));
+            return context.Invoke();
+        }
     }
 }

@@ -175,7 +175,7 @@ public sealed class CoordinatorAdmission(
     /// Whether the outcome of a transaction of an earlier incarnation may have been forgotten. The time since this
     /// incarnation started is measured by this server's clock. The id's deadline is compared with the previous leader's
     /// clock. It is compared with this server's wall clock only if the previous leader's clock is unknown.
-    /// Whatever these clocks show, an id has expired if it is not newer than a forgotten one.
+    /// An id has also expired if it is not newer than one that this server knows to be forgotten.
     /// </summary>
     private bool MayHaveForgotten(TransactionId id, long until)
     {
