@@ -121,7 +121,7 @@ internal static class RecoveryText
         if (plan.IsServed && plan.SetAside.FirstOrDefault(r => r.Loss.Epoch > source.AcceptedEpoch) is { } later)
         {
             yield return $"Fencing tokens rise above those of server {later.Server}, perhaps above 2^53. If its disk "
-                + "is from a drill, stop that server and empty its dataDir instead.";
+                + "is from a drill, stop that server and empty its dataDir and dataLogDir instead.";
         }
 
         if (plan.MayLoseWrites)

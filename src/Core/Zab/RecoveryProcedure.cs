@@ -204,6 +204,13 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
                 + $"add {Options(earlier)}. If it was real, add {Options(later)}"
             : $"tree {tree} has {plan.Doubt}: to continue as shown, add {Options(plan.Source.Server)}; or name another "
                 + "server";
+        if (plan is { HasSeveralHistories: true, Fork: null } && plan.SetAside.Where(plan.IsOfOtherHistory)
+            .MaxBy(r => (r.Configuration?.CanLead(r.Server), r.LastZxid, r.Server)) is { } rival)
+        {
+            reason += ". Compare them first, because servers that started empty may have founded one of them. "
+                + $"To keep the history of server {rival.Server}, add {Options(rival.Server)}";
+        }
+
         if (!plan.IsServed && plan.SetAside.Where(r => r.Condition == ReplicaCondition.Foreign
             && !plan.IsOfOtherHistory(r) && r.LastZxid > plan.Source.LastZxid).MaxBy(r => r.LastZxid) is { } longer)
         {

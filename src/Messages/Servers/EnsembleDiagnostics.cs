@@ -209,7 +209,9 @@ internal static class EnsembleDiagnostics
             ? new Finding(
                 HealthLevel.Down,
                 $"Enough servers are available, but server {unable.Id} cannot lead: {unable.Current!.LeadershipObstacle}.",
-                "Start the server that led last. Until then writes are not possible.")
+                missing.Any(s => s.Current is null)
+                    ? "Start the server that led last. Until then writes are not possible."
+                    : "All voting servers run, but writes are not possible: see docs/use/recovery.md.")
             : leaderlessFor is null
             ? new Finding(
                 HealthLevel.Down,

@@ -117,6 +117,7 @@ public sealed class RecoverCommandTests
         await cluster.WaitForFullMeshAsync();
 
         await ExpectAsync(cluster, 1, "has two histories", ["recover", "--yes", .. Administrator]);
+        await ExpectAsync(cluster, 1, "add --tree root --from 1", ["recover", "--yes", .. Administrator]);
         await ExpectAsync(cluster, 1, "has two histories", "status");
         await Eventually.Is(
             () => Task.FromResult(ConditionOfFirst() == ReplicaCondition.Foreign),

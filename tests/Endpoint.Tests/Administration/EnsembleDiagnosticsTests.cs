@@ -64,6 +64,20 @@ public sealed class EnsembleDiagnosticsTests
     }
 
     [Fact]
+    public void Finding_asks_to_start_no_server_while_all_run()
+    {
+        var unable = Looking(2) with { Status = Looking(2).Status! with { LeadershipObstacle = "run 'gk init'" } };
+
+        Assert.Equal(
+            """
+            No leader yet: the election is in progress.
+            Down: Enough servers are available, but server 2 cannot lead: run 'gk init'.
+            → All voting servers run, but writes are not possible: see docs/use/recovery.md.
+            """,
+            Report(3, Looking(1), unable, Looking(3)));
+    }
+
+    [Fact]
     public void Finding_names_the_server_to_start_when_the_witness_has_dropped_what_the_others_lack()
     {
         var unable = Looking(2);
