@@ -66,6 +66,16 @@ public sealed class HelloFactsTests : IAsyncLifetime, IAsyncDisposable
     }
 
     [Fact]
+    public void Offer_of_facts_keeps_its_bytes_and_the_silo_that_earlier_versions_read()
+    {
+        var silo = SiloAddress.New(IPAddress.Loopback, 9, 7);
+
+        Assert.Equal("127.0.0.1:9@07", OlderHello.OfferFacts(silo));
+        Assert.Equal(silo, SiloAddress.FromParsableString("127.0.0.1:9@07"));
+        Assert.False(OlderHello.OffersFacts("127.0.0.1:9@0"));
+    }
+
+    [Fact]
     public async Task Servers_of_this_version_know_all_facts_after_the_handshake()
     {
         var (dialed, accepted) = Connect(Damage.None, Damage.None);

@@ -190,6 +190,48 @@ public sealed class HelloSessionTests
         Assert.Equal(isLearned ? 7 : 0, peers.Ensemble.List.Version.Value);
     }
 
+    // A server up to 0.7.0 ends the connection at a frame of an unknown type.
+    [Theory]
+    [InlineData(false, 6)]
+    [InlineData(true, 12)]
+    public async Task Origin_is_sent_in_a_frame_that_the_peer_knows(bool exchangesFacts, int type)
+    {
+        await using var peers = Peers();
+        peers.Ensemble.ReadOrigin = () => new HistoryId(5);
+        var (session, peer, sent) = StartSession(peers, Identity() with { ExchangesFacts = exchangesFacts });
+        var list = "server.1=a:1:2:participant\nserver.2=b:1:2:participant\nversion=7"u8.ToArray();
+
+        await peer.WriteAsync(HelloFrameType.ServerList, list, CancellationToken.None);
+        (HelloFrameType Type, byte[] Body) frame;
+        do
+        {
+            frame = (await peer.ReadAsync(CancellationToken.None).WaitAsync(Timeout))!.Value;
+        }
+        while (frame is (HelloFrameType.Ping, []));
+
+        Assert.Equal((type, "0000000000000005"), ((int)frame.Type, Convert.ToHexString(frame.Body)));
+        await sent.CompleteAsync();
+        await session.WaitAsync(Timeout);
+    }
+
+    [Fact]
+    public async Task Proven_features_replace_the_byte_for_earlier_versions()
+    {
+        await using var peers = Peers(MemberRole.Witness);
+        var (up, _) = Observe(peers);
+        peers.SetSelfActive();
+        var facts = new HelloFacts { Features = PeerFeature.All };
+        var (session, peer, sent) = StartSession(peers, Identity() with { ExchangesFacts = true, Facts = facts });
+
+        byte[] active = [PeerTransport.Version, (byte)PeerFeature.Extensions];
+        await peer.WriteAsync(HelloFrameType.Active, active, CancellationToken.None);
+        await up.Task.WaitAsync(Timeout);
+
+        Assert.True(peers.Features.Allows(PeerFeature.LoggedAttaches));
+        await sent.CompleteAsync();
+        await session.WaitAsync(Timeout);
+    }
+
     [Fact]
     [Trait("Tier", "Full")]
     public async Task Server_that_has_missed_a_recovery_is_refused_at_another_address_and_learns_of_it()
@@ -216,11 +258,13 @@ public sealed class HelloSessionTests
     }
 
     // Returns the session, the peer's end of its connection, and the pipe that the peer writes to.
-    private static (Task Session, HelloPipe Peer, PipeWriter Sent) StartSession(PeerTracker peers)
+    private static (Task Session, HelloPipe Peer, PipeWriter Sent) StartSession(
+        PeerTracker peers, HelloIdentity? peer = null)
     {
+        peer ??= Identity();
         var (here, there) = (new Pipe(), new Pipe());
         var context = new DefaultConnectionContext("hello") { Transport = new DuplexPipe(here.Reader, there.Writer) };
-        var session = HelloSession.RunAsync(context, new HelloPipe(context.Transport), Identity(), dialled: true, peers);
+        var session = HelloSession.RunAsync(context, new HelloPipe(context.Transport), peer, dialled: true, peers);
         return (session, new HelloPipe(new DuplexPipe(there.Reader, here.Writer)), here.Writer);
     }
 
