@@ -7,6 +7,7 @@ using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
@@ -152,7 +153,7 @@ internal static class BackupRestore
     {
         await root.SyncAsync(cancellationToken: token);
         return await root.ReadManyAsync([new TreeRead.Data(Lineage.StoredPath)], cancellationToken: token)
-            is [{ Node: { } node }] && node.Data.Span.IndexOf(" restoring"u8) >= 0;
+            is [{ Node: { } node }] && LineageNode.IsRestoring(node.Data.Span);
     }
 
     /// <summary>Waits for starting servers as long as a session would. Some answer only within a session.</summary>

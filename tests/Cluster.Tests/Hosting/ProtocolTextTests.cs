@@ -1,6 +1,7 @@
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Cluster.Tests.Hosting;
@@ -49,6 +50,13 @@ public sealed class ProtocolTextTests
             "it began in another ensemble, or before a promotion, a restore or the loss of disks, so its decision "
             + "may be missing here: compare the participants' data"));
         Assert.False(TransactionReportCodec.IsDecisionLost("its coordinator has not answered"));
+    }
+
+    [Fact]
+    public void Stored_lineage_shows_an_unfinished_restore()
+    {
+        Assert.True(LineageNode.IsRestoring("900 0 0 0 0:900 sessions=900 restoring"u8));
+        Assert.False(LineageNode.IsRestoring("900 0 0 0 0:900 sessions=900"u8));
     }
 
     [Fact]

@@ -34,7 +34,10 @@ internal static class LineageNode
         tree.TryFind(_stored, out var node) && node.Stat.Mzxid >= tree.LastApplied.Value;
 
     /// <summary>Whether the ensemble waits for the end of <c>gk restore</c>.</summary>
-    public static bool IsRestoring(DataTree tree) => ReadField(tree, Restoring) is not null;
+    public static bool IsRestoring(DataTree tree) => tree.TryFind(_stored, out var node) && IsRestoring(node.Data);
+
+    /// <summary>The same, for the data of the node.</summary>
+    public static bool IsRestoring(ReadOnlySpan<byte> data) => ReadField(data, Restoring) is not null;
 
     /// <summary>Returns the first epoch after the last rollback, which has ended all sessions.</summary>
     public static Epoch ReadSessionsFrom(DataTree tree) => new(int.TryParse(
@@ -86,10 +89,11 @@ internal static class LineageNode
         return output.WrittenSpan.ToArray();
     }
 
-    private static string? ReadField(DataTree tree, string prefix) => tree.TryFind(_stored, out var node)
-        ? Encoding.ASCII.GetString(node.Data).Split(' ')
-            .FirstOrDefault(field => field.StartsWith(prefix, StringComparison.Ordinal))
-        : null;
+    private static string? ReadField(DataTree tree, string prefix) =>
+        tree.TryFind(_stored, out var node) ? ReadField(node.Data, prefix) : null;
+
+    private static string? ReadField(ReadOnlySpan<byte> data, string prefix) => Encoding.ASCII.GetString(data)
+        .Split(' ').FirstOrDefault(field => field.StartsWith(prefix, StringComparison.Ordinal));
 
     private static HistoryGap? ParseGap(string text) => text.Split(':') is [var first, var second]
         && long.TryParse(first, NumberStyles.None, CultureInfo.InvariantCulture, out var last)
