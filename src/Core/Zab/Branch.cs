@@ -4,7 +4,7 @@ namespace GrainKeeper.Core.Zab;
 
 /// <summary>
 /// Each loss begins a new branch of a history, and branches never mix. A disk cannot show whether its recovery was real
-/// or a trial, so a later branch is not a better one.
+/// or a drill, so a later branch is not a better one.
 /// </summary>
 /// <param name="Loss">The epoch of the replica's <see cref="LossRecord"/>, which identifies the branch.</param>
 /// <param name="Current">Its current epoch. Without one it may join any branch.</param>

@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.Zab;
 /// <param name="Stage">How far the event has come.</param>
 internal readonly record struct LossRecord(HistoryId History, Epoch Epoch, LossStage Stage)
 {
-    /// <summary>A random number of its first leader, because a trial can choose the same epoch. Since 0.7.0.</summary>
+    /// <summary>A random number of its first leader, because a drill can choose the same epoch. Since 0.7.0.</summary>
     public HistoryId Tag { get; init; }
 
     /// <summary>Whether a quorum has continued after the loss.</summary>

@@ -148,7 +148,7 @@ public sealed class RecoveryPlan
         .Where(r => !_list.CanLead(r.Server) && !_list.IsWitness(r.Server) && !IsOfOtherHistory(r))
         .Where(r => r.LastZxid > Source.LastZxid).MaxBy(r => (r.LastZxid, r.Server));
 
-    /// <summary>If a loss separates two histories: the best copy of each. The loss may have been a trial.</summary>
+    /// <summary>If a loss separates two histories: the best copy of each. The loss may have been a drill.</summary>
     internal (ServerId Before, ServerId After)? Fork => SetAside
         .Where(r => IsOfOtherHistory(r) && (Precedes(r, Source) || Precedes(Source, r)))
         .MaxBy(r => (_list.CanLead(r.Server), r.LastZxid, r.Server)) is not { } other ? null

@@ -131,7 +131,7 @@ internal sealed record HelloIdentity(string ClusterId, ServerId From, ServerId T
     /// <summary>What it states about itself. They are not a part of the encoded identity.</summary>
     public HelloFacts Facts { get => field ?? OlderHello.ReadNonce(Nonce.Span); init; }
 
-    /// <summary>Whether its server list may be that of a lost transaction, or of a trial.</summary>
+    /// <summary>Whether its server list may be that of a lost transaction, or of a drill.</summary>
     public bool HasOtherList { get; init; }
 
     /// <summary>Returns the bytes that are sent and that the proofs cover.</summary>

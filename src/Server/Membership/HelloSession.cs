@@ -224,7 +224,7 @@ internal sealed class PeerAdmission(PeerTracker peers, AddressConflict conflict,
     }
 
     /// <summary>
-    /// A lost machine may return beside its replacement, and a trial may run beside its original. So a server with
+    /// A lost machine may return beside its replacement, and a drill may run beside its original. So a server with
     /// another loss is admitted only if it answers at the address in this server's list.
     /// </summary>
     private async Task<HelloIdentity> CompareLossesAsync(

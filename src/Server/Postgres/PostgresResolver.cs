@@ -122,7 +122,7 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
     }
 
     /// <summary>
-    /// A restore may be a trial beside its original, whose transactions a claim would abort. So the claim waits for the
+    /// A restore may be a drill beside its original, whose transactions a claim would abort. So the claim waits for the
     /// first transaction that needs it. A promoted standby must exclude the other ensemble at once.
     /// </summary>
     private async Task<bool> MayBelongToOriginalAsync(NpgsqlConnection connection, CancellationToken token) =>

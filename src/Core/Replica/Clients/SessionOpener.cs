@@ -14,7 +14,7 @@ internal sealed class SessionOpener(
     ReplicaOptions options, ReplicaState state, ConnectedClients connections, SessionIdGenerator ids,
     RollbackEvidence evidence)
 {
-    /// <summary>The elections that a rollback is assumed to undo at most. A trial skips more epochs.</summary>
+    /// <summary>The elections that a rollback is assumed to undo at most. A drill skips more epochs.</summary>
     private const int LostElections = 100;
 
     private readonly SessionPasswordPolicy _passwords = new(options, state);
@@ -234,7 +234,7 @@ internal sealed class SessionOpener(
 
     /// <summary>
     /// A read-only client may have seen proposals that were never committed, so it proves nothing. Nor does an unknown
-    /// session: its password is also valid if a trial or a deleted tree has opened it. But these have other epochs.
+    /// session: its password is also valid if a drill or a deleted tree has opened it. But these have other epochs.
     /// </summary>
     private void NoteLoss(ConnectedClient client, long session, Zxid seen, Epoch present)
     {
