@@ -358,7 +358,7 @@ public sealed class ReplicaCore : IZabApplication
     {
         if (_isEnded)
         {
-            IgnoreAfterRestart(input, effects);
+            EndedReplica.Refuse(input, effects);
             return;
         }
 
@@ -984,22 +984,9 @@ public sealed class ReplicaCore : IZabApplication
         var restart = effects[at];
         effects.RemoveAt(at);
         _isEnded = true;
-        _connections.CloseAll("this server loads its state again");
+        _connections.CloseAll(EndedReplica.Reason);
         _connections.Flush(effects);
         effects.Add(restart);
-    }
-
-    /// <summary>Ignores an input while the host replaces this core. Refuses new clients and transactions, so that they do not wait for an answer.</summary>
-    private static void IgnoreAfterRestart(ReplicaInput input, List<Effect> effects)
-    {
-        if (input is ReplicaInput.ConnectionOpened opened)
-        {
-            effects.Add(new ReplicaEffect.CloseConnection(opened.Connection, "this server loads its state again"));
-        }
-        else if (input is ReplicaInput.TransactionLogCall { Request.Ticket: not 0 and var ticket })
-        {
-            effects.Add(new ReplicaEffect.TransactionLogNotification(new TransactionLogEvent.RequestCompleted(ticket, TransactionLogResult.Refused, "this server loads its state again")));
-        }
     }
 
     private static long? Earliest(long? a, long? b) => a is null ? b : b is null ? a : Math.Min(a.Value, b.Value);
