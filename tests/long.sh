@@ -37,12 +37,12 @@ needs() { PATH=$PATH:/usr/sbin command -v "$1" >/dev/null || refuse "This part n
 long_tests() {
   local release program=src/Silo/bin/Release/net10.0/GrainKeeper.Silo
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  for release in dc0ac4fd 4f6844a; do
+  for release in e4e5f1e1 4f6844a; do
     mkdir "$earlier/$release"
     git archive $release | tar -x -C "$earlier/$release" || refuse "$release is missing: run git fetch --unshallow"
     CI=true built "$earlier/$release/src/Silo"
   done
-  export GRAINKEEPER_EARLIER=$earlier/dc0ac4fd/$program GRAINKEEPER_FIRST=$earlier/4f6844a/$program
+  export GRAINKEEPER_EARLIER=$earlier/e4e5f1e1/$program GRAINKEEPER_FIRST=$earlier/4f6844a/$program
   CheckTrimming=true ./test --all
 }
 
@@ -86,7 +86,7 @@ long_samples() {
   built tests/ClusterBank
   step tests/ClusterBank/try
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  git archive dc0ac4fd | tar -x -C "$earlier" || refuse "dc0ac4fd is missing: run git fetch --unshallow"
+  git archive e4e5f1e1 | tar -x -C "$earlier" || refuse "e4e5f1e1 is missing: run git fetch --unshallow"
   CI=true built "$earlier/tests/ClusterBank"
   step tests/ClusterBank/try 180 "$earlier/tests/ClusterBank/bin/Release/net10.0/GrainKeeper.ClusterBank"
 }
@@ -95,7 +95,7 @@ long_samples() {
 long_services() {
   needs prometheus
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  git archive dc0ac4fd | tar -x -C "$earlier" || refuse "dc0ac4fd is missing: run git fetch --unshallow"
+  git archive e4e5f1e1 | tar -x -C "$earlier" || refuse "e4e5f1e1 is missing: run git fetch --unshallow"
   CI=true built "$earlier/src/Silo"
   for project in src/Silo src/Console tests/Shop; do
     built $project
@@ -108,7 +108,7 @@ long_services() {
 # Programs of this version and of the last release guard databases, in 70 faults. GRAINKEEPER_MYSQLD selects MySQL.
 long_guard() {
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  git archive dc0ac4fd | tar -x -C "$earlier" || refuse "dc0ac4fd is missing: run git fetch --unshallow"
+  git archive e4e5f1e1 | tar -x -C "$earlier" || refuse "e4e5f1e1 is missing: run git fetch --unshallow"
   CI=true built "$earlier/tests/Client.Tests"
   GRAINKEEPER_EARLIER_CLIENT=$earlier/tests/Client.Tests/bin/Release/net10.0/GrainKeeper.Client.Tests.dll \
     dotnet test tests/Client.Tests -c Release --filter Part=guard --logger 'console;verbosity=detailed'
@@ -131,12 +131,12 @@ long_regions() {
 long_packages() {
   local version=9.9.9
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  git archive dc0ac4fd | tar -x -C "$earlier" || refuse "dc0ac4fd is missing: run git fetch --unshallow"
+  git archive e4e5f1e1 | tar -x -C "$earlier" || refuse "e4e5f1e1 is missing: run git fetch --unshallow"
   ./release $version packages linux-x64 || return
   step packaging/try artifacts/$version
   step packaging/guide artifacts/$version/grainkeeper_${version}_amd64.deb
-  "$earlier/release" 0.7.0 linux-x64 || return
-  EARLIER=$earlier/artifacts/0.7.0/grainkeeper_0.7.0_amd64.deb step packaging/try artifacts/$version upgrade
+  "$earlier/release" 0.8.0 linux-x64 || return
+  EARLIER=$earlier/artifacts/0.8.0/grainkeeper_0.8.0_amd64.deb step packaging/try artifacts/$version upgrade
 }
 
 # The commands of the manual against a real API server, also for installed charts of earlier releases. Needs root.
