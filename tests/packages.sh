@@ -1,10 +1,11 @@
 # Sourced by ./test --all. Installs the Debian packages that the full tier needs.
 
-# ZooKeeper and its clients, Kerberos, the databases that the tests start, and the shells for the completion tests.
+# ZooKeeper and its clients, Kerberos, the databases that the tests start, the shells for the completion tests,
+# and openssl for the files of real authorities.
 packages=(zookeeper zookeeper-bin libzookeeper-mt-dev python3-kazoo gcc libc6-dev default-jdk-headless
   libcurator-recipes-java libcurator-framework-java libcurator-client-java libcurator-discovery-java
   python3-pure-sasl python3-kerberos krb5-kdc krb5-admin-server krb5-user
-  postgresql pgbouncer mariadb-server redis-server zsh fish)
+  postgresql pgbouncer mariadb-server redis-server zsh fish openssl)
 installing=
 
 install_packages() {

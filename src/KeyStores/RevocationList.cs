@@ -1,10 +1,15 @@
 using System.Collections.Concurrent;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Contracts.Certificates;
 using Org.BouncyCastle.Asn1;
+using Org.BouncyCastle.Asn1.Pkcs;
 using Org.BouncyCastle.Asn1.X509;
+using Org.BouncyCastle.Crypto;
+using Org.BouncyCastle.Crypto.Engines;
+using Org.BouncyCastle.Crypto.Signers;
 using Org.BouncyCastle.Math;
+using Org.BouncyCastle.Security;
 using Org.BouncyCastle.X509;
 
 namespace GrainKeeper.KeyStores;
@@ -12,7 +17,8 @@ namespace GrainKeeper.KeyStores;
 /// <summary>A certificate revocation list (RFC 5280, section 5). Immutable.</summary>
 internal sealed class RevocationList
 {
-    private const string PemStart = "-----BEGIN X509 CRL-----";
+    /// <summary>The label of a list in PEM format.</summary>
+    public const string Label = "X509 CRL";
 
     private readonly X509Crl _list;
     private readonly HashSet<BigInteger> _revoked;
@@ -35,10 +41,22 @@ internal sealed class RevocationList
     /// <summary>The time in UTC after which the list proves nothing; null if it has none.</summary>
     public DateTime? ExpiresAt => _list.NextUpdate;
 
-    public string Issuer => _list.IssuerDN.ToString();
+    /// <summary>The name of its authority, for messages.</summary>
+    public string Issuer => CertificateValidator.OneLine(_list.IssuerDN.ToString());
+
+    /// <summary>
+    /// Whether it can prove that a certificate is not revoked. A delta list cannot, nor can a list for only some
+    /// reasons or with an unknown critical extension. The entries of such lists apply nevertheless.
+    /// </summary>
+    public bool IsComplete =>
+        _list.GetCriticalExtensionOids()?.Any(id => id != X509Extensions.IssuingDistributionPoint.Id) != true
+        && _scope is null or { OnlySomeReasons: null, OnlyContainsAttributeCerts: false };
+
+    /// <summary>Whether it may also name certificates of other authorities.</summary>
+    public bool IsIndirect => _scope is { IsIndirectCrl: true };
 
     /// <summary>Equal for a list and the later ones that replace it.</summary>
-    public string Series => $"{Issuer} {_scope}";
+    public string Series => $"{_list.IssuerDN} {_scope} {IsComplete}";
 
     /// <summary>The position in its series, big-endian; empty if the list has none.</summary>
     public byte[] Number => _list.GetExtensionValue(X509Extensions.CrlNumber) is { } number
@@ -55,14 +73,21 @@ internal sealed class RevocationList
         "the revocation list",
         () => new RevocationList(new X509CrlParser().ReadCrl(content) ?? throw new FormatException("unknown format")));
 
-    /// <summary>Reads all lists in a PEM file. Files of other formats contain none.</summary>
-    /// <exception cref="CryptographicException">A list is damaged.</exception>
-    public static IReadOnlyList<RevocationList> ReadPem(string file) =>
-    [
-        .. LimitedFile.ReadText(file).Split(PemStart).Skip(1).Select(text => Parse(
-            $"a revocation list in {file}",
-            () => new RevocationList(new X509Crl(Convert.FromBase64String(text.Split('-', 2)[0]))))),
-    ];
+    /// <summary>Returns the list that a part of a file consists of, or null.</summary>
+    /// <exception cref="CryptographicException">The part is a damaged list in PEM format.</exception>
+    public static RevocationList? Read(CertificateFilePart part, string file)
+    {
+        try
+        {
+            return part.Label is not (Label or CertificateFilePart.Der) ? null : Parse(
+                $"a revocation list in {file}",
+                () => new RevocationList(new X509Crl(part.Content ?? throw new FormatException("it is not Base64"))));
+        }
+        catch (CryptographicException) when (part.Label is CertificateFilePart.Der)
+        {
+            return null;
+        }
+    }
 
     /// <summary>Returns the addresses of the lists for a certificate (its CRL distribution points).</summary>
     /// <exception cref="CryptographicException">The certificate's extension is malformed.</exception>
@@ -87,16 +112,14 @@ internal sealed class RevocationList
     /// </summary>
     public bool Covers(X509Certificate2 certificate, DateTimeOffset now)
     {
-        if (_list.NextUpdate < now.UtcDateTime
-            || _list.GetCriticalExtensionOids()?.Any(id => id != X509Extensions.IssuingDistributionPoint.Id) == true)
+        if (_list.NextUpdate < now.UtcDateTime || !IsComplete)
         {
             return false;
         }
 
         var isAuthority = certificate.Extensions.OfType<X509BasicConstraintsExtension>()
             .Any(constraints => constraints.CertificateAuthority);
-        return _scope is null || (_scope is { OnlySomeReasons: null, OnlyContainsAttributeCerts: false }
-            && !(isAuthority ? _scope.OnlyContainsUserCerts : _scope.OnlyContainsCACerts)
+        return _scope is null || (!(isAuthority ? _scope.OnlyContainsUserCerts : _scope.OnlyContainsCACerts)
             && (_scope.DistributionPoint is not { } point || NamesOf(point).Intersect(AddressesIn(certificate)).Any()));
     }
 
@@ -105,13 +128,33 @@ internal sealed class RevocationList
         try
         {
             var signer = new X509CertificateParser().ReadCertificate(authority.RawData);
-            return _list.IssuerDN.Equivalent(signer.SubjectDN) && _list.IsSignatureValid(signer.GetPublicKey());
+            return _list.IssuerDN.Equivalent(signer.SubjectDN) && IsSignatureValid(signer.GetPublicKey());
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
             // An authority of the same name may have a key of another algorithm.
             return false;
         }
+    }
+
+    private bool IsSignatureValid(AsymmetricKeyParameter key)
+    {
+        var algorithm = _list.CertificateList.SignatureAlgorithm;
+        if (!algorithm.Algorithm.Equals(PkcsObjectIdentifiers.IdRsassaPss))
+        {
+            return _list.IsSignatureValid(key);
+        }
+
+        // The library assumes a salt as long as the hash, but openssl uses the longest that fits.
+        var pss = RsassaPssParameters.GetInstance(algorithm.Parameters);
+        var verifier = new PssSigner(
+            new RsaEngine(),
+            DigestUtilities.GetDigest(pss.HashAlgorithm.Algorithm),
+            DigestUtilities.GetDigest(AlgorithmIdentifier.GetInstance(pss.MaskGenAlgorithm.Parameters).Algorithm),
+            pss.SaltLength.IntValueExact);
+        verifier.Init(forSigning: false, key);
+        verifier.BlockUpdate(_list.GetTbsCertList());
+        return verifier.VerifySignature(_list.GetSignature());
     }
 
     private static IEnumerable<string> NamesOf(DistributionPointName? point) =>

@@ -3,6 +3,7 @@ using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using GrainKeeper.Console.Commands;
+using GrainKeeper.Contracts.Certificates;
 using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.KeyStores;
 
@@ -14,8 +15,6 @@ namespace GrainKeeper.Console.Certificates;
 /// </summary>
 internal sealed class RevocationFile
 {
-    private const string Label = "X509 CRL";
-
     private readonly X509Certificate2 _authority;
     private readonly List<RevocationList> _lists = [];
     private readonly StringBuilder _otherContent = new();
@@ -27,21 +26,24 @@ internal sealed class RevocationFile
         _authority = authority;
         try
         {
-            // The loop would skip a list with a damaged frame.
-            RevocationList.ReadPem(file);
-            var rest = LimitedFile.ReadText(file).AsSpan();
-            for (; PemEncoding.TryFind(rest, out var found); rest = rest[found.Location.End..])
+            foreach (var part in CertificateFilePart.Split(LimitedFile.ReadBytes(file)))
             {
-                var content = Convert.FromBase64String(rest[found.Base64Data].ToString());
-                if (rest[found.Label] is Label
-                    && RevocationList.Read(new MemoryStream(content)) is var list && list.IsSignedBy(authority))
+                var list = RevocationList.Read(part, file);
+                if (list is not null && list.IsSignedBy(authority))
                 {
                     _lists.Add(list);
                     _number = BigInteger.Max(_number, new BigInteger(list.Number, isBigEndian: true));
                 }
+                else if (part.Label is CertificateFilePart.Der)
+                {
+                    var label = list is not null ? RevocationList.Label
+                        : part.ReadCertificate() is not null ? CertificateFilePart.Certificate
+                        : throw new CryptographicException($"{file} has data that is no certificate or list");
+                    _otherContent.Append('\n').Append(PemEncoding.WriteString(label, part.Content)).Append('\n');
+                }
                 else
                 {
-                    _otherContent.Append(rest[..found.Location.End]);
+                    _otherContent.Append(Encoding.UTF8.GetString(part.Raw.Span));
                 }
             }
         }
@@ -66,6 +68,6 @@ internal sealed class RevocationFile
 
         var signed = builder.Build(
             _authority, _number + 1, _authority.NotAfter, HashAlgorithmName.SHA256, thisUpdate: now);
-        return $"{_otherContent}\n{PemEncoding.WriteString(Label, signed)}\n";
+        return $"{_otherContent.ToString().TrimEnd()}\n{PemEncoding.WriteString(RevocationList.Label, signed)}\n";
     }
 }

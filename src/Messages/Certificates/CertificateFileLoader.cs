@@ -19,7 +19,7 @@ public static partial class CertificateFileLoader
     /// <exception cref="IOException">The file cannot be read.</exception>
     public static CertificateWithChain LoadWithChain(string path, string? password)
     {
-        var (certificates, pem) = Load(path, password, isTrustStore: false);
+        var (certificates, pem) = Load(LimitedFile.ReadBytes(path), path, password, isTrustStore: false);
         var keyFile = Path.ChangeExtension(path, ".key");
         if (pem?.Contains("PRIVATE KEY-----", StringComparison.Ordinal) == false
             && Path.GetExtension(path) == ".crt" && File.Exists(keyFile))
@@ -44,17 +44,27 @@ public static partial class CertificateFileLoader
     /// <summary>Loads the certificates of trusted authorities.</summary>
     /// <exception cref="CryptographicException">The file has no readable certificate. The message names the file, and never contains the password.</exception>
     /// <exception cref="IOException">The file cannot be read.</exception>
-    public static X509Certificate2Collection LoadAuthorities(string path, string? password) => Load(path, password, isTrustStore: true).Certificates;
+    public static X509Certificate2Collection LoadAuthorities(string path, string? password) =>
+        ReadAuthorities(LimitedFile.ReadBytes(path), path, password);
+
+    /// <summary>Like <see cref="LoadAuthorities"/>, for the content of the file.</summary>
+    internal static X509Certificate2Collection ReadAuthorities(byte[] content, string path, string? password) =>
+        Load(content, path, password, isTrustStore: true).Certificates;
+
+    /// <summary>Whether a file is in JKS or PKCS#12 format.</summary>
+    internal static bool IsKeyStore(byte[] content) =>
+        content is [0xFE, 0xED, 0xFE, 0xED, ..] or [0xCE, 0xCE, 0xCE, 0xCE, ..]
+        || (content is [0x30, >= 0x80, ..] && IsPkcs12(content));
 
     /// <summary>Like <see cref="LoadWithChain"/>, but the caller must not dispose of the certificate.</summary>
     internal static CertificateWithChain LoadShared(string path, string? password) =>
         Platform.IsUnix ? LoadWithChain(path, password) : StoredKeys.Share(LoadWithChain(path, password));
 
     /// <returns>The certificates, and the file's text if private keys must be read from it.</returns>
-    private static (X509Certificate2Collection Certificates, string? Pem) Load(string path, string? password, bool isTrustStore)
+    private static (X509Certificate2Collection Certificates, string? Pem) Load(
+        byte[] content, string path, string? password, bool isTrustStore)
     {
         HomeDirectory.EnsureOnUnix();
-        var content = LimitedFile.ReadBytes(path);
         if (content.Length == 0)
         {
             throw new CryptographicException($"{path} is empty");
@@ -64,6 +74,13 @@ public static partial class CertificateFileLoader
         string? pem;
         try
         {
+            if (isTrustStore && !IsKeyStore(content)
+                && CertificateFilePart.Split(content).Select(p => p.ReadCertificate()).OfType<X509Certificate2>()
+                    .ToArray() is [_, ..] authorities)
+            {
+                return ([.. authorities], null);
+            }
+
             pem = FindPem(content, path, password, isTrustStore);
             if (pem is not null)
             {
@@ -98,7 +115,9 @@ public static partial class CertificateFileLoader
                 // openssl can write a long human-readable text before each certificate. Editors on Windows may save files in UTF-16.
                 using (var reader = new StreamReader(new MemoryStream(content, writable: false), Encoding.UTF8))
                 {
-                    return reader.ReadToEnd() is var text && text.Contains("-----BEGIN ", StringComparison.Ordinal) ? text : RequireKnownForm(content, path);
+                    return reader.ReadToEnd() is var text && text.Contains("-----BEGIN ", StringComparison.Ordinal)
+                        ? Joint().Replace(text, "$1\n")
+                        : RequireKnownForm(content, path);
                 }
         }
     }
@@ -186,6 +205,10 @@ public static partial class CertificateFileLoader
 
     [GeneratedRegex(@"-----BEGIN (?<label>[A-Z ]*PRIVATE KEY)-----\s+Proc-Type:\s*4,\s*ENCRYPTED.*?-----END \k<label>-----", RegexOptions.Singleline)]
     private static partial Regex OlderEncryptedKey();
+
+    /// <summary>Matches where two files were joined. .NET skips blocks that touch, or follow a byte order mark.</summary>
+    [GeneratedRegex(@"(-----END [A-Z0-9 ]{1,64}-----)|\uFEFF")]
+    private static partial Regex Joint();
 }
 
 /// <summary>A certificate with its private key and the intermediate certificates up to a root. TLS sends the intermediate certificates too, because a peer that trusts only the root could not validate the certificate otherwise.</summary>

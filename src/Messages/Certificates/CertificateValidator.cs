@@ -113,7 +113,8 @@ public static class CertificateValidator
     /// <summary>Formats a certificate's name for messages and logs. The name is shortened and stripped of control characters, because the peer chooses it.</summary>
     internal static string NameOf(X509Certificate2 certificate) => OneLine(certificate.Subject);
 
-    private static string OneLine(string name)
+    /// <summary>Does the same for any name.</summary>
+    internal static string OneLine(string name)
     {
         var line = string.Concat(name.Take(MaxNameLength).Select(c => char.IsControl(c) ? ' ' : c));
         return name.Length > MaxNameLength ? line + "…" : line;

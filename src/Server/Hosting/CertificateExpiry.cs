@@ -22,7 +22,7 @@ internal sealed record CertificateExpiry(
     private const int MaxNoticeDays = 30;
 
     /// <summary>The most problems that are described. A bundle of authorities may contain many old ones.</summary>
-    private const int MaxProblems = 5;
+    public const int MaxProblems = 5;
 
     /// <summary>Whether a list in the trust store has ended its validity.</summary>
     public bool IsRevoked { get; private init; }
@@ -44,12 +44,12 @@ internal sealed record CertificateExpiry(
     /// <summary>Reads files. An authority or list is left out if its file also has its successor.</summary>
     /// <exception cref="CryptographicException">A file is invalid.</exception>
     /// <exception cref="IOException">A file cannot be read.</exception>
-    public static List<CertificateExpiry> Read(TlsFiles files)
+    public static CertificateReport Read(TlsFiles files)
     {
         var own = CertificateFileLoader.LoadShared(files.Certificate, files.Password);
         var trust = new TrustStore(files.Trust, files.TrustPassword, files.Restrictions);
         var above = own.Intermediates.Where(c => c.Subject != own.Certificate.Subject);
-        return
+        List<CertificateExpiry> expiries =
         [
             OfOwn("certificate", own.Certificate),
             .. Newest(above).Select(c => OfOwn("authority", c)),
@@ -57,6 +57,7 @@ internal sealed record CertificateExpiry(
             .. trust.Lists.GroupBy(list => list.Series)
                 .Select(series => Of(files.Trust!, series.MaxBy(list => list.ExpiresAt ?? DateTime.MaxValue)!)),
         ];
+        return new(expiries, [.. trust.FindUnusedParts(own).Distinct().Take(MaxProblems)]);
 
         CertificateExpiry OfOwn(string kind, X509Certificate2 certificate)
         {
@@ -77,7 +78,9 @@ internal sealed record CertificateExpiry(
         string[] problems;
         try
         {
-            var found = FindProblems(FilesOf(configuration).SelectMany(Read), DateTime.UtcNow);
+            var reports = FilesOf(configuration).Select(Read).ToList();
+            var found = reports.SelectMany(report => report.Problems).Distinct()
+                .Concat(FindProblems(reports.SelectMany(report => report.Expiries), DateTime.UtcNow));
             problems = [.. found.Select(problem => problem.ToString())];
         }
         catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
@@ -125,6 +128,9 @@ internal sealed record CertificateExpiry(
                 + "then on"),
         !IsRevoked && From > now ? "Check the clock, or use the previous file until then" : "Replace it");
 }
+
+/// <summary>The validities in the files of a port, and the problems of its trust store.</summary>
+internal sealed record CertificateReport(List<CertificateExpiry> Expiries, List<Problem> Problems);
 
 /// <summary>The certificate file and the trust store of a port.</summary>
 internal sealed record TlsFiles(

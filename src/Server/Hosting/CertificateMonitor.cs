@@ -17,7 +17,7 @@ internal sealed partial class CertificateMonitor(ServerConfiguration configurati
     private static readonly TimeSpan LogInterval = TimeSpan.FromHours(6);
 
     private readonly TlsFiles[] _files = [.. CertificateExpiry.FilesOf(configuration)];
-    private readonly Dictionary<TlsFiles, CertificateReloader<List<CertificateExpiry>>> _loaded = [];
+    private readonly Dictionary<TlsFiles, CertificateReloader<CertificateReport>> _loaded = [];
     private Dictionary<Problem, DateTime> _loggedAt = [];
     private ITimer? _timer;
     private volatile CertificateExpiry[] _expiries = [];
@@ -62,7 +62,7 @@ internal sealed partial class CertificateMonitor(ServerConfiguration configurati
             .. overdue.Select(d => CertificateExpiry.OfList(d.Address, d.Issuer, d.Until, TimeSpan.MaxValue)),
         ];
         problems.AddRange(CertificateExpiry.FindProblems(_expiries, now));
-        _problems = [.. problems];
+        _problems = [.. problems.Distinct()];
         _loggedAt = problems.Distinct().ToDictionary(problem => problem, problem => LogIfDue(problem, now));
     }
 
@@ -79,7 +79,9 @@ internal sealed partial class CertificateMonitor(ServerConfiguration configurati
                 _loaded.Add(files, loaded);
             }
 
-            (expiries, failure) = (loaded.Current, loaded.Problem);
+            var report = loaded.Current;
+            (expiries, failure) = (report.Expiries, loaded.Problem);
+            problems.AddRange(report.Problems);
         }
         catch (Exception e)
         {

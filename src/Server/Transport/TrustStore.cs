@@ -1,6 +1,7 @@
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.KeyStores;
 using GrainKeeper.Silo.Configuration;
 
@@ -15,20 +16,23 @@ internal sealed class TrustStore
 {
     // Null if revocation is not checked.
     private readonly IReadOnlyList<RevocationList>? _lists;
+    private readonly string? _file;
+    private readonly TrustFileContent? _content;
 
     /// <summary>Loads a file. Without one, no certificate is trusted.</summary>
     /// <exception cref="CryptographicException">The file is invalid.</exception>
     /// <exception cref="IOException">The file cannot be read.</exception>
     public TrustStore(string? file, string? password, TlsRestrictions restrictions)
     {
-        Authorities = file is null ? [] : CertificateFileLoader.LoadAuthorities(file, password);
-        _lists = file is not null && restrictions.ChecksRevocation ? RevocationList.ReadPem(file) : null;
+        _file = file;
+        _content = file is null ? null : new TrustFileContent(file, password, restrictions.ChecksRevocation);
+        _lists = restrictions.ChecksRevocation ? _content?.Lists : null;
     }
 
     private TrustStore(TrustStore loaded, IReadOnlyList<RevocationList> lists) =>
-        (Authorities, Downloads, _lists) = (loaded.Authorities, loaded.Downloads, lists);
+        (_file, _content, Downloads, _lists) = (loaded._file, loaded._content, loaded.Downloads, lists);
 
-    public X509Certificate2Collection Authorities { get; }
+    public X509Certificate2Collection Authorities => _content?.Authorities ?? [];
 
     /// <summary>The revocation lists in the file, if revocation is checked.</summary>
     public IReadOnlyList<RevocationList> Lists => _lists ?? [];
@@ -61,6 +65,34 @@ internal sealed class TrustStore
     /// <summary>Whether a list names a certificate. False if that is unknown. May wait for a download.</summary>
     public bool IsRevoked(X509Certificate2 certificate, X509Certificate2 issuer) =>
         FindRevocation(certificate, issuer).IsRevoked;
+
+    /// <summary>Describes the parts of the file that do not have their full effect.</summary>
+    /// <param name="own">The server's certificate. An authority above it may have signed a list.</param>
+    public IEnumerable<Problem> FindUnusedParts(CertificateWithChain own)
+    {
+        using var sent = new X509Chain();
+        sent.ChainPolicy.ExtraStore.AddRange(own.Intermediates);
+        var parts = (_content?.Unusable ?? []).ToList();
+        foreach (var list in Lists)
+        {
+            var name = $"the revocation list of {list.Issuer} in {_file}";
+            if (!Authorities.Any(list.IsSignedBy) && !own.Intermediates.Any(
+                c => list.IsSignedBy(c) && CertificateValidator.Validate(c, sent, Authorities) is null))
+            {
+                parts.Add((
+                    $"{name} is not signed by an authority in that file, so revoked certificates may be admitted",
+                    "Use the list of the right authority, or append the intermediate authority that has signed it"));
+            }
+            else if (list.IsIndirect || (!list.IsComplete && !Lists.Any(l => l.IsComplete && l.Issuer == list.Issuer)))
+            {
+                parts.Add((
+                    $"{name} is a delta, partial or indirect list, or has an unknown critical extension",
+                    "Append the complete list of each authority"));
+            }
+        }
+
+        return parts.Select(part => new Problem(ProblemKind.Certificate, part.What, part.Remedy));
+    }
 
     /// <summary>Returns a store that also has some other lists.</summary>
     public TrustStore With(IEnumerable<RevocationList> lists) => new(this, [.. Lists, .. lists]);

@@ -1,0 +1,88 @@
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
+using System.Text;
+using System.Text.RegularExpressions;
+using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Contracts.Platforms;
+
+namespace GrainKeeper.KeyStores;
+
+/// <summary>The authorities and revocation lists in a trust store, and its parts that are neither.</summary>
+internal sealed partial class TrustFileContent
+{
+    private readonly List<RevocationList> _lists = [];
+    private readonly List<(string What, string Remedy)> _unusable = [];
+
+    /// <param name="file">The trust store.</param>
+    /// <param name="password">Its password.</param>
+    /// <param name="needsLists">Whether a damaged list in PEM format makes the file invalid.</param>
+    /// <exception cref="CryptographicException">The file is invalid.</exception>
+    /// <exception cref="IOException">The file cannot be read.</exception>
+    public TrustFileContent(string file, string? password, bool needsLists)
+    {
+        var content = LimitedFile.ReadBytes(file);
+        Authorities = CertificateFileLoader.ReadAuthorities(content, file, password);
+        var isKeyStore = CertificateFileLoader.IsKeyStore(content);
+        var line = 1;
+        foreach (var part in CertificateFilePart.Split(content))
+        {
+            if (ReadList(part, file, needsLists) is { } list)
+            {
+                _lists.Add(list);
+            }
+            else if (!isKeyStore && Describe(part) is var (what, remedy))
+            {
+                var blank = part.Raw.Span.IndexOfAnyExcept("\r\n"u8);
+                _unusable.Add(($"line {line + part.Raw.Span[..blank].Count((byte)'\n')} of {file} {what}", remedy));
+            }
+
+            line += part.Raw.Span.Count((byte)'\n');
+        }
+    }
+
+    public X509Certificate2Collection Authorities { get; }
+
+    public IReadOnlyList<RevocationList> Lists => _lists;
+
+    /// <summary>Describes the parts that have no effect. Explanatory text and private keys are not among them.</summary>
+    public IReadOnlyList<(string What, string Remedy)> Unusable => _unusable;
+
+    private static RevocationList? ReadList(CertificateFilePart part, string file, bool needsLists)
+    {
+        try
+        {
+            return RevocationList.Read(part, file);
+        }
+        catch (CryptographicException) when (!needsLists)
+        {
+            return null;
+        }
+    }
+
+    private static (string What, string Remedy)? Describe(CertificateFilePart part)
+    {
+        const string Fetch = "Fetch the certificate or revocation list again, and check the job that writes the file";
+        using var certificate = part.ReadCertificate();
+        return part.Label switch
+        {
+            _ when certificate is not null => null,
+            null when !Data().IsMatch(Encoding.UTF8.GetString(part.Raw.Span)) => null,
+            null or CertificateFilePart.Der => ("begins data that is no certificate or revocation list", Fetch),
+            CertificateFilePart.Certificate when part.Content is not null => (
+                "begins a certificate that is not used, because it lacks its last line or a line break before it",
+                "Repair or remove it"),
+            CertificateFilePart.Certificate or RevocationList.Label => ($"begins a damaged {part.Label}", Fetch),
+            "EC PARAMETERS" => null,
+            var label when label.EndsWith("PRIVATE KEY", StringComparison.Ordinal) => null,
+            var label => (
+                $"begins a block of type {label}, which is not used",
+                $"Convert it to {CertificateFilePart.Certificate} or {RevocationList.Label}, or remove it"),
+        };
+    }
+
+    /// <summary>Matches an HTML or JSON response, binary data, and the rest of a block without its first line.</summary>
+    [GeneratedRegex(
+        @"\A[\s\uFEFF]*[<{]|[\x00-\x08\x0E-\x19\x1C-\x1F]|-----(BEGIN|END) |^MI[A-Za-z0-9+/]{60}",
+        RegexOptions.Multiline)]
+    private static partial Regex Data();
+}

@@ -1,0 +1,121 @@
+using System.Formats.Asn1;
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
+using System.Text;
+
+namespace GrainKeeper.Contracts.Certificates;
+
+/// <summary>
+/// A part of a file that was joined from several: a PEM block, a DER value, or the bytes between them. Unlike
+/// <see cref="PemEncoding"/>, the parser skips nothing, so the caller can report each part that it cannot use.
+/// </summary>
+/// <param name="Label">The label of a PEM block; <see cref="Der"/>; or null for other bytes.</param>
+/// <param name="Raw">The bytes of the part.</param>
+/// <param name="Content">The encoded value; null for other bytes, and for a block that is not Base64.</param>
+/// <param name="IsFramed">Whether the part is complete, and does not continue other text as in a comment.</param>
+internal sealed record CertificateFilePart(string? Label, ReadOnlyMemory<byte> Raw, byte[]? Content, bool IsFramed)
+{
+    /// <summary>No PEM block has this label, because labels cannot begin with a hyphen.</summary>
+    public const string Der = "-DER";
+
+    public const string Certificate = "CERTIFICATE";
+
+    private const int MaxLabelLength = 64;
+
+    private static ReadOnlySpan<byte> Begin => "-----BEGIN "u8;
+
+    /// <summary>Splits a file into its parts.</summary>
+    public static List<CertificateFilePart> Split(byte[] file)
+    {
+        if (file is not ([0xFF, 0xFE, ..] or [0xFE, 0xFF, ..] or [0, 0, 0xFE, 0xFF, ..]))
+        {
+            return Scan(file);
+        }
+
+        // Editors on Windows may save a file in UTF-16. A part that is appended later has its own encoding.
+        using var reader = new StreamReader(new MemoryStream(file, writable: false));
+        return [.. Scan(Encoding.UTF8.GetBytes(reader.ReadToEnd())), .. Scan(file).Where(p => p.Content is not null)];
+    }
+
+    /// <summary>Returns the certificate that this part consists of, or null.</summary>
+    /// <exception cref="CryptographicException">A well-formed PEM block of a certificate contains none.</exception>
+    public X509Certificate2? ReadCertificate()
+    {
+        try
+        {
+            return this is { Label: Certificate or Der, IsFramed: true, Content: { } content }
+                ? X509CertificateLoader.LoadCertificate(content)
+                : null;
+        }
+        catch (CryptographicException) when (Label is Der)
+        {
+            return null;
+        }
+    }
+
+    private static List<CertificateFilePart> Scan(ReadOnlyMemory<byte> rest)
+    {
+        List<CertificateFilePart> parts = [];
+        while (!rest.IsEmpty)
+        {
+            // A truncated DER value must not extend into the next block.
+            var end = rest.Span[1..].IndexOf(Begin) is >= 0 and var next ? next + 1 : rest.Length;
+            for (var section = rest[..end]; !section.IsEmpty; section = section[parts[^1].Raw.Length..])
+            {
+                var before = parts is [.., { Label: null } other] ? other.Raw.Span : [];
+                var isSeparate = before is [] or [.., (byte)'\n' or (byte)'\r' or (byte)' ' or (byte)'\t']
+                    || before.EndsWith(Encoding.UTF8.Preamble);
+                parts.Add(ReadBlock(section, isSeparate) ?? ReadBinary(section, isSeparate));
+            }
+
+            rest = rest[end..];
+        }
+
+        return parts;
+    }
+
+    private static CertificateFilePart? ReadBlock(ReadOnlyMemory<byte> section, bool isSeparate)
+    {
+        var bytes = section.Span;
+        if (!bytes.StartsWith(Begin) || bytes[Begin.Length..].IndexOf("-----"u8) is not (> 0 and <= MaxLabelLength))
+        {
+            return null;
+        }
+
+        var label = bytes[Begin.Length..][..bytes[Begin.Length..].IndexOf("-----"u8)];
+        if (label[0] == '-' || label.ContainsAnyExceptInRange((byte)' ', (byte)'~'))
+        {
+            return null;
+        }
+
+        var start = Begin.Length + label.Length + "-----".Length;
+        byte[] last = [.. "-----END "u8, .. label, .. "-----"u8];
+        var framed = bytes[start..].IndexOf(last);
+        var length = framed >= 0 ? framed
+            : bytes[start..].IndexOf((byte)'-') is >= 0 and var hyphen ? hyphen
+            : bytes.Length - start;
+        var content = new byte[length];
+        return new(
+            Encoding.ASCII.GetString(label),
+            section[..(start + length + (framed >= 0 ? last.Length : 0))],
+            Convert.TryFromBase64String(Encoding.Latin1.GetString(bytes.Slice(start, length)), content, out var count)
+                ? content[..count]
+                : null,
+            isSeparate && framed >= 0);
+    }
+
+    /// <summary>Reads a DER sequence, or the bytes before the next. No UTF-8 text has the start of a long one.</summary>
+    private static CertificateFilePart ReadBinary(ReadOnlyMemory<byte> section, bool isSeparate)
+    {
+        var bytes = section.Span;
+        var start = 0;
+        while (start < bytes.Length && bytes[start..] is not [0x30, >= 0x81 and <= 0x84, ..])
+        {
+            start++;
+        }
+
+        return start == 0 && AsnDecoder.TryReadEncodedValue(bytes, AsnEncodingRules.DER, out _, out _, out _, out var n)
+            ? new(Der, section[..n], bytes[..n].ToArray(), isSeparate)
+            : new(null, start == 0 ? section : section[..start], null, IsFramed: false);
+    }
+}
