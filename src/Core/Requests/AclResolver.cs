@@ -12,16 +12,21 @@ internal sealed class AclResolver(ulong seed)
 {
     private const int MaxCached = 1024;
     private const int MaxCachedSize = 512;
-    private static readonly byte[] _inherited = AclJuteConverter.ToVector(AclList.Inherited).Raw.ToArray();
     private readonly Dictionary<ReadOnlyMemory<byte>, AclList> _cache = new(new ByteKeyComparer(seed));
     private readonly List<AclEntry> _entries = [];
     private readonly HashSet<AclEntry> _distinct = [];
 
     /// <summary>
     /// Whether a create asks for its parent's ACL. No further entry is allowed: with ADMIN on the child, the client
-    /// could read the parent's password hashes.
+    /// could read the parent's password hashes. The id may be empty or null, which kazoo sends instead.
     /// </summary>
-    public static bool IsInherited(AclVector vector) => vector.Raw.SequenceEqual(_inherited);
+    public static bool IsInherited(AclVector vector)
+    {
+        var entries = vector.GetEnumerator();
+        return vector.Count == 1 && entries.MoveNext()
+            && entries.Current is { Permissions: (int)Permissions.All, Id.IsEmpty: true } entry
+            && entry.Scheme.SequenceEqual("inherit"u8);
+    }
 
     /// <summary>Returns the ACL to store, or null when the request's ACL is not valid (InvalidACL).</summary>
     /// <param name="vector">The request's ACL.</param>

@@ -27,6 +27,7 @@ internal sealed partial class RequestPreparer
             record = new(record.Path, FloorOfClient(record.Data), false, record.Acl, record.Flags);
         }
 
+        var capacity = dataCapacityTracker.Available;
         code = code == ErrorCode.Ok ? ChoosePath(ref node, request) : code;
         code = code == ErrorCode.Ok ? ReserveSpace(ref node, record.Data.Length, request) : code;
         if (code != ErrorCode.Ok)
@@ -35,8 +36,18 @@ internal sealed partial class RequestPreparer
         }
 
         var lifetime = node.LifetimeOf(request.SessionId, record.Ttl);
-        var sequence = PutParent(ref node, record.Data, zxid);
-        writer.Create(type, node.Path.Span, record.Data, record.DataIsNull, node.Acl, node.Kind, lifetime, sequence);
+        var sequence = node.NextSequence(record.Data);
+
+        // Until a vote commits, other creates can raise the parent's number, whose encoding then takes more bytes.
+        var written = _isDryRun && !node.IsSequential ? int.MaxValue : sequence;
+        writer.Create(type, node.Path.Span, record.Data, record.DataIsNull, node.Acl, node.Kind, lifetime, written);
+        if (IsTxnTooLarge)
+        {
+            dataCapacityTracker.Set(capacity);
+            return ErrorCode.BadArguments;
+        }
+
+        PutParent(ref node, sequence, zxid);
         PutCreated(node, lifetime, record.Data.Length, zxid, wall);
         return ErrorCode.Ok;
     }
@@ -199,13 +210,10 @@ internal sealed partial class RequestPreparer
         return dataCapacityTracker.TryReserve(size, passes, size) ? ErrorCode.Ok : ErrorCode.SystemError;
     }
 
-    /// <returns>The parent's next sequence number.</returns>
-    private int PutParent(ref NewNode node, ReadOnlySpan<byte> data, Zxid zxid)
+    private void PutParent(ref NewNode node, int sequence, Zxid zxid)
     {
         ref var parent = ref node.Parent;
-        parent.CVersion = node.RestoreFlag == RestoreFlags.RaiseSequence
-            ? unchecked((int)Math.Max((uint)parent.CVersion, BinaryPrimitives.ReadUInt32BigEndian(data)))
-            : unchecked(parent.CVersion + 1);
+        parent.CVersion = sequence;
         if (node.IsSequential && node.Kind == NodeKind.Ephemeral && parent.Children > 0)
         {
             LockStep = new LockStep(parent.Czxid, IsRelease: false);
@@ -215,7 +223,6 @@ internal sealed partial class RequestPreparer
         parent.Pzxid = zxid.Value;
         parent.Zxid = zxid;
         changes.Put(node.ParentPath, parent);
-        return parent.CVersion;
     }
 
     private void PutCreated(in NewNode created, long lifetime, int dataLength, Zxid zxid, long wall)
@@ -255,6 +262,11 @@ internal sealed partial class RequestPreparer
         public bool UsesReserve;
 
         public readonly bool IsPlaceholder => Placeholder.IsMode(Mode);
+
+        /// <summary>Returns the parent's sequence number after the create.</summary>
+        public readonly int NextSequence(ReadOnlySpan<byte> data) => RestoreFlag == RestoreFlags.RaiseSequence
+            ? unchecked((int)Math.Max((uint)Parent.CVersion, BinaryPrimitives.ReadUInt32BigEndian(data)))
+            : unchecked(Parent.CVersion + 1);
 
         public readonly long LifetimeOf(long session, long ttl) => Kind switch
         {

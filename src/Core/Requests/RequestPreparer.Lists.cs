@@ -71,7 +71,7 @@ internal sealed partial class RequestPreparer
         _scratch.Advance(MaxFinishPrefix);
         var reader = new JuteReader(request.Body.Span);
         part = -1;
-        _inheritedInDryRun = inherited;
+        (_isDryRun, _inheritedInDryRun) = (true, inherited);
         try
         {
             return RunList(request, ref reader, new TxnWriter(_scratch), zxid, wall, keep: false, out part, out _);
@@ -82,7 +82,7 @@ internal sealed partial class RequestPreparer
         }
         finally
         {
-            _inheritedInDryRun = null;
+            (_isDryRun, _inheritedInDryRun) = (false, null);
         }
     }
 
@@ -157,10 +157,8 @@ internal sealed partial class RequestPreparer
                 if (code == ErrorCode.Ok)
                 {
                     code = Operation(type, request, ref reader, writer, zxid, wall);
-                    if (code == ErrorCode.Ok && _scratch.Length >= rules.MaxTxnBytes)
+                    if (code == ErrorCode.Ok && IsTxnTooLarge)
                     {
-                        // The transaction is too large: it still needs one byte for its end marker. It can be larger than its request, for example
-                        // because "auth" in an ACL is replaced by all identities of the client.
                         code = type == OpCode.RemoveRecursive ? ErrorCode.NotEmpty : ErrorCode.BadArguments;
                     }
 

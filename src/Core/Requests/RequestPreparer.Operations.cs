@@ -181,6 +181,11 @@ internal sealed partial class RequestPreparer
         node.Acl = acl;
         node.Zxid = zxid;
         writer.SetAcl(path.Span, acl, node.AVersion);
+        if (IsTxnTooLarge)
+        {
+            return ErrorCode.BadArguments;
+        }
+
         changes.Put(path, node);
         return ErrorCode.Ok;
     }

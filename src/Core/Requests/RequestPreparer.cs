@@ -23,6 +23,7 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
 {
     private const long MaxTtl = (1L << 40) - 1;
     private readonly AclResolver _acls = new(seed);
+    private bool _isDryRun;
     private Queue<AclList>? _inheritedInDryRun;
     private readonly ByteBuffer _scratch = new();
     private readonly SlabAllocator _slabAllocator = new();
@@ -37,6 +38,12 @@ internal sealed partial class RequestPreparer(OutstandingChanges changes, Reques
 
     /// <summary>The result of the last prepared request. After an error, it has changed nothing.</summary>
     public ErrorCode Result { get; private set; }
+
+    /// <summary>
+    /// Whether the written operations leave no byte for the end marker. No log would accept such a transaction. It can
+    /// be much larger than its request, because the ACLs <c>auth</c> and <c>inherit</c> are replaced.
+    /// </summary>
+    private bool IsTxnTooLarge => _scratch.Length >= rules.MaxTxnBytes;
 
     /// <summary>Prepares a request.</summary>
     /// <param name="request">The request; its session has been checked.</param>

@@ -66,14 +66,14 @@ public sealed class AutomaticDeletionTests
     }
 
     [Theory]
-    [InlineData(0, 80, 2)]
-    [InlineData(3, 80, 2)]
-    [InlineData(3, 79, 1)]
-    [InlineData(4, 8, 1)]
+    [InlineData(0, 240, 2)]
+    [InlineData(3, 240, 2)]
+    [InlineData(3, 239, 1)]
+    [InlineData(4, 100, 1)]
     public void Large_session_is_marked_and_then_loses_its_nodes_in_parts(int committed, int maxTxnBytes, int part)
     {
         var leader = new TestLeader(TestLeader.Defaults with { MaxTxnBytes = maxTxnBytes });
-        leader.Expect(Ok, Own("/a"), Own("/b"), Own("/c"), Own("/d"));
+        leader.Expect(Ok, [.. "abcd".Select(letter => Own("/" + new string(letter, 21)))]);
         leader.Commit(committed);
 
         Assert.True(Trim(isMarked: false));

@@ -114,8 +114,8 @@ public sealed class KeeperOperationTests
     public void Removal_that_exceeds_the_size_of_a_transaction_is_refused(string top)
     {
         var leader = new TestLeader(TestLeader.Defaults with { MaxTxnBytes = 100 });
-        leader.Given(Create("/a"), Create("/a/" + new string('x', 200)));
-        leader.Given(Create("/b"), Create("/b/" + new string('x', 75)));
+        leader.Given(Create("/a"), Create("/a/" + new string('x', 50)), Create("/a/" + new string('y', 50)));
+        leader.Given(Create("/b"), Create("/b/" + new string('x', 35)), Create("/b/" + new string('y', 35)));
 
         leader.Expect(NotEmpty, RemoveAll(top));
     }

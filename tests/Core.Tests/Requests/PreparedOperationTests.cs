@@ -129,6 +129,33 @@ public sealed class PreparedOperationTests
             Create("/p/t", CreateMode.PersistentTtl, acl: acl), Delete("/p/open")).Body);
     }
 
+    [Theory]
+    [InlineData(Permissions.All, "inherit", null, Ok)]
+    [InlineData(Permissions.All, "inherit", "", Ok)]
+    [InlineData(Permissions.All, "inherit", "a", InvalidAcl)]
+    [InlineData(Permissions.All, "inherits", null, InvalidAcl)]
+    [InlineData(Permissions.Read, "inherit", null, InvalidAcl)]
+    public void Inherited_ACL_has_an_empty_or_null_id(Permissions granted, string scheme, string? id, ErrorCode code)
+    {
+        var parent = Without(Permissions.Admin);
+        var create = new Write(OpCode.Create, Frames.Bytes(writer =>
+        {
+            writer.WriteString("/p/n");
+            writer.WriteInt(-1);
+            writer.WriteInt(1);
+            writer.WriteInt((int)granted);
+            writer.WriteString(scheme);
+            writer.WriteInt(id?.Length ?? -1);
+            writer.WriteRaw(TreeText.Utf8(id ?? ""));
+            writer.WriteInt(0);
+        }));
+        _leader.Given(Create("/p", acl: parent));
+
+        Assert.Equal(code, _leader.Preparer.DryRun(_leader.Request(Multi(create)), default, 0, out _));
+        _leader.Expect(code, create);
+        Assert.Equal(code == Ok ? parent : null, _leader.Tree.TryFind("/p/n"u8, out var node) ? node.Acl : null);
+    }
+
     [Fact]
     public void Largest_prepared_operation_fits_into_a_transaction_with_the_longest_key()
     {
@@ -141,6 +168,22 @@ public sealed class PreparedOperationTests
         var commit = leader.Preparer.FinishPrepared(key, largest, leader.NextZxid, leader.Wall);
 
         Assert.InRange(commit.Length, Limit / 2, Limit);
+        Assert.Equal(Ok, leader.Propose(commit));
+    }
+
+    [Fact]
+    public void Largest_vote_still_fits_after_other_creates_have_raised_the_sequence_number()
+    {
+        const int Limit = 10_000;
+        var leader = new TestLeader(TestLeader.Defaults with { MaxTxnBytes = Limit }).Given(Create("/p"));
+        var creates = Enumerable.Range(0, 400).Select(n => Create($"/p/{n}")).ToArray();
+        var largest = Enumerable.Range(290, 110).Select(n => leader.Request(Multi(creates[..n])) with { SessionId = 0 })
+            .Last(request => leader.Preparer.DryRun(request, leader.NextZxid, leader.Wall, out _) == Ok);
+        leader.Given(RaiseSequence("/p/other", 1 << 30));
+
+        var commit = leader.Preparer.FinishPrepared(new byte[200], largest, leader.NextZxid, leader.Wall);
+
+        Assert.InRange(commit.Length, Limit - 500, Limit);
         Assert.Equal(Ok, leader.Propose(commit));
     }
 

@@ -19,9 +19,11 @@ internal sealed class TestLeader : IReconfigurationContext
     private readonly Queue<(Zxid Zxid, ReadOnlyMemory<byte> Payload)> _outstanding = new();
     private readonly HashSet<string> _paths = ["/"];
     private readonly HashSet<long> _seenChanges = [];
+    private readonly int _maxTxnBytes;
 
     public TestLeader(RequestPreparerOptions? options = null)
     {
+        _maxTxnBytes = (options ?? Defaults).MaxTxnBytes;
         Changes = new OutstandingChanges(() => Applied, seed: 7);
         Preparer = new RequestPreparer(Changes, options ?? Defaults, this, Capacity, seed: 7);
     }
@@ -52,6 +54,9 @@ internal sealed class TestLeader : IReconfigurationContext
 
     /// <summary>The operations of the last transaction, each as its type and path, or as its error.</summary>
     public List<string> Last { get; } = [];
+
+    /// <summary>The bytes of the last transaction.</summary>
+    public int LastSize { get; private set; }
 
     public bool IsReconfigurationPending { get; set; }
 
@@ -109,6 +114,7 @@ internal sealed class TestLeader : IReconfigurationContext
 
     public ErrorCode Propose(ReadOnlyMemory<byte> payload)
     {
+        Assert.InRange(LastSize = payload.Length, 1, _maxTxnBytes);
         _outstanding.Enqueue((NextZxid, payload));
         Tree.Apply(NextZxid, payload.Span);
         Last.Clear();

@@ -214,9 +214,4 @@ public sealed class WriteValidationTests
             Assert.Equal(step.IsRelease is { } release ? new LockStep(1, release) : null, _leader.Preparer.LockStep);
         });
     }
-
-    [Fact]
-    public void Multi_that_exceeds_the_size_of_a_transaction_is_refused() =>
-        new TestLeader(TestLeader.Defaults with { MaxTxnBytes = 100 })
-            .Expect(BadArguments, Multi(Create("/a"), SetData("/a", new string('x', 100))));
 }
