@@ -10,6 +10,10 @@ internal interface IAccount : IGrainWithStringKey
 
     [Transaction(TransactionOption.CreateOrJoin)]
     Task<Statement> Read();
+
+    [Transaction(TransactionOption.Join)]
+    [UseExclusiveLock]
+    Task<long> ReadBalanceExclusively();
 }
 
 /// <summary>A balance, and the transfers that have changed it.</summary>
@@ -32,6 +36,8 @@ internal abstract class Account(ITransactionalState<Statement> state) : Grain, I
     });
 
     public Task<Statement> Read() => state.PerformRead(statement => statement);
+
+    public Task<long> ReadBalanceExclusively() => state.PerformRead(statement => statement.Balance);
 }
 
 /// <summary>Stored in GrainKeeper, where Orleans' own transactions are also safe from suspended silos.</summary>

@@ -22,8 +22,21 @@ internal sealed class Teller(
         factory.GetGrain<IAccount>(key, (key[0] == 'n' ? typeof(NodeAccount) : typeof(RowAccount)).FullName);
 
     protected override Task ExecuteAsync(CancellationToken stoppingToken) => Task.WhenAll(
-        from kind in new[] { "enlisted", "enlisted", "enlisted", "enlisted", "ordered", "plain", "control" }
+        from kind in new[] { "enlisted", "enlisted", "enlisted", "enlisted", "ordered", "reader", "plain", "control" }
         select RepeatAsync(kind, stoppingToken));
+
+    /// <summary>Takes the account's next ticket, and notes how many plain readers have come before.</summary>
+    private static async Task DecideAsync(NpgsqlConnection connection, string id, string account, bool isExclusive)
+    {
+        await using var command = new NpgsqlCommand(
+            "insert into decisions select $1, $2, $3, count(*) filter (where exclusive), "
+                + "count(*) filter (where not exclusive) from decisions where account = $2",
+            connection);
+        command.Parameters.AddWithValue(id);
+        command.Parameters.AddWithValue(account);
+        command.Parameters.AddWithValue(isExclusive);
+        await command.ExecuteNonQueryAsync();
+    }
 
     /// <summary>Reads and then writes, and checks and then inserts. Only the account's grain protects that.</summary>
     private static async Task BookAsync(NpgsqlConnection connection, string account, int amount)
@@ -49,7 +62,7 @@ internal sealed class Teller(
 
     private async Task RepeatAsync(string kind, CancellationToken stop)
     {
-        var prefixes = kind switch { "enlisted" or "ordered" => "nr", "plain" => "n", _ => "c" };
+        var prefixes = kind switch { "enlisted" or "ordered" or "reader" => "nr", "plain" => "n", _ => "c" };
         while (true)
         {
             await Task.Delay(Random.Shared.Next(200), stop);
@@ -64,14 +77,14 @@ internal sealed class Teller(
                 }
                 catch (Exception e)
                 {
-                    var isAborted = kind is "enlisted" or "ordered" || e is OrleansTransactionAbortedException;
+                    var isAborted = kind is not ("plain" or "control") || e is OrleansTransactionAbortedException;
                     Log($"{id} {(isAborted ? "Aborted" : "InDoubt")} {e.GetType().Name}");
                 }
             }
         }
 
         string Any() => Random.Shared.GetString(prefixes, 1)
-            + Random.Shared.Next(kind == "ordered" ? BusyAccountsOfKind : AccountsOfKind);
+            + Random.Shared.Next(kind is "ordered" or "reader" ? BusyAccountsOfKind : AccountsOfKind);
     }
 
     private async Task<string> TransferAsync(string kind, string id, string from, string to, int amount)
@@ -86,11 +99,13 @@ internal sealed class Teller(
 
         await using var transaction = await keeper.Transactions.BeginAsync();
         await transaction.EnlistAsync(connection);
-        await transaction.EnlistAsync(grains, MoveAsync);
+        await transaction.EnlistAsync(grains, kind == "reader" ? ReadAsync : MoveAsync);
         if (kind == "ordered")
         {
             await BookAsync(connection, from, -amount);
             await BookAsync(connection, to, amount);
+            await DecideAsync(connection, id, from, isExclusive: true);
+            await DecideAsync(connection, id, to, isExclusive: true);
         }
 
         await InsertAsync();
@@ -101,6 +116,18 @@ internal sealed class Teller(
         {
             await Find(factory, from).Add(id, -amount);
             await Find(factory, to).Add(id, amount);
+        }
+
+        async Task ReadAsync()
+        {
+            foreach (var account in new[] { from, to })
+            {
+                // The bank of the last release lacks the exclusive method.
+                var isExclusive = Random.Shared.Next(3) == 0 && File.Exists("deployed");
+                var grain = Find(factory, account);
+                await (isExclusive ? grain.ReadBalanceExclusively() : (Task)grain.Read());
+                await DecideAsync(connection, id, account, isExclusive);
+            }
         }
 
         async Task InsertAsync()

@@ -72,15 +72,15 @@ public sealed class EnlistedRecoveryTests
     {
         _state.Loaded([new(1, default, First, "r@tree")], 0);
         _state.Lock(Second, "s", 0);
-        Assert.Equal("r", _state.FindPredecessor());
+        Assert.Equal("r", _state.FindPredecessor(isExclusive: false));
         Assert.Empty(_state.UnappliedAfter(0));
 
         _state.Commit(First, isApplied);
         _state.Stored([], commitUpTo: 1, null, 0);
 
-        Assert.Equal(awaited, _state.FindPredecessor());
-        _state.Applied("r");
-        Assert.Null(_state.FindPredecessor());
+        Assert.Equal(awaited, _state.FindPredecessor(isExclusive: false));
+        _state.Unapplied.Remove("r");
+        Assert.Null(_state.FindPredecessor(isExclusive: false));
     }
 
     [Fact]
@@ -91,10 +91,10 @@ public sealed class EnlistedRecoveryTests
         Assert.Empty(_state.TakeDue(5_000));
         Assert.False(_state.IsIdle);
 
-        _state.Loaded([], 0, "q");
+        _state.Loaded([], 0, new UnappliedTransaction("q"));
 
         Assert.Equal(GrainBranchStage.Ended, branch.Stage);
-        Assert.Equal(["q"], _state.Unapplied);
+        Assert.Equal([new("q")], _state.Unapplied.All);
         Assert.Null(_state.FindOmittedAbort([new(2, default, Second, "s")], null, null));
     }
 

@@ -166,7 +166,7 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
         var third = _bank.NewPurse();
         await using (var reader = await _bank.AddAsync(1, [third]))
         {
-            Assert.Equal(30, await reader.EnlistAsync(_bank.Grains, _alice.Read));
+            Assert.Equal(30, await _bank.ReadAtOnceAsync(reader, _alice));
             await _bank.PrepareAsync(reader, third);
         }
 

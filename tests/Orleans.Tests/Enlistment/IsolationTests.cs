@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
@@ -19,6 +20,13 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
     private readonly IPurse _alice = fixture.Cluster.NewPurse();
     private readonly IPurse _bob = fixture.Cluster.NewPurse();
     private readonly HeldDatabase _held = new();
+
+    public enum Access
+    {
+        Read,
+        ExclusiveRead,
+        Update,
+    }
 
     private ITransactionClient Plain => _bank.Client.ServiceProvider.GetRequiredService<ITransactionClient>();
 
@@ -45,18 +53,125 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
         Assert.Equal(30, await read);
     }
 
-    [Fact]
-    public async Task Read_of_a_grain_sees_a_prepared_version_and_aborts_with_it()
+    public static TheoryData<Access, Access, bool> Pairs()
     {
-        await using var first = await _bank.AddAsync(30, [_alice]);
-        await _bank.PrepareAsync(first, _alice);
+        TheoryData<Access, Access, bool> pairs = [];
+        foreach (var first in Enum.GetValues<Access>())
+        {
+            foreach (var second in Enum.GetValues<Access>())
+            {
+                pairs.Add(first, second, false);
+                pairs.Add(first, second, true);
+            }
+        }
+
+        return pairs;
+    }
+
+    [Theory]
+    [MemberData(nameof(Pairs))]
+    public async Task Later_access_waits_for_the_rows_unless_both_are_plain_reads(Access a, Access b, bool deactivates)
+    {
+        await using var first = await CallerOf(_bank).Transactions.BeginAsync();
+        await first.EnlistAsync(_bank.Grains, () => UseAsync(a));
+        _held.Vote.SetResult(null);
+        var commit = first.Enlist(_held).CommitOrThrowAsync();
+        await _held.Committing.Task;
+        if (deactivates)
+        {
+            var activation = await _alice.Activate();
+            await _alice.Leave();
+            await Eventually.Is(async () => await _alice.Activate() != activation, "a new activation");
+        }
+
         await using var second = await _bank.Keeper.Transactions.BeginAsync();
-        Assert.Equal(30, await second.EnlistAsync(_bank.Grains, _alice.Read));
+        var conflicts = (a, b) != (Access.Read, Access.Read);
+        var (seen, hasWaited) = await second.EnlistAsync(_bank.Grains, async () =>
+        {
+            var call = UseAsync(b);
+            await (conflicts ? PassMessagesAsync() : call);
+            var isWaiting = !call.IsCompleted;
+            _held.Commit.SetResult();
+            return (await call, isWaiting);
+        });
+        await Task.WhenAll(commit, second.CommitOrThrowAsync());
 
-        await first.DisposeAsync();
+        Assert.Equal((new[] { a, b }.Count(access => access == Access.Update), conflicts), (seen, hasWaited));
+    }
 
-        Assert.IsType<TransactionOutcome.Aborted>(await second.CommitAsync());
-        Assert.Equal(0, await _alice.Read());
+    [Fact]
+    public async Task Update_waits_for_an_undecided_reader_until_its_caller_has_died()
+    {
+        await using var caller = await _bank.ConnectAsync();
+        await using var first = await caller.Transactions.BeginAsync();
+        await first.EnlistAsync(_bank.Grains, _alice.Read);
+        _bank.BeginCommit(first);
+        await Eventually.Is(() => _bank.Storage.AccessesOf(_alice).Writes == 1, "the vote");
+        await using var second = await _bank.Keeper.Transactions.BeginAsync();
+
+        var seen = await second.EnlistAsync(_bank.Grains, async () =>
+        {
+            var call = _alice.Add(1);
+            await PassMessagesAsync();
+            var isWaiting = !call.IsCompleted;
+            await caller.DisposeAsync();
+            return (await call, isWaiting);
+        });
+        await second.CommitOrThrowAsync();
+
+        Assert.Equal((1, true), seen);
+    }
+
+    [Fact]
+    public async Task Reader_aborts_if_the_storage_does_not_record_it()
+    {
+        await using var reader = await _bank.Keeper.Transactions.BeginAsync();
+        await reader.EnlistAsync(_bank.Grains, _alice.Read);
+        _bank.Storage.BeforeWrite(_alice, _ => throw new IOException("the storage is down"));
+
+        var abort = await Assert.ThrowsAsync<CommitAbortedException>(() => reader.CommitOrThrowAsync());
+
+        Assert.Equal((true, true), (abort.IsTransient, abort.IsNotApplied));
+    }
+
+    [Fact]
+    public async Task Finished_readers_leave_the_storage_without_a_write_of_their_own()
+    {
+        for (var i = 0; i < 30; i++)
+        {
+            await using var reader = await _bank.Keeper.Transactions.BeginAsync();
+            await reader.EnlistAsync(_bank.Grains, _alice.Read);
+            await reader.CommitOrThrowAsync();
+        }
+
+        Assert.Equal((1, 30), _bank.Storage.AccessesOf(_alice));
+        await Eventually.Is(
+            async () => await _alice.Read() == 0 && _bank.Storage.CommitRecordsOf(_alice) == 0, "no stored reader");
+    }
+
+    [Fact]
+    public async Task Any_two_transactions_that_conflict_at_a_grain_see_each_other_in_one_order()
+    {
+        var folder = (await _bank.Keeper.CreateAsync($"/{Guid.NewGuid():N}")).Path;
+        ConcurrentBag<(string Name, IReadOnlyList<string> Seen)> all = [];
+
+        await Parallel.ForAsync(0, 120, new ParallelOptions { MaxDegreeOfParallelism = 8 }, async (seed, token) =>
+        {
+            var access = (Access)Math.Max(0, new Random(seed).Next(-2, 3));
+            await using var transaction = await _bank.Keeper.Transactions.BeginAsync(cancellationToken: token);
+            await transaction.EnlistAsync(_bank.Grains, async () => (await UseAsync(access), await _bob.Read()), token);
+            var seen = await _bank.Keeper.GetChildrenAsync(folder, cancellationToken: token);
+            await transaction.Tree("root", TreeOperation.CreateText($"{folder}/{access}-{seed}", string.Empty))
+                .CommitOrThrowAsync(token);
+            all.Add(($"{access}-{seed}", seen.Names));
+        });
+
+        Assert.Empty(
+            from x in all
+            from y in all
+            where !x.Name.StartsWith(nameof(Access.Read), StringComparison.Ordinal) && x.Name != y.Name
+            where x.Seen.Contains(y.Name) == y.Seen.Contains(x.Name)
+            select (x.Name, y.Name));
     }
 
     [Fact]
@@ -73,14 +188,16 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
         Assert.Equal((3, 5), (await _alice.Read(), await _bob.Read()));
     }
 
-    [Fact]
-    public async Task Waiting_exclusive_read_commits_although_the_earlier_transaction_aborts()
+    [Theory]
+    [InlineData(Access.Read)]
+    [InlineData(Access.ExclusiveRead)]
+    public async Task Waiting_read_commits_although_the_earlier_transaction_aborts(Access access)
     {
         await using var first = await _bank.AddAsync(30, [_alice]);
         await _bank.PrepareAsync(first, _alice);
         await using var second = await _bank.Keeper.Transactions.BeginAsync();
 
-        var seen = await second.EnlistAsync(_bank.Grains, () => AbortDuringAsync(first, _alice.ReadExclusively()));
+        var seen = await second.EnlistAsync(_bank.Grains, () => AbortDuringAsync(first, UseAsync(access)));
 
         Assert.Equal(0, seen);
         Assert.IsType<TransactionOutcome.Committed>(await second.CommitAsync());
@@ -92,7 +209,7 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
         await using var first = await _bank.AddAsync(30, [_alice]);
         await _bank.PrepareAsync(first, _alice);
         await using var second = await _bank.Keeper.Transactions.BeginAsync();
-        Assert.Equal(30, await second.EnlistAsync(_bank.Grains, _alice.Read));
+        Assert.Equal(30, await _bank.ReadAtOnceAsync(second, _alice));
 
         await second.EnlistAsync(_bank.Grains, () => AbortDuringAsync(first, _alice.AddTwice()));
 
@@ -307,6 +424,18 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
         return database;
     }
 
+    private Task<int> UseAsync(Access access) =>
+        access == Access.Read ? _alice.Read() : access == Access.Update ? _alice.Add(1) : _alice.ReadExclusively();
+
+    /// <summary>Calls the grain so often that an earlier call would have returned, unless it waits.</summary>
+    private async Task PassMessagesAsync()
+    {
+        for (var i = 0; i < 10; i++)
+        {
+            await _alice.Activate();
+        }
+    }
+
     private async Task<T> AbortDuringAsync<T>(TransactionBuilder earlier, Task<T> call)
     {
         await _alice.Activate();
@@ -325,6 +454,8 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
 
         public TaskCompletionSource<string?> Vote { get; } = new();
 
+        public TaskCompletionSource Committing { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
         public TaskCompletionSource Commit { get; } = new();
 
         public TaskCompletionSource<PreparedTransactions> Listing { get; } = new();
@@ -332,8 +463,11 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
         public Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken) =>
             Vote.Task.WaitAsync(cancellationToken);
 
-        public Task CommitAsync(string branch, CancellationToken cancellationToken) =>
-            Commit.Task.WaitAsync(cancellationToken);
+        public Task CommitAsync(string branch, CancellationToken cancellationToken)
+        {
+            Committing.TrySetResult();
+            return Commit.Task.WaitAsync(cancellationToken);
+        }
 
         public Task RollbackAsync(string? branch, CancellationToken cancellationToken) => Task.CompletedTask;
 

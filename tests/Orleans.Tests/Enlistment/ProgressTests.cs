@@ -104,7 +104,9 @@ public sealed class ProgressTests(GrainKeeperFixture keeper)
             for (var i = random.Next(2); i < purses.Length; i += random.Next(1, 3))
             {
                 var amount = random.Next(3) / 2;
-                await (amount == 0 ? purses[i].Read() : purses[i].Add(amount));
+                await (amount > 0 ? purses[i].Add(amount)
+                    : random.Next(3) == 0 ? purses[i].ReadExclusively()
+                    : purses[i].Read());
                 Interlocked.Add(ref added[i], amount);
             }
         }

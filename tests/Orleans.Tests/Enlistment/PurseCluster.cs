@@ -95,6 +95,14 @@ internal sealed class PurseCluster(string servers, PurseStorage storage) : IAsyn
         return transaction;
     }
 
+    /// <summary>Like a read in a silo of 0.8.0, this one does not wait for earlier writers.</summary>
+    public Task<int> ReadAtOnceAsync(TransactionBuilder transaction, IPurse purse) =>
+        transaction.EnlistAsync(Grains, () =>
+        {
+            RequestContext.Clear();
+            return purse.Read();
+        });
+
     /// <summary>Commits 30 for two purses. The second stays prepared until its storage is repaired.</summary>
     /// <returns>The second purse.</returns>
     public async Task<IPurse> CommitHalfAsync(Func<TransactionBuilder, Task>? beforeCommit = null)
@@ -109,9 +117,13 @@ internal sealed class PurseCluster(string servers, PurseStorage storage) : IAsyn
     }
 
     /// <summary>Starts a commit that stops before its decision, until the transaction is disposed of.</summary>
+    public void BeginCommit(TransactionBuilder transaction) =>
+        _ = transaction.Enlist(new SilentResource(Grains.Name)).CommitAsync();
+
+    /// <summary>Calls <see cref="BeginCommit"/>, and waits for the prepared version of a purse.</summary>
     public async Task PrepareAsync(TransactionBuilder transaction, IPurse purse)
     {
-        _ = transaction.Enlist(new SilentResource(Grains.Name)).CommitAsync();
+        BeginCommit(transaction);
         await Eventually.Is(() => storage.Of(purse).Pending == 1, "a prepared version");
     }
 

@@ -17,6 +17,9 @@ internal sealed class PurseStorage
     public (int Committed, int Pending) Of(IPurse purse) =>
         _rows.GetValueOrDefault((purse.GetGrainId(), PurseGrain.State))?.Summary ?? default;
 
+    /// <summary>Returns the number of stored commits that are not known to have finished.</summary>
+    public int CommitRecordsOf(IPurse purse) => _rows[(purse.GetGrainId(), PurseGrain.State)].CommitRecords;
+
     public (int Reads, int Writes) AccessesOf(IPurse purse) => _accesses.GetValueOrDefault(purse.GetGrainId());
 
     /// <summary>Runs a hook before each write. It receives the number of prepared versions after that write.</summary>
@@ -30,7 +33,7 @@ internal sealed class PurseStorage
 
     public IGrainStorage Connect(IGrainStorageSerializer serializer) => new Provider(this, serializer);
 
-    private sealed record Row(string Tag, BinaryData Data, (int Committed, int Pending) Summary);
+    private sealed record Row(string Tag, BinaryData Data, (int Committed, int Pending) Summary, int CommitRecords);
 
     private sealed class Provider(PurseStorage storage, IGrainStorageSerializer serializer) : IGrainStorage
     {
@@ -49,7 +52,8 @@ internal sealed class PurseStorage
             var summary = grainState.State is TransactionalStateRecord<Coins> record
                 ? (record.CommittedState.Value, record.PendingStates.Count)
                 : default;
-            var row = new Row(Guid.NewGuid().ToString(), serializer.Serialize(grainState.State), summary);
+            var commits = (grainState.State as TransactionalStateRecord<Coins>)?.Metadata.CommitRecords.Count ?? 0;
+            var row = new Row(Guid.NewGuid().ToString(), serializer.Serialize(grainState.State), summary, commits);
             await Task.Yield();
             await (storage._hooks.GetValueOrDefault(grainId)?.Invoke(row.Summary.Pending) ?? Task.CompletedTask);
             storage._accesses.AddOrUpdate(grainId, (0, 1), (_, n) => (n.Reads, n.Writes + 1));

@@ -9,28 +9,40 @@ namespace GrainKeeper.Simulation.Pairs;
 /// storage with ETags. They are replaced at random, and a replaced one may continue to receive calls.
 /// </summary>
 /// <param name="record">The transaction's record.</param>
+/// <param name="access">How the transaction uses the state.</param>
 /// <param name="random">Random numbers.</param>
 /// <param name="finish">Receives the outcome that the storage gets: true for a commit.</param>
-internal sealed class ModelGrain(RecordReference record, SimRandom random, Action<bool> finish)
+internal sealed class ModelGrain(RecordReference record, GrainAccess access, SimRandom random, Action<bool> finish)
 {
     private static readonly Guid Id = Guid.AllBitsSet;
     private readonly List<Activation> _activations = [];
     private StoredVersions _stored = new(0, default, []);
+    private bool _hasRead;
 
     public bool IsPrepared => _stored.IsPending(Id);
 
-    /// <summary>Whether the next writer gets the state of this transaction.</summary>
-    public bool HasVersion => IsPrepared || _stored.Committed > 0;
+    public GrainAccess Access => access;
 
-    /// <summary>Whether a next writer has got its turn.</summary>
+    /// <summary>Whether it has voted Yes, and the storage has not cancelled its version.</summary>
+    public bool IsPredecessor => _hasRead || IsPrepared || _stored.Committed > 0;
+
+    /// <summary>Whether a next transaction that conflicts with it has got its turn.</summary>
     public bool HasAdmitted { get; set; }
 
-    /// <summary>Stores the prepared version, and returns the vote.</summary>
+    /// <summary>Stores the prepared version or the reader, and returns the vote.</summary>
     public bool Prepare()
     {
         _activations.Add(new Activation(_stored));
         var own = new Activation(_stored);
         _activations.Add(own);
+        if (access != GrainAccess.Update)
+        {
+            own.Core.Lock(Id, record.ToString(), 0).IsExclusive = access == GrainAccess.ExclusiveRead;
+            own.Core.PrepareRead(Id, record.ToString(), 0);
+            Touch(own);
+            return _hasRead = own.Core.Unapplied.IsStored(Id);
+        }
+
         var branch = own.Core.Prepare(Id, record.ToString(), default, 0)!;
         own.Seen = _stored = new(0, default, [new PendingVersion(1, default, Id, branch.Record)]);
         own.Core.Stored(_stored.Pending, null, null, 0);
@@ -41,6 +53,16 @@ internal sealed class ModelGrain(RecordReference record, SimRandom random, Actio
     public string? Commit(bool isApplied = false)
     {
         var activation = Route();
+        if (access != GrainAccess.Update)
+        {
+            if (isApplied && random.Chance(0.8))
+            {
+                activation.Core.Unapplied.Remove(Id);
+            }
+
+            return null;
+        }
+
         if (!Confirm(activation, isApplied) && IsPrepared)
         {
             _activations.Remove(activation);
@@ -51,7 +73,12 @@ internal sealed class ModelGrain(RecordReference record, SimRandom random, Actio
     }
 
     /// <summary>Delivers an abort.</summary>
-    public void Abort() => Cancel(Route());
+    public void Abort()
+    {
+        var activation = Route();
+        activation.Core.Unapplied.Remove(Id);
+        Cancel(activation);
+    }
 
     /// <summary>Lets an activation read the record, and act on it.</summary>
     public async Task AskAsync(OutcomeInquiry inquiry, long now)
@@ -73,17 +100,24 @@ internal sealed class ModelGrain(RecordReference record, SimRandom random, Actio
         }
     }
 
-    /// <summary>Returns whether the next writer may read its rows now, and could commit afterwards.</summary>
-    public async Task<bool> AdmitsNextAsync(OutcomeInquiry inquiry)
+    /// <summary>Returns whether the next transaction may read its rows now, and could commit afterwards.</summary>
+    public async Task<bool> AdmitsNextAsync(OutcomeInquiry inquiry, bool isExclusive)
     {
-        // The write of an outdated activation would fail.
-        var activation = Route() is var any && ReferenceEquals(any.Seen, _stored) ? any : new Activation(_stored);
-        if (activation.Core.Unapplied.FirstOrDefault() is { } id && await inquiry.IsAppliedAsync(id, default))
+        if (_hasRead && random.Chance(0.3))
         {
-            activation.Core.Applied(id);
+            // A plain transaction of Orleans.
+            Touch(Route());
         }
 
-        return activation.Core.FindPredecessor() is null && ReferenceEquals(activation.Seen, _stored);
+        // The write of an outdated activation would fail.
+        var activation = Route() is var any && ReferenceEquals(any.Seen, _stored) ? any : new Activation(_stored);
+        if (activation.Core.Unapplied.FindConflict(isExclusive) is { } id
+            && await inquiry.HasFinishedAsync(id, default))
+        {
+            activation.Core.Unapplied.Remove(id);
+        }
+
+        return activation.Core.FindPredecessor(isExclusive) is null && ReferenceEquals(activation.Seen, _stored);
     }
 
     private Activation Route()
@@ -113,6 +147,16 @@ internal sealed class ModelGrain(RecordReference record, SimRandom random, Actio
         if (activation.Core.Release(Id) is not null)
         {
             Write(activation, commit: false);
+        }
+    }
+
+    /// <summary>Writes the timestamp of a read. The write may fail.</summary>
+    private void Touch(Activation activation)
+    {
+        if (ReferenceEquals(activation.Seen, _stored) && random.Chance(0.9))
+        {
+            activation.Seen = _stored = _stored with { Unapplied = activation.Core.UnappliedAfter(null) };
+            activation.Core.Unapplied.Stored(_stored.Unapplied);
         }
     }
 
@@ -146,4 +190,12 @@ internal sealed class ModelGrain(RecordReference record, SimRandom random, Actio
         /// <summary>The content that it has read or written last, which serves as its ETag.</summary>
         public StoredVersions Seen { get; set; }
     }
+}
+
+/// <summary>How a transaction uses a state.</summary>
+internal enum GrainAccess
+{
+    Update,
+    ExclusiveRead,
+    Read,
 }

@@ -49,7 +49,7 @@ public sealed class PairPrograms : IDisposable
     private EnlistedTransactionStore Records => _operator.Client.EnlistedTransactions;
 
     private IEnumerable<KeyValuePair<string, ModelGrain>> Followed =>
-        (_grains ?? []).Where(g => g.Value is { HasVersion: true, HasAdmitted: false } && !MayHaveLost);
+        (_grains ?? []).Where(g => g.Value is { IsPredecessor: true, HasAdmitted: false } && !MayHaveLost);
 
     private bool MayHaveLost => (_world.Used & (Features.Promotion | Features.RestoredDisk | Features.Recovery)) != 0;
 
@@ -75,7 +75,7 @@ public sealed class PairPrograms : IDisposable
     public string? FindUnfinished() => _transactions.Values
         .Where(t => t.IsPrepared && (!MayHaveLost || _ids?.Contains(t.Name) == true))
         .Select(t => $"{t.Name} is prepared in a database").FirstOrDefault()
-        ?? Followed.Select(g => $"the next writer waits for {g.Key}").FirstOrDefault();
+        ?? Followed.Select(g => $"the next transaction waits for {g.Key}").FirstOrDefault();
 
     /// <summary>Checks the clients of all processes, dead or alive.</summary>
     public void Check() => _processes.ForEach(p => p.Check());
@@ -100,18 +100,44 @@ public sealed class PairPrograms : IDisposable
             : Task.FromResult(_grains![xid].Commit()));
     }
 
-    /// <summary>Lets a further transaction update each grain, and then read the row of the first one.</summary>
+    private GrainAccess DrawAccess() =>
+        _random.Pick([GrainAccess.Update, GrainAccess.Update, GrainAccess.ExclusiveRead, GrainAccess.Read]);
+
+    /// <summary>Lets a further transaction use each grain, and then read the row of the first one.</summary>
     private Task FollowAsync(OutcomeInquiry inquiry) => Task.WhenAll(Followed.ToList().Select(async each =>
     {
         var (id, grain) = each;
-        grain.HasAdmitted = await grain.AdmitsNextAsync(inquiry);
-        if (grain is { HasAdmitted: true, HasVersion: true } && _transactions[id].PreparedAt(0) is not null
-            && !MayHaveLost)
+        var (transaction, isExclusive) = (_transactions[id], _random.Chance(0.5));
+        var isAdmitted = await grain.AdmitsNextAsync(inquiry, isExclusive);
+        if (grain.Access == GrainAccess.Read && !isExclusive)
         {
-            _world.Loop.After(0, () => throw new PropertyViolatedException(
-                "a grain's next writer sees the rows of earlier ones", $"the row of {id} is only prepared"));
+            if (!isAdmitted)
+            {
+                Fail("plain readers do not wait for each other", $"one waits for {id}");
+            }
+
+            return;
+        }
+
+        grain.HasAdmitted = isAdmitted;
+        if (!isAdmitted || !grain.IsPredecessor || MayHaveLost)
+        {
+            return;
+        }
+
+        if (transaction.Outcome != Decision.Commit && grain.Access != GrainAccess.Update)
+        {
+            CheckSplit(transaction);
+            transaction.Observe(Decision.Abort, "the next transaction of its grain, which has missed its row");
+        }
+        else if (transaction.PreparedAt(0) is not null)
+        {
+            Fail("a grain's next transaction sees the rows of earlier ones", $"the row of {id} is only prepared");
         }
     }));
+
+    private void Fail(string property, string detail) =>
+        _world.Loop.After(0, () => throw new PropertyViolatedException(property, detail));
 
     /// <summary>Starts a process, and the next one after its death.</summary>
     private void Start(bool isFirst)
@@ -163,7 +189,7 @@ public sealed class PairPrograms : IDisposable
         var id = await coordinator.GetIdAsync();
         var transaction = _transactions[id] = new CheckedTransaction(id, _world);
         coordinator.Enlist(_grains is null ? new Connection(1, process, this) : new GrainCalls(process, this));
-        _grains?.Add(id, new ModelGrain(await coordinator.GetReferenceAsync(default), _random, commit =>
+        _grains?.Add(id, new ModelGrain(await coordinator.GetReferenceAsync(default), DrawAccess(), _random, commit =>
         {
             CheckSplit(transaction);
             transaction.Finish(Grains, commit, "the grain");
@@ -246,7 +272,8 @@ public sealed class PairPrograms : IDisposable
         public async Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken)
         {
             var transaction = await ReachAsync(branch, 0.04, cancellationToken);
-            return transaction.Prepare(index) && GrainOf(transaction)?.Prepare() != false
+            var isReader = GrainOf(transaction) is { Access: not GrainAccess.Update };
+            return (isReader || transaction.Prepare(index)) && GrainOf(transaction)?.Prepare() != false
                 ? GrainOf(transaction) is null ? null : transaction.Name
                 : throw new IOException("the transaction was rolled back");
         }

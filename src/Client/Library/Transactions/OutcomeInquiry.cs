@@ -47,10 +47,13 @@ internal sealed class OutcomeInquiry(IGrainKeeperClient client, string database)
         return outcome;
     }
 
-    /// <summary>Whether all other participants have applied a commit. Its record is deleted only after that.</summary>
-    public async Task<bool> IsAppliedAsync(string id, CancellationToken token) =>
-        await _store.ReadAsync(id, token).OnPool() is not { } found
-        || (found.State != EnlistedTransactionState.Unknown && found.Unfinished.All(d => d.Id == database)
+    /// <summary>
+    /// Whether a transaction has aborted, or all other participants have applied it. Its record is deleted only then.
+    /// </summary>
+    public async Task<bool> HasFinishedAsync(string id, CancellationToken token) =>
+        await _store.ReadAsync(id, token).OnPool() is not { State: not EnlistedTransactionState.Aborted } found
+        || (found.State is not (EnlistedTransactionState.Unknown or EnlistedTransactionState.Open)
+            && found.Unfinished.All(d => d.Id == database)
             && (found.Record.Transaction is not { } coordinated || !TransactionId.TryParse(coordinated, out _)
                 || (client.Unwrap() ?? client).Transactions is not TransactionClient servers
                 || await servers.WaitUntilFinishedAsync(coordinated, ServerWait, token).OnPool()));

@@ -12,13 +12,12 @@ internal sealed class EnlistedState
 
     private readonly Dictionary<Guid, GrainBranch> _branches = [];
     private readonly List<PendingVersion> _pending = [];
-    private readonly HashSet<string> _unapplied = [];
 
     /// <summary>Whether no transaction of a program holds the lock or is prepared.</summary>
     public bool IsIdle => _branches.Count == 0;
 
-    /// <summary>The ids of the records that have committed here, and whose rows or nodes may not be visible.</summary>
-    public IReadOnlyCollection<string> Unapplied => _unapplied;
+    /// <summary>The transactions that have left Orleans' queue, and whose rows or nodes may still appear.</summary>
+    public UnappliedTransactions Unapplied { get; } = new();
 
     /// <summary>Returns what a missing record proves. It proves an abort only if it cannot have been lost.</summary>
     /// <param name="isOwnOrigin">Whether the transaction began in this ensemble, tree and chroot.</param>
@@ -39,17 +38,26 @@ internal sealed class EnlistedState
     /// Returns the id of a record for which the holder of the lock must wait before it reads rows or nodes, or null.
     /// Orleans passes the lock on when a transaction prepares, and so before its other changes are visible.
     /// </summary>
-    public string? FindPredecessor() => _unapplied.FirstOrDefault()
+    /// <param name="isExclusive">Whether it updates or reads exclusively. Plain readers ignore each other.</param>
+    public string? FindPredecessor(bool isExclusive) => Unapplied.FindConflict(isExclusive)
         ?? _branches.Values.FirstOrDefault(b => b is { Stage: not GrainBranchStage.Locked, IsApplied: false })
             ?.RecordId;
 
-    /// <summary>Notes that a record shows no other participant that lacks its commit.</summary>
-    public void Applied(string recordId) => _unapplied.Remove(recordId);
-
     /// <summary>Returns <see cref="Unapplied"/> as a write must store it for the next activation.</summary>
-    public List<string> UnappliedAfter(long? commitUpTo) => [.. _unapplied.Union(_pending
+    public List<UnappliedTransaction> UnappliedAfter(long? commitUpTo) => [.. Unapplied.All.Union(_pending
         .Where(p => p.Sequence <= commitUpTo && _branches.GetValueOrDefault(p.Id) is { IsApplied: false })
-        .Select(p => _branches[p.Id].RecordId))];
+        .Select(p => new UnappliedTransaction(_branches[p.Id].RecordId)))];
+
+    /// <summary>
+    /// Begins to prepare a read. Orleans then releases the lock, so the reader first becomes unapplied. Returns false
+    /// for a repeated request, which must change nothing.
+    /// </summary>
+    public bool PrepareRead(Guid id, string record, long now)
+    {
+        var branch = Lock(id, record, now);
+        Release(id);
+        return Unapplied.TryAdd(new(branch.RecordId, IsShared: !branch.IsExclusive), now, id);
+    }
 
     /// <summary>Begins to prepare a write. Returns null for a repeated request, which must change nothing.</summary>
     public GrainBranch? Prepare(Guid id, string record, DateTime time, long now)
@@ -121,9 +129,9 @@ internal sealed class EnlistedState
     }
 
     /// <summary>Notes that Orleans has read the storage, and has dropped all that it knew before.</summary>
-    public void Loaded(IEnumerable<PendingVersion> pending, long now, params IEnumerable<string> unapplied)
+    public void Loaded(IEnumerable<PendingVersion> pending, long now, params List<UnappliedTransaction> unapplied)
     {
-        _unapplied.UnionWith(unapplied);
+        unapplied.ForEach(t => Unapplied.TryAdd(t, now));
         _branches.Values.ToList().ForEach(b => End(b, GrainBranchStage.Ended));
         _pending.Clear();
         Add(pending.Select(p => p with { IsLoaded = true }), now);
@@ -158,7 +166,7 @@ internal sealed class EnlistedState
         // The branch of a removed version stays, because Orleans may still wait for its cancellation.
         _pending.RemoveAll(p => p.Sequence > abortAfter);
         Add(prepared, now);
-        _unapplied.UnionWith(UnappliedAfter(commitUpTo));
+        UnappliedAfter(commitUpTo).ForEach(t => Unapplied.TryAdd(t, now));
         foreach (var version in _pending)
         {
             if (version.Sequence <= commitUpTo && _branches.TryGetValue(version.Id, out var branch))
@@ -207,6 +215,9 @@ internal sealed class GrainBranch(Guid id, string record)
     /// <summary>The id in the name of its record.</summary>
     public string RecordId => record.Split('@')[0];
 
+    /// <summary>Whether it has had the lock for itself.</summary>
+    public bool IsExclusive { get; set; }
+
     /// <summary>Whether it has committed, and its rows and nodes are visible.</summary>
     public bool IsApplied { get; set; }
 
@@ -253,7 +264,7 @@ internal sealed record PendingVersion(long Sequence, DateTime Time, Guid Id, str
 internal sealed record StoredVersions(long Committed, DateTime Time, IReadOnlyList<PendingVersion> Pending)
 {
     /// <inheritdoc cref="EnlistedState.Unapplied"/>
-    public IReadOnlyList<string> Unapplied { get; init; } = [];
+    public List<UnappliedTransaction> Unapplied { get; init; } = [];
 
     /// <summary>
     /// Returns the sequence numbers of versions that are older than a predecessor, and so were built on an aborted one.

@@ -110,6 +110,12 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
 
     public async Task CommitAsync(string branch, bool isApplied, CancellationToken cancellationToken)
     {
+        // A state that misses this call reads the record.
+        foreach (var (state, _) in _participants.Where(p => isApplied && p.Value.Writes == 0))
+        {
+            ReleaseAsync(state).Ignore();
+        }
+
         if (await _written!.CommitAsync(Find, isApplied).WaitAsync(cancellationToken).ConfigureAwait(false) is { } why)
         {
             throw new InvalidOperationException(why);
@@ -117,7 +123,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     }
 
     public Task RollbackAsync(string? branch, CancellationToken cancellationToken) =>
-        Task.WhenAll(_participants.Select(p => AbortAsync(p.Key))).WaitAsync(RollbackTimeout, cancellationToken);
+        Task.WhenAll(_participants.Select(p => ReleaseAsync(p.Key))).WaitAsync(RollbackTimeout, cancellationToken);
 
     public bool IsConflict(Exception failure) => (_failure ?? failure) is OrleansCascadingAbortException
         or OrleansBrokenTransactionLockException or OrleansTransactionLockUpgradeException;
@@ -206,12 +212,12 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         }
     }
 
-    private async Task AbortAsync(ParticipantId state)
+    private async Task ReleaseAsync(ParticipantId state)
     {
         var (grain, id) = (state.Reference, _info!.TransactionId);
         try
         {
-            await Find(grain.GrainId).AbortAsync(state.Name, id).ConfigureAwait(false);
+            await Find(grain.GrainId).ReleaseAsync(state.Name, id).ConfigureAwait(false);
         }
         catch (GrainExtensionNotInstalledException)
         {

@@ -16,9 +16,12 @@ internal interface IEnlistedGrain : IGrainExtension
     [AlwaysInterleave, Alias("Commit")]
     Task<string?> CommitAsync(string state, Guid id, DateTime time, long sequence, bool isApplied);
 
-    /// <summary>Releases the lock, and cancels a prepared version.</summary>
+    /// <summary>
+    /// Ends a transaction that has aborted, or that has only read the state and is applied. Releases its lock, cancels
+    /// its prepared version, and lets the next transactions continue.
+    /// </summary>
     [AlwaysInterleave, Alias("Abort")]
-    Task AbortAsync(string state, Guid id);
+    Task ReleaseAsync(string state, Guid id);
 }
 
 /// <summary>The transactional states of an activation, by name. Only its start changes them.</summary>
@@ -42,7 +45,7 @@ internal sealed class CallingGrain(IGrainContext context, StateDrivers states) :
     public Task<string?> CommitAsync(string state, Guid id, DateTime time, long sequence, bool isApplied) =>
         _turns.StartNew(() => _grain.CommitAsync(state, id, time, sequence, isApplied)).Unwrap();
 
-    public Task AbortAsync(string state, Guid id) => _turns.StartNew(() => _grain.AbortAsync(state, id)).Unwrap();
+    public Task ReleaseAsync(string state, Guid id) => _turns.StartNew(() => _grain.ReleaseAsync(state, id)).Unwrap();
 }
 
 /// <summary>The extension of an activation that passes calls to its transactional states.</summary>
@@ -55,7 +58,7 @@ internal sealed class EnlistedGrain(GrainId grain, StateDrivers states) : IEnlis
     public Task<string?> CommitAsync(string state, Guid id, DateTime time, long sequence, bool isApplied) =>
         Find(state).CommitAsync(id, time, sequence, isApplied);
 
-    public Task AbortAsync(string state, Guid id) => Find(state).AbortAsync(id);
+    public Task ReleaseAsync(string state, Guid id) => Find(state).ReleaseAsync(id);
 
     private EnlistedStateDriver Find(string state) => states.GetValueOrDefault(state)
         ?? throw new NotSupportedException($"{grain} has no [TransactionalState] with the name '{state}'");

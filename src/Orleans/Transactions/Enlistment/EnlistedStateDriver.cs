@@ -36,9 +36,6 @@ internal sealed class EnlistedStateDriver(
 
     public SharedLock Readers => field ??= new(grain, name, silo);
 
-    /// <summary>Whether the holder of the lock must wait for an earlier writer.</summary>
-    public bool HasPredecessor => _core.FindPredecessor() is not null;
-
     private static long Now => Environment.TickCount64;
 
     private ITransactionalResourceExtension Resource => grain.GetGrainExtension<ITransactionalResourceExtension>();
@@ -49,17 +46,21 @@ internal sealed class EnlistedStateDriver(
     public static string? FindRecord(string? manager) =>
         manager?.StartsWith(ManagerPrefix, StringComparison.Ordinal) == true ? manager[ManagerPrefix.Length..] : null;
 
-    /// <summary>Waits, with the lock, until earlier writers have finished.</summary>
+    /// <summary>Whether the holder of the lock must wait for an earlier transaction.</summary>
+    public bool HasPredecessor(bool isExclusive) => _core.FindPredecessor(isExclusive) is not null;
+
+    /// <summary>Waits, with the lock, until the earlier transactions that conflict with it have finished.</summary>
     /// <param name="id">Orleans' id of the transaction.</param>
     /// <param name="record">Names its record.</param>
+    /// <param name="isExclusive">Whether the access is an update or an exclusive read.</param>
     /// <param name="since">When the access began to wait for the lock, in milliseconds.</param>
     /// <param name="began">When it first got the lock. The time limit begins then.</param>
-    public async Task WaitForPredecessorsAsync(Guid id, string record, long since, long began)
+    public async Task WaitForPredecessorsAsync(Guid id, string record, bool isExclusive, long since, long began)
     {
         var branch = OnLocked(id, record, since);
         TimeSpan[] lockTimeouts = [silo.Options.Value.LockTimeout, ClusterResource.LockTimeout];
         var limit = Math.Min(lockTimeouts.Max().TotalMilliseconds, Timeout.TotalMilliseconds);
-        while (_core.FindPredecessor() is { } earlier)
+        while (_core.FindPredecessor(isExclusive) is { } earlier)
         {
             if (branch.Stage != GrainBranchStage.Locked)
             {
@@ -75,19 +76,20 @@ internal sealed class EnlistedStateDriver(
             }
 
             var changed = _changed ??= new(TaskCreationOptions.RunContinuationsAsynchronously);
-            _checking = _checking.IsCompleted ? CheckUnappliedAsync(branch) : _checking;
+            _checking = _checking.IsCompleted ? CheckUnappliedAsync(branch, isExclusive) : _checking;
 
-            // A caller of 0.7.0 never reports a commit as applied, but deletes its record within milliseconds.
+            // Older callers do not report that they have finished, but delete their records within milliseconds.
             var pause = TimeSpan.FromMilliseconds(2 + ((Now - began) / 4));
-            await changed.Task.WaitAsync(_core.Unapplied.Count > 0 && pause < Tick ? pause : Tick).ConfigureAwait(
+            var needsRecord = _core.Unapplied.FindConflict(isExclusive) is not null;
+            await changed.Task.WaitAsync(needsRecord && pause < Tick ? pause : Tick).ConfigureAwait(
                 ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
         }
     }
 
-    /// <summary>Notes an exclusive access, after which reads must show the nodes of its predecessors.</summary>
-    public void OnTurn(Guid id, string record, long since)
+    /// <summary>Notes an access, after which reads must show the nodes of its predecessors.</summary>
+    public void OnTurn(Guid id, string record, bool isExclusive, long since)
     {
-        OnLocked(id, record, since);
+        OnLocked(id, record, since).IsExclusive |= isExclusive;
         silo.Inquiry.RefreshReads();
     }
 
@@ -97,9 +99,7 @@ internal sealed class EnlistedStateDriver(
         await RequireSameRecordsAsync(id, record, service);
         if (access.Writes == 0)
         {
-            _core.Release(id);
-            await Readers.AdmitAsync(id, time, isEnlisted: true);
-            RequireYes(id, await WaitForVoteAsync(Resource.CommitReadOnly(name, id, access, time)));
+            await PrepareReadAsync(id, time, access, record);
             return 0;
         }
 
@@ -144,14 +144,11 @@ internal sealed class EnlistedStateDriver(
             : $"the storage of {grain.GrainId} lacks it. If another service has the same ServiceId, keep the record";
     }
 
-    /// <inheritdoc cref="IEnlistedGrain.AbortAsync"/>
-    public async Task AbortAsync(Guid id)
+    /// <inheritdoc cref="IEnlistedGrain.ReleaseAsync"/>
+    public Task ReleaseAsync(Guid id)
     {
-        OnVote(id, TransactionalStatus.BrokenLock);
-        await (_core.Release(id) is { } branch
-            ? Resource.Cancel(name, id, branch.Time, TransactionalStatus.CommitFailure)
-            : Resource.Abort(name, id));
-        Wake();
+        _core.Unapplied.Remove(id);
+        return AbortAsync(id);
     }
 
     /// <summary>Receives Orleans' vote. Thread-safe, because other call filters may leave the scheduler.</summary>
@@ -198,7 +195,7 @@ internal sealed class EnlistedStateDriver(
         _core.FindOmittedAbort(prepared, commitUpTo, abortAfter);
 
     /// <inheritdoc cref="EnlistedState.UnappliedAfter"/>
-    public List<string> UnappliedAfter(long? commitUpTo) => _core.UnappliedAfter(commitUpTo);
+    public List<UnappliedTransaction> UnappliedAfter(long? commitUpTo) => _core.UnappliedAfter(commitUpTo);
 
     /// <summary>Keeps the cause for the votes that fail with this write, without the wrapper of Orleans.</summary>
     public void OnStoreFailed(Exception failure) =>
@@ -214,9 +211,11 @@ internal sealed class EnlistedStateDriver(
     }
 
     /// <inheritdoc cref="EnlistedState.Stored"/>
-    public void OnStored(List<PendingVersion> prepared, long? commitUpTo, long? abortAfter)
+    public void OnStored(
+        List<PendingVersion> prepared, long? commitUpTo, long? abortAfter, List<UnappliedTransaction> unapplied)
     {
         _core.Stored(prepared, commitUpTo, abortAfter, Now);
+        _core.Unapplied.Stored(unapplied);
         _storageFailure = null;
         Wake();
         Watch();
@@ -230,14 +229,62 @@ internal sealed class EnlistedStateDriver(
 
     private void Wake() => Interlocked.Exchange(ref _changed, null)?.SetResult();
 
-    private async Task CheckUnappliedAsync(GrainBranch waiting)
+    private async Task AbortAsync(Guid id)
+    {
+        OnVote(id, TransactionalStatus.BrokenLock);
+        await (_core.Release(id) is { } branch
+            ? Resource.Cancel(name, id, branch.Time, TransactionalStatus.CommitFailure)
+            : Resource.Abort(name, id));
+        Wake();
+    }
+
+    // Orleans writes the timestamp of each read before it answers, and that write also stores the reader.
+    private async Task PrepareReadAsync(Guid id, DateTime time, AccessCounter access, string record)
+    {
+        // A failed check is repeated, and reported by the access that waits for it.
+        _core.Unapplied.TakeDue(Now).ForEach(earlier => RemoveIfFinishedAsync(earlier).Ignore());
+        if (_core.Unapplied.IsFull)
+        {
+            throw No(id, $"has {UnappliedTransactions.Limit} unfinished readers: try again. If they stay in "
+                + "'gk tx list', check that their databases run, and that a worker recovers them");
+        }
+
+        if (!_core.PrepareRead(id, record, Now))
+        {
+            throw No(id, "was already asked to prepare");
+        }
+
+        await Readers.AdmitAsync(id, time, isEnlisted: true);
+        var vote = await WaitForVoteAsync(Resource.CommitReadOnly(name, id, access, time));
+        if (vote != TransactionalStatus.Ok || !_core.Unapplied.IsStored(id))
+        {
+            _core.Unapplied.Remove(id);
+            Wake();
+            RequireYes(id, vote);
+            throw No(id, "has not stored this reader: try again");
+        }
+    }
+
+    private async Task<bool> RemoveIfFinishedAsync(string recordId)
+    {
+        var hasFinished = await silo.Inquiry.HasFinishedAsync(recordId, default);
+        if (hasFinished)
+        {
+            _core.Unapplied.Remove(recordId);
+            Wake();
+        }
+
+        return hasFinished;
+    }
+
+    private async Task CheckUnappliedAsync(GrainBranch waiting, bool isExclusive)
     {
         try
         {
-            while (_core.Unapplied.FirstOrDefault() is { } id && await silo.Inquiry.IsAppliedAsync(id, default))
+            var hasFinished = true;
+            while (hasFinished && _core.Unapplied.FindConflict(isExclusive) is { } id)
             {
-                _core.Applied(id);
-                Wake();
+                hasFinished = await RemoveIfFinishedAsync(id);
             }
         }
         catch (Exception e) when (e is not OutOfMemoryException)

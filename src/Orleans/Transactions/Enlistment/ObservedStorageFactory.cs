@@ -9,6 +9,9 @@ internal sealed class ObservedStorageFactory(
     INamedTransactionalStateStorageFactory inner, IGrainContextAccessor accessor, SiloEnlistment silo)
     : INamedTransactionalStateStorageFactory
 {
+    // The stored timestamp of an unapplied transaction that has only read the state, with a shared lock.
+    private static readonly DateTime SharedMark = DateTime.UnixEpoch;
+
     public ITransactionalStateStorage<TState> Create<TState>(string? storageName, string stateName)
         where TState : class, new()
     {
@@ -35,19 +38,25 @@ internal sealed class ObservedStorageFactory(
             .Where(p => p.SequenceId > stored.CommittedSequenceId && p.TransactionManager.Reference is not null)
             .Select(Describe)])
         {
-            Unapplied = [.. stored.Metadata.CommitRecords.Where(IsUnapplied).Select(c => c.Key.ToString())],
+            Unapplied = [.. stored.Metadata.CommitRecords.Where(IsUnapplied).Select(Describe)],
         };
 
     // Orleans lists the commits that other participants may still lack. Its own entries name these participants.
     private static bool IsUnapplied(KeyValuePair<Guid, CommitRecord> commit) =>
         commit.Value.WriteParticipants is null or [];
 
-    private static TransactionalStateMetaData With(TransactionalStateMetaData metadata, List<string> unapplied)
+    // A serializer may move the timestamp to another time zone.
+    private static UnappliedTransaction Describe(KeyValuePair<Guid, CommitRecord> commit) =>
+        new(commit.Key.ToString(), IsShared: (commit.Value.Timestamp - SharedMark).Duration() < TimeSpan.FromDays(1));
+
+    private static TransactionalStateMetaData With(
+        TransactionalStateMetaData metadata, List<UnappliedTransaction> unapplied)
     {
         var commits = metadata.CommitRecords.Where(c => !IsUnapplied(c)).ToDictionary();
-        foreach (var id in unapplied)
+        foreach (var (id, isShared) in unapplied)
         {
-            commits[Guid.Parse(id)] = new() { Timestamp = metadata.TimeStamp, WriteParticipants = [] };
+            var time = isShared ? SharedMark : metadata.TimeStamp;
+            commits[Guid.Parse(id)] = new() { Timestamp = time, WriteParticipants = [] };
         }
 
         return new() { TimeStamp = metadata.TimeStamp, CommitRecords = commits };
@@ -97,17 +106,18 @@ internal sealed class ObservedStorageFactory(
             long? abortAfter)
         {
             var prepared = statesToPrepare?.ConvertAll(Describe) ?? [];
-            metadata = driver.UnappliedAfter(commitUpTo) is [_, ..] unapplied ? With(metadata, unapplied) : metadata;
+            var unapplied = driver.UnappliedAfter(commitUpTo);
+            metadata = unapplied.Count > 0 ? With(metadata, unapplied) : metadata;
             if (driver.FindOmittedAbort(prepared, commitUpTo, abortAfter) is { } last)
             {
                 // In a single write, a storage might also abort the new versions. Neither write commits anything.
                 expectedETag = await WriteAsync([], null, last);
-                driver.OnStored([], null, last);
+                driver.OnStored([], null, last, unapplied);
             }
 
             driver.OnStoring(prepared, commitUpTo, abortAfter);
             var tag = await WriteAsync(statesToPrepare, commitUpTo, abortAfter);
-            driver.OnStored(prepared, commitUpTo, abortAfter);
+            driver.OnStored(prepared, commitUpTo, abortAfter, unapplied);
             return tag;
 
             async Task<string> WriteAsync(List<PendingTransactionState<TState>>? versions, long? commit, long? abort)

@@ -6,8 +6,8 @@ using Orleans.Transactions.Abstractions;
 namespace GrainKeeper.Orleans.Enlistment;
 
 /// <summary>
-/// Makes each exclusive access of an enlisted transaction wait for the earlier ones that have updated the state. A call
-/// filter would miss a grain that enlists its own state.
+/// Makes each access of an enlisted transaction wait for the earlier transactions that conflict with it. A call filter
+/// would miss a grain that enlists its own state.
 /// </summary>
 internal sealed class OrderedStateFactory(ITransactionalStateFactory inner, IGrainContextAccessor accessor)
     : ITransactionalStateFactory

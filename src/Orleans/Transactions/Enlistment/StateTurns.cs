@@ -4,8 +4,8 @@ using TransactionInfo = Orleans.Transactions.TransactionInfo;
 namespace GrainKeeper.Orleans.Enlistment;
 
 /// <summary>
-/// Runs the function of an exclusive, enlisted access once, when it has the lock and no predecessor is unfinished. So
-/// it need not abort with a predecessor. This class runs on the scheduler of its activation.
+/// Runs the function of an enlisted access once, when it has the lock and no predecessor is unfinished. So it need not
+/// abort with a predecessor. This class runs on the scheduler of its activation.
 /// </summary>
 internal sealed class StateTurns<TState>(IGrainContext grain, string name)
 {
@@ -24,10 +24,7 @@ internal sealed class StateTurns<TState>(IGrainContext grain, string name)
             return perform(function);
         }
 
-        return isUpdate || info.UseExclusiveLock
-                ? EnqueueAsync(info.TransactionId, () => RunAsync(perform, function, isUpdate, driver, info, record))
-            : _last.ContainsKey(info.TransactionId) ? EnqueueAsync(info.TransactionId, () => perform(function))
-            : perform(function);
+        return EnqueueAsync(info.TransactionId, () => RunAsync(perform, function, isUpdate, driver, info, record));
     }
 
     private async Task<T> EnqueueAsync<T>(Guid id, Func<Task<T>> access)
@@ -60,6 +57,7 @@ internal sealed class StateTurns<TState>(IGrainContext grain, string name)
         string record)
     {
         var (since, hasRun, isPostponed) = (Environment.TickCount64, false, false);
+        var isExclusive = isUpdate || info.UseExclusiveLock;
         for (long? began = null; ;)
         {
             (var wasPostponed, isPostponed) = (isPostponed, false);
@@ -81,16 +79,17 @@ internal sealed class StateTurns<TState>(IGrainContext grain, string name)
             {
                 if (hasRun)
                 {
-                    driver.OnTurn(info.TransactionId, record, since);
+                    driver.OnTurn(info.TransactionId, record, isExclusive, since);
                 }
             }
 
-            await driver.WaitForPredecessorsAsync(info.TransactionId, record, since, began ??= Environment.TickCount64);
+            began ??= Environment.TickCount64;
+            await driver.WaitForPredecessorsAsync(info.TransactionId, record, isExclusive, since, began.Value);
         }
 
         T RunOrPostpone(TState state)
         {
-            isPostponed = driver.HasPredecessor;
+            isPostponed = driver.HasPredecessor(isExclusive);
             hasRun = _isInFunction = !isPostponed;
             try
             {
