@@ -35,6 +35,12 @@ internal sealed record EnlistedTransactionRecord
     /// </summary>
     public string? Transaction { get; init; }
 
+    /// <summary>
+    /// In the branch of a called service: the name of the record whose commit also decides this one. Otherwise null.
+    /// A branch has the <see cref="Transaction"/> of that record.
+    /// </summary>
+    public string? Caller { get; init; }
+
     /// <summary><see cref="Commit"/>, <see cref="Lost"/>, <see cref="Abort"/>, or null without a decision.</summary>
     public string? Decision { get; init; }
 
