@@ -30,18 +30,23 @@ public static class ExceptionOutcomes
 
         /// <summary>
         /// Whether the cause can pass, so that a later attempt may succeed. A <see cref="DbException"/> gives its own
-        /// answer, and other libraries' exceptions that of their inner exception. False for a cancellation.
+        /// answer, and other libraries' exceptions that of their inner exception. False for a cancellation, and for a
+        /// database without prepared transactions.
         /// </summary>
         public bool IsTransient => error switch
         {
             IFailure failure => failure.IsTransient,
-            DbException database => database.IsTransient,
+            DbException database => database.IsTransient && !LacksPreparedTransactions(database),
             OperationCanceledException => false,
             TransactionInDoubtException or TransactionAbortedException { InnerException: null or TimeoutException } =>
                 true,
             _ => error.Data.Contains(Transient) || error.InnerException is { IsTransient: true },
         };
     }
+
+    /// <summary>Whether PostgreSQL has <c>max_prepared_transactions = 0</c>. Npgsql calls that transient.</summary>
+    internal static bool LacksPreparedTransactions(Exception error) =>
+        error is DbException { SqlState: "55000" } && error.Data["Routine"] is "MarkAsPreparing";
 
     private static bool IsPartlyCommitted(Exception? error) => error is CommitAbortedException { IsNotApplied: false }
         || (error is TransactionAbortedException && IsPartlyCommitted(error.InnerException));

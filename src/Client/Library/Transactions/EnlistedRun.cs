@@ -59,7 +59,7 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
 
     private static bool IsFinal(Exception? error) => error is not null
         && (error is CommitInDoubtException or CommitUnknownException or LockLostException
-            || IsFinal(error.InnerException));
+            || ExceptionOutcomes.LacksPreparedTransactions(error) || IsFinal(error.InnerException));
 
     private static DbException? CauseOf(Exception error) =>
         DatabaseErrors.CauseOf(error is CommitAbortedException ? error.InnerException : error);
