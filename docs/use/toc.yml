@@ -20,6 +20,7 @@
   - { name: Grains of your own cluster, href: transactions-cluster.md }
   - { name: PostgreSQL, href: transactions-postgres.md }
   - { name: Your own connections, href: transactions-programs.md }
+  - { name: Across services, href: transactions-services.md }
   - { name: MySQL and MariaDB, href: transactions-mysql.md }
   - { name: Transactions in doubt, href: transactions-in-doubt.md }
   - { name: Costs, href: costs.md }

@@ -29,6 +29,7 @@ public sealed partial class DependencyTests
         ["Aspire.Hosting"] = [],
         ["Lab"] = ["Core"],
         ["Client.Library"] = ["Core", "Messages"],
+        ["Client.AspNetCore"] = ["Client.Library"],
         ["Client.Cronos"] = ["Client.Library"],
         ["Client.DistributedLock"] = ["Client.Library"],
         ["Client.EntityFrameworkCore"] = ["Client.Library"],

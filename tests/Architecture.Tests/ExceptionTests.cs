@@ -11,7 +11,8 @@ public sealed class ExceptionTests
     [Theory]
     [InlineData(
         true, true,
-        "CommitAborted LockLost NotReadOnly QuotaExceeded ServerUnavailable SessionExpired SessionMoved Throttled")]
+        "CommitAborted JoinFailed LockLost NotReadOnly QuotaExceeded ServerUnavailable SessionExpired SessionMoved "
+            + "Throttled")]
     [InlineData(
         true, false,
         "AuthFailed BadArguments BadVersion Configuration GrainKeeper InvalidAcl NoAuth NoChildrenForEphemerals NoNode "

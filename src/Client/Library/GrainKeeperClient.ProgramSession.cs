@@ -14,6 +14,9 @@ public sealed partial class GrainKeeperClient
     /// <summary>Groups the writes of concurrent transactions.</summary>
     internal RecordWriteGroups WriteGroups => _writeGroups;
 
+    /// <summary>The parts that this client has in the transactions of its callers.</summary>
+    internal RunningBranches Branches { get; } = new();
+
     /// <summary>Reads a stat that may show later writes of the session, which therefore do not wait for it.</summary>
     internal async Task<Stat?> StatWithoutBlockingAsync(string path)
     {

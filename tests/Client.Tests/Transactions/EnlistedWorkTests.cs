@@ -16,7 +16,6 @@ public sealed class EnlistedWorkTests(ShopDatabases shop, GrainKeeperTestServer 
     : IClassFixture<GrainKeeperTestServer>, IAsyncLifetime
 {
     private readonly int _order = shop.NextOrder();
-    private readonly NoGrains _grains = new();
     private GrainKeeperClient _client = null!;
     private int _attempts;
 
@@ -35,7 +34,7 @@ public sealed class EnlistedWorkTests(ShopDatabases shop, GrainKeeperTestServer 
     {
         await using var connection = Connect(isMySql);
 
-        var result = await _client.Transactions.RunAsync(_grains, connection, async (transaction, _) =>
+        var result = await _client.Transactions.RunAsync(NoGrains.Instance, connection, async (transaction, _) =>
         {
             await connection.ExecuteAsync(Insert);
             return FailTwice(transaction.Tree("root", TreeOperation.CreateText($"/{_order}", "paid")));
@@ -56,7 +55,7 @@ public sealed class EnlistedWorkTests(ShopDatabases shop, GrainKeeperTestServer 
             : options.UseNpgsql(shop.Stock.ConnectionString, o => o.EnableRetryOnFailure())).Options);
         int[] ids = [_order, shop.NextOrder()];
 
-        var result = await _client.Transactions.RunAsync(_grains, context, async (transaction, token) =>
+        var result = await _client.Transactions.RunAsync(context, async (transaction, token) =>
         {
             context.Add(new Item(ids[0]));
             await context.SaveChangesAsync(acceptAllChangesOnSuccess: false, token);
@@ -67,7 +66,7 @@ public sealed class EnlistedWorkTests(ShopDatabases shop, GrainKeeperTestServer 
         Assert.Equal((3, ConnectionState.Closed), (result, context.Database.GetDbConnection().State));
         Assert.Equal(2, await context.Set<Item>().CountAsync(item => item.Id == ids[0] || item.Id == ids[1]));
         var refusal = await Assert.ThrowsAsync<InvalidOperationException>(
-            () => _client.Transactions.RunAsync(_grains, context, (_, _) => Task.CompletedTask));
+            () => _client.Transactions.RunAsync(context, (_, _) => Task.CompletedTask));
         Assert.Contains("ChangeTracker.Clear()", refusal.Message, StringComparison.Ordinal);
     }
 
@@ -83,7 +82,7 @@ public sealed class EnlistedWorkTests(ShopDatabases shop, GrainKeeperTestServer 
         using var stop = new CancellationTokenSource();
 
         var error = await Assert.ThrowsAsync(thrown, () =>
-            _client.Transactions.RunAsync(_grains, connection, WorkAsync, new() { MaxAttempts = 2 }, stop.Token));
+            _client.Transactions.RunAsync(connection, WorkAsync, new() { MaxAttempts = 2 }, stop.Token));
 
         Assert.Equal((attempts, false), (_attempts, await IsTakenAsync()));
         Assert.Equal(kind == "busy", error is { IsTransient: true, IsNotApplied: true });
@@ -112,7 +111,7 @@ public sealed class EnlistedWorkTests(ShopDatabases shop, GrainKeeperTestServer 
         var options = new EnlistedWorkOptions { IsolationLevel = level };
 
         var error = await Assert.ThrowsAnyAsync<GrainKeeperException>(
-            () => _client.Transactions.RunAsync(_grains, connection, WorkAsync, options));
+            () => _client.Transactions.RunAsync(connection, WorkAsync, options));
 
         Assert.Equal((2, true, false), (_attempts, await IsTakenAsync(), error.IsNotApplied));
 
@@ -121,6 +120,20 @@ public sealed class EnlistedWorkTests(ShopDatabases shop, GrainKeeperTestServer 
             await connection.ExecuteAsync(++_attempts == 1 ? throw Busy : Insert + "; COMMIT");
             await (fails ? throw Busy : Task.CompletedTask);
         }
+    }
+
+    [Fact]
+    public async Task Database_without_prepared_transactions_fails_once_and_names_the_setting()
+    {
+        using var stock = await ExternalStoreProcess.StartPostgresAsync("shared_buffers=2MB");
+        await using var connection = new Npgsql.NpgsqlConnection(
+            $"Host=127.0.0.1:{stock.Port};Username=gk;Database=postgres;Gss Encryption Mode=Disable;Pooling=false");
+
+        var error = await Assert.ThrowsAsync<CommitAbortedException>(
+            () => _client.Transactions.RunAsync(connection, (_, _) => Task.FromResult(++_attempts)));
+
+        Assert.Equal((1, false, false), (_attempts, error.IsTransient, error.InnerException!.IsTransient));
+        Assert.Contains("max_prepared_transactions", error.Message, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -170,12 +183,6 @@ public sealed class EnlistedWorkTests(ShopDatabases shop, GrainKeeperTestServer 
     {
         protected override void OnModelCreating(ModelBuilder modelBuilder) =>
             modelBuilder.Entity<Item>().ToTable("taken").Property(i => i.Id).HasColumnName("id").ValueGeneratedNever();
-    }
-
-    private sealed class NoGrains : IEnlistableGrains
-    {
-        public Task EnlistAsync(
-            TransactionBuilder transaction, Func<Task> calls, CancellationToken cancellationToken) => calls();
     }
 
     private sealed class BusyResource : ITransactionResource

@@ -18,7 +18,7 @@ internal sealed class EnlistedContextRun(DbContext context, EnlistedWorkOptions 
                 + "transaction: use a new context or call ChangeTracker.Clear(), and read them in the work")
         : new(context, options);
 
-    protected override async Task EnlistAsync(DriverEnlistment enlistment, CancellationToken token)
+    internal override async Task EnlistAsync(DriverEnlistment enlistment, CancellationToken token)
     {
         // The context's interceptors may set up the connection.
         await new SingleAttempt(context).ExecuteAsync(context.Database.OpenConnectionAsync, token)
@@ -28,7 +28,7 @@ internal sealed class EnlistedContextRun(DbContext context, EnlistedWorkOptions 
         await context.Database.UseTransactionAsync(local, token).ConfigureAwait(false);
     }
 
-    protected override Task WorkAsync(Func<Task> work, CancellationToken token) =>
+    internal override Task WorkAsync(Func<Task> work, CancellationToken token) =>
         new SingleAttempt(context).ExecuteAsync(async () =>
         {
             context.SavedChanges += AcceptChanges;
@@ -37,7 +37,7 @@ internal sealed class EnlistedContextRun(DbContext context, EnlistedWorkOptions 
             await context.SaveChangesAsync(token).ConfigureAwait(false);
         });
 
-    protected override async Task EndAsync(bool hasCommitted)
+    internal override async Task EndAsync(bool hasCommitted)
     {
         context.SavedChanges -= AcceptChanges;
         if (!hasCommitted)

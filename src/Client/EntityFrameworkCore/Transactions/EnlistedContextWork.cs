@@ -63,4 +63,63 @@ public static class EnlistedContextWork
             .ConfigureAwait(false);
         return await last.ConfigureAwait(false);
     }
+
+    /// <summary>Commits work without grains, and repeats it like the overload with grains.</summary>
+    public static Task RunAsync(
+        this ITransactions transactions,
+        DbContext context,
+        Func<TransactionBuilder, CancellationToken, Task> work,
+        CancellationToken cancellationToken = default) =>
+        transactions.RunAsync(NoGrains.Instance, context, work, cancellationToken);
+
+    /// <summary>Commits work without grains, and returns the result of the committed attempt.</summary>
+    public static Task<T> RunAsync<T>(
+        this ITransactions transactions,
+        DbContext context,
+        Func<TransactionBuilder, CancellationToken, Task<T>> work,
+        CancellationToken cancellationToken = default) =>
+        transactions.RunAsync(NoGrains.Instance, context, work, cancellationToken);
+
+    /// <summary>Commits work without grains, with options.</summary>
+    [OverloadResolutionPriority(-1)]
+    public static Task RunAsync(
+        this ITransactions transactions,
+        DbContext context,
+        Func<TransactionBuilder, CancellationToken, Task> work,
+        EnlistedWorkOptions options,
+        CancellationToken cancellationToken = default) =>
+        transactions.RunAsync(NoGrains.Instance, context, work, options, cancellationToken);
+
+    /// <summary>Commits work without grains, with options, and returns its result.</summary>
+    [OverloadResolutionPriority(-1)]
+    public static Task<T> RunAsync<T>(
+        this ITransactions transactions,
+        DbContext context,
+        Func<TransactionBuilder, CancellationToken, Task<T>> work,
+        EnlistedWorkOptions options,
+        CancellationToken cancellationToken = default) =>
+        transactions.RunAsync(NoGrains.Instance, context, work, options, cancellationToken);
+
+    /// <summary>
+    /// Lets a service join its caller's transaction with EF Core. A branch outlives its request, so it creates its own
+    /// context, and disposes of it after the outcome.
+    /// </summary>
+    public static BranchDatabase<TContext> AsBranchDatabase<TContext>(this IDbContextFactory<TContext> contexts)
+        where TContext : DbContext
+    {
+        ArgumentNullException.ThrowIfNull(contexts);
+        return new(async token =>
+        {
+            var context = await contexts.CreateDbContextAsync(token).ConfigureAwait(false);
+            try
+            {
+                return (context, EnlistedContextRun.Create(context, new()));
+            }
+            catch
+            {
+                await context.DisposeAsync().ConfigureAwait(false);
+                throw;
+            }
+        });
+    }
 }

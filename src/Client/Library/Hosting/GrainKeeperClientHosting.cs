@@ -213,9 +213,11 @@ internal sealed class GrainKeeperClientHostedService(Func<GrainKeeperClient> cli
         return Task.CompletedTask;
     }
 
-    public Task StopAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+    // Now a server in the same host may still run. The web server may stop only later.
+    public Task StopAsync(CancellationToken cancellationToken) => StoppedAsync(cancellationToken);
 
-    public Task StoppedAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+    public Task StoppedAsync(CancellationToken cancellationToken) =>
+        _started?.Branches.DrainAsync(cancellationToken) ?? Task.CompletedTask;
 
     private async Task ConnectAsync(CancellationToken cancellationToken)
     {

@@ -60,6 +60,13 @@ public sealed class TransactionRecoveryOptions
 /// <summary>Runs the worker while the host runs.</summary>
 internal sealed class TransactionRecoveryService(IGrainKeeperClient client, IReadOnlyList<IRecoverableDatabase> databases, TimeProvider time, ILogger<TransactionRecoveryService> logger) : BackgroundService
 {
+    // The program may have registered a client of its own, which no other service waits for.
+    public override async Task StopAsync(CancellationToken cancellationToken)
+    {
+        await (client.Unwrap()?.Branches.DrainAsync(cancellationToken) ?? Task.CompletedTask).ConfigureAwait(false);
+        await base.StopAsync(cancellationToken).ConfigureAwait(false);
+    }
+
     protected override Task ExecuteAsync(CancellationToken stoppingToken)
     {
         var recovery = new EnlistedTransactionRecovery(client, time, logger);

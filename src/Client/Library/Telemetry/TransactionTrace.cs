@@ -38,6 +38,9 @@ internal sealed class TransactionTrace
         return trace;
     }
 
+    /// <summary>Makes requests of the calling async method belong to this trace, if they would have none.</summary>
+    public void Adopt() => Activity.Current ??= _whole.IsStopped ? null : _whole;
+
     /// <summary>Begins a phase, which becomes the current span of the calling async method.</summary>
     public void Enter(string phase)
     {

@@ -8,12 +8,14 @@ namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
 /// One call of <see cref="EnlistedWork"/>, with all its attempts. It stays in the caller's context, which may be a
-/// grain. A subclass runs it in a context of EF Core.
+/// grain. A subclass runs it in a context of EF Core. A branch uses the steps of one attempt.
 /// </summary>
 internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
 {
     private const int MostAttempts = 100;
     private readonly bool _wasClosed = connection.State == ConnectionState.Closed;
+
+    internal DbConnection Connection => connection;
 
     internal async Task RunAsync(
         ITransactions transactions,
@@ -45,24 +47,41 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
         }
     }
 
-    protected virtual Task EnlistAsync(DriverEnlistment enlistment, CancellationToken token) =>
+    internal virtual Task EnlistAsync(DriverEnlistment enlistment, CancellationToken token) =>
         enlistment.RunAsync(token);
 
-    protected virtual Task WorkAsync(Func<Task> work, CancellationToken token) => work();
+    internal virtual Task WorkAsync(Func<Task> work, CancellationToken token) => work();
 
     /// <summary>Follows each attempt. Its exceptions are ignored, because they would hide the outcome.</summary>
-    protected virtual Task EndAsync(bool hasCommitted) => _wasClosed ? connection.CloseAsync() : Task.CompletedTask;
+    internal virtual Task EndAsync(bool hasCommitted) => _wasClosed ? connection.CloseAsync() : Task.CompletedTask;
 
     // The work may have run another transaction. A lost lock stays lost.
-    private static bool CanPass(Exception error) =>
+    internal static bool CanPass(Exception error) =>
         !IsFinal(error) && (error.IsTransient || CauseOf(error)?.IsTemporary() == true);
+
+    internal static DbException? CauseOf(Exception error) =>
+        DatabaseErrors.CauseOf(error is CommitAbortedException ? error.InnerException : error);
+
+    /// <summary>Returns the exception for failed work that has ended a connection's transaction, or null.</summary>
+    internal static GrainKeeperException? FindPartialCommit(TransactionBuilder? transaction, Exception failure)
+    {
+        if (transaction?.Enlisted?.MayHaveCommittedPart != true)
+        {
+            return null;
+        }
+
+        var message = $"the work has failed ({failure.Message}) after it had ended the transaction of a connection, "
+            + "so its rows may be committed: leave the commit and the rollback to "
+            + (transaction.Caller is null ? "RunAsync" : "the caller");
+        return new GrainKeeperException(ErrorCode.RuntimeInconsistency, message, null, failure)
+        {
+            IsNotApplied = false,
+        };
+    }
 
     private static bool IsFinal(Exception? error) => error is not null
         && (error is CommitInDoubtException or CommitUnknownException or LockLostException
             || ExceptionOutcomes.LacksPreparedTransactions(error) || IsFinal(error.InnerException));
-
-    private static DbException? CauseOf(Exception error) =>
-        DatabaseErrors.CauseOf(error is CommitAbortedException ? error.InnerException : error);
 
     /// <summary>Returns null after a commit, or a temporary failure after which nothing has committed.</summary>
     private async Task<Exception?> TryAsync(
@@ -90,14 +109,9 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
         }
         catch (Exception e) when (!isCommitting || e is CommitAbortedException { IsNotApplied: true })
         {
-            if (transaction?.Enlisted?.MayHaveCommittedPart == true)
+            if (FindPartialCommit(transaction, e) is { } partial)
             {
-                var message = $"the work has failed ({e.Message}) after it had ended the transaction of a connection, "
-                    + "so its rows may be committed: leave the commit and the rollback to RunAsync";
-                throw new GrainKeeperException(ErrorCode.RuntimeInconsistency, message, null, e)
-                {
-                    IsNotApplied = false,
-                };
+                throw partial;
             }
 
             if (CanPass(e))

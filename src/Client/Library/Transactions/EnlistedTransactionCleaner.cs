@@ -97,13 +97,16 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
         }
     }
 
-    /// <summary>Waits up to 3 s for decided transactions, and stops the retries, because the session ends.</summary>
+    /// <summary>Waits up to 3 s for decided transactions and branches, and stops the retries.</summary>
     public async ValueTask DisposeAsync()
     {
         Task finishing;
+        client.Branches.Dispose();
         lock (_lock)
         {
-            finishing = _disposing.IsCancellationRequested ? Task.CompletedTask : Task.WhenAll(_finishing);
+            finishing = _disposing.IsCancellationRequested
+                ? Task.CompletedTask
+                : Task.WhenAll([.. _finishing, client.Branches.Idle]);
         }
 
         if (!finishing.IsCompleted)

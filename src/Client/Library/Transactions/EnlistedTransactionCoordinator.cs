@@ -34,6 +34,9 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     private readonly EnlistedTransactionStore _store = client.EnlistedTransactions;
     private readonly List<ITransactionResource> _resources = [];
     private readonly ResourceGate _gate = new();
+
+    // Calls to services may begin concurrently, and each needs the record.
+    private readonly Lock _recording = new();
     private readonly CancellationTokenSource _disposing = new();
     private readonly TimeProvider _time = BootTimeProvider.For(client.Time);
 
@@ -48,6 +51,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     private Task _writing = Task.CompletedTask;
     private Task<TransactionOutcome>? _committing;
     private volatile EnlistedTransactionRecord _record = new();
+    private IReadOnlyList<BranchVote> _branches = [];
     private TransactionTrace? _trace;
     private TransactionNo? _refusal;
     private string _reason = string.Empty;
@@ -90,6 +94,18 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     /// <summary>Runs when all connections are prepared. Returns the reason for an abort, or null.</summary>
     public Func<CancellationToken, Task<string?>>? CheckPrepared { get; set; }
 
+    /// <summary>In a branch: the record that decides it. Otherwise null.</summary>
+    public string? Caller { get; set; }
+
+    /// <summary>
+    /// In a branch: receives its vote and those of its calls when it is prepared, and ends when the branch should
+    /// resolve. Returns whether a server-coordinated transaction may lock the owner node.
+    /// </summary>
+    public Func<IReadOnlyList<BranchVote>, Task<bool>>? Vote { get; set; }
+
+    /// <summary>The calls to other services; null before the first.</summary>
+    public OutgoingCalls? Calls { get; private set; }
+
     /// <summary>Whether a scope may have a prepared transaction in a database that was not enlisted.</summary>
     public bool HasUnlistedDatabases { get; set; }
 
@@ -128,24 +144,48 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     /// <summary>Begins to add a database to the record. It may name one that never gets a connection.</summary>
     public void AddDatabase(EnlistedDatabase database)
     {
-        if (_disposing.IsCancellationRequested || _record.Databases.Any(d => d.Id == database.Id))
+        lock (_recording)
         {
-            return;
-        }
+            if (_disposing.IsCancellationRequested || _record.Databases.Any(d => d.Id == database.Id))
+            {
+                return;
+            }
 
-        _record = Describe(_record) with
-        {
-            Transaction = transaction,
-            Databases = [.. _record.Databases, database],
-        };
-        if (_creating is null)
-        {
-            _trace = TransactionTrace.Start("Execute");
-            _creating = CreateAsync();
+            _record = _record with { Databases = [.. _record.Databases, database] };
+            if (_creating is null)
+            {
+                EnsureRecord();
+            }
+            else
+            {
+                _writing = WriteAsync(_creating, _writing);
+            }
         }
-        else
+    }
+
+    /// <summary>Begins to create the record, unless that has begun. Thread-safe.</summary>
+    public void EnsureRecord()
+    {
+        lock (_recording)
         {
-            _writing = WriteAsync(_creating, _writing);
+            ObjectDisposedException.ThrowIf(_disposing.IsCancellationRequested, typeof(TransactionBuilder));
+            if (_creating is null)
+            {
+                _record = Describe(_record) with { Transaction = transaction, Caller = Caller };
+                _trace = TransactionTrace.Start("Execute");
+                _creating = CreateAsync();
+            }
+        }
+    }
+
+    /// <summary>Prepares a call to a service, which the calling async method makes. Thread-safe.</summary>
+    public OutgoingCalls BeginCall()
+    {
+        lock (_recording)
+        {
+            EnsureRecord();
+            _trace?.Adopt();
+            return Calls ??= new OutgoingCalls(client);
         }
     }
 
@@ -207,6 +247,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
 
         await ProgramContext.CancelAsync(_disposing).OnPool();
         _gate.Open();
+        Calls?.Close();
         if (_committing is null)
         {
             // In a TransactionScope, Npgsql prepares the connections itself, so some may already be prepared when another connection fails.
@@ -282,6 +323,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     private async Task<TransactionOutcome> CountAndCommitAsync(
         IReadOnlyList<TreeOperation> operations, Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>>? submit)
     {
+        _branches = Calls?.Close() ?? [];
         _groups?.BeginCommit();
         try
         {
@@ -377,7 +419,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
             refusals.Add(new TransactionNo("the scope", objection));
         }
 
-        if (refusals.Count == 0 && submit is null && _groups is not null)
+        if (refusals.Count == 0 && submit is null && Vote is null && _groups is not null)
         {
             await _groups.Block(_groups.Join()).OnPool();
         }
@@ -393,9 +435,12 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
             Databases = [.. _record.Databases.Select(d => d with { Xids = [.. _resources.Zip(votes).Where(r => r.First.DatabaseId == d.Id && r.Second.Xid is not null).Select(r => r.Second.Xid!)] })],
         };
         _decidedAt = _time.GetTimestamp();
-        _decidedIn = new Zxid(client.LastZxid).Epoch;
+
+        // The caller of a branch may decide in any ensemble that has the branch's record.
+        _decidedIn = (Vote is null ? new Zxid(client.LastZxid) : _created).Epoch;
         _trace?.Enter("Decide");
-        var outcome = await DecideAsync(id, operations, submit, isRepeated: false).OnPool();
+        var outcome = await (Vote is null ? DecideAsync(id, operations, submit, isRepeated: false) : FollowAsync(id))
+            .OnPool();
         if (outcome is TransactionOutcome.InDoubt)
         {
             EndTrace(nameof(TransactionOutcome.InDoubt));
@@ -444,7 +489,8 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     private async Task<TransactionOutcome> DecideAsync(string id, IReadOnlyList<TreeOperation> operations, Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>>? submit, bool isRepeated)
     {
         var required = Required.Decide(submit is null ? null : transaction);
-        TreeOperation[] all = [.. EnlistedTransactionStore.Commit(id, _record), .. required, .. operations];
+        TreeOperation[] all = [.. EnlistedTransactionStore.Commit(id, _record), .. required, .. operations,
+            .. _branches.SelectMany(b => EnlistedTransactionStore.CommitEncoded(b.Record, b.Committed))];
         try
         {
             if (submit is null)
@@ -458,8 +504,10 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
             switch (await submit(all).OnPool())
             {
                 case TransactionOutcome.Aborted aborted:
-                    await AbortAsync(aborted.Votes, isPrepared: true).OnPool();
-                    return aborted;
+                    var ended = aborted.Votes.Where(v => NoVoteCodec.ReadError(v) == ErrorCode.NoNode)
+                        .Select(v => FindEndedBranch(v.Reason)).OfType<TransactionNo>().ToList();
+                    var explained = await AbortAsync(ended is [] ? aborted.Votes : ended, isPrepared: true).OnPool();
+                    return ended is [] ? aborted : explained;
                 case TransactionOutcome.InDoubt doubt:
                     return doubt;
                 default:
@@ -486,6 +534,35 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
             return await ResolveAsync(id, mayBeLocked: submit is not null).OnPool();
         }
     }
+
+    /// <summary>Votes, waits for the caller's decision, and follows the record.</summary>
+    private async Task<TransactionOutcome> FollowAsync(string id)
+    {
+        // A waiting branch sends no write, so groups must not wait for it.
+        _groups?.EndCommit();
+        var mayBeLocked = await Vote!([new(id, EnlistedTransactionStore.EncodeCommitted(_record)), .. _branches])
+            .OnPool();
+        _groups?.BeginCommit();
+        _reason = "the caller has not committed this branch";
+        if (!mayBeLocked && client.State == ClientState.Connected)
+        {
+            // A commit is final, so a local read can prove it.
+            var reading = _store.ReadAsync([id], ReadConsistency.Sequential, CancellationToken.None);
+            await reading.EndedOnPool();
+            if (reading.IsCompletedSuccessfully
+                && (await reading.OnPool()).GetValueOrDefault(id)?.State == EnlistedTransactionState.Committed)
+            {
+                return await FinishAsync(id).OnPool();
+            }
+        }
+
+        return await ResolveAsync(id, mayBeLocked).OnPool();
+    }
+
+    private TransactionNo? FindEndedBranch(string failedPath) =>
+        _branches.FirstOrDefault(b => failedPath.Contains(b.Record, StringComparison.Ordinal)) is { } branch
+            ? new TransactionNo("branch " + branch.Record, BranchRun.EndedEarly)
+            : null;
 
     private async Task<TransactionOutcome> DecideAgainAsync(IReadOnlyList<TreeOperation> operations, Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>>? submit)
     {
@@ -550,6 +627,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
                 await UnlessScopeAsync(() => CommitAllAsync(id, limit.Token)).OnPool();
             }
 
+            await (Calls?.WaitUntilAppliedAsync(serverLimit.Token) ?? Task.CompletedTask).OnPool();
             if (WaitForServers is not null)
             {
                 if (!await WaitForServers(serverLimit.Token).OnPool())
@@ -791,6 +869,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
                     var mayBeLost = state is null or EnlistedTransactionState.Aborted
                         && (await store.ReadLineageAsync(limit.Token).OnPool())
                             .MayHaveLost(_decidedIn.Value);
+                    mayBeLost |= state is null && await store.IsRolledBackAsync(_created, limit.Token).OnPool();
                     return (true, mayBeLost ? EnlistedTransactionState.InDoubt : state);
                 }
                 catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
@@ -823,6 +902,11 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
             {
                 Cause = NoVoteCause.Refusal,
             };
+        }
+
+        if (error == ErrorCode.NoNode && FindEndedBranch(operations[result.FailedAt].NodePath) is { } ended)
+        {
+            return ended;
         }
 
         var vote = new TransactionNo("tree." + client.Tree, result.FailedAt == 0

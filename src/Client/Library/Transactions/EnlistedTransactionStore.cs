@@ -46,6 +46,9 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     /// <summary>Returns the path of a record.</summary>
     public static string PathOf(string id) => $"{Root}/{id}";
 
+    /// <summary>Returns the path of a record's owner node.</summary>
+    public static string OwnerOf(string id) => $"{PathOf(id)}/{Owner}";
+
     /// <summary>Creates the record and the owner node of a new transaction.</summary>
     /// <param name="record">The content.</param>
     /// <param name="sent">Receives the id of each attempt when its request is queued.</param>
@@ -148,7 +151,15 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
 
     /// <summary>Returns the operations that commit the transaction, if they succeed together with the transaction's other operations.</summary>
     public static IReadOnlyList<TreeOperation> Commit(string id, EnlistedTransactionRecord record) =>
-        [new TreeOperation.Delete($"{PathOf(id)}/{Owner}"), new TreeOperation.SetData(PathOf(id), (record with { Decision = EnlistedTransactionRecord.Commit }).Encode())];
+        CommitEncoded(id, EncodeCommitted(record));
+
+    /// <summary>Returns the operations that commit a record, whose content is already encoded.</summary>
+    public static IReadOnlyList<TreeOperation> CommitEncoded(string id, byte[] committed) =>
+        [new TreeOperation.Delete(OwnerOf(id)), new TreeOperation.SetData(PathOf(id), committed)];
+
+    /// <summary>Returns the content of a record after its commit.</summary>
+    public static byte[] EncodeCommitted(EnlistedTransactionRecord record) =>
+        (record with { Decision = EnlistedTransactionRecord.Commit }).Encode();
 
     /// <summary>Aborts a transaction unless it is committed. Afterwards the outcome is final, even if a commit request is still in flight.</summary>
     /// <returns>The outcome: committed or aborted. Null if the record does not exist: the transaction was aborted, or all databases have committed it some time ago.</returns>
@@ -356,6 +367,10 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
             return null;
         }
     }
+
+    /// <summary>Whether a transaction began in this ensemble, tree and chroot.</summary>
+    public async Task<bool> IsOwnAsync(string id, CancellationToken token) =>
+        (await ReadIdsAsync(token).OnPool())?.Contains(id) == true;
 
     /// <summary>A detached standby has the same node as its original, but needs another prefix.</summary>
     private async Task<EnlistedTransactionIds> IdsOfAsync(ReadOnlyMemory<byte> data, CancellationToken token)

@@ -4,7 +4,7 @@ using System.Runtime.CompilerServices;
 
 namespace GrainKeeper.Client.Transactions;
 
-/// <summary>Commits the grain calls and the SQL of a piece of work together, in one call.</summary>
+/// <summary>Commits the SQL of a piece of work together with its calls to grains and services, in one call.</summary>
 public static class EnlistedWork
 {
     /// <summary>
@@ -64,6 +64,42 @@ public static class EnlistedWork
             .ConfigureAwait(false);
         return await last.ConfigureAwait(false);
     }
+
+    /// <summary>Commits work without grains, and repeats it like the overload with grains.</summary>
+    public static Task RunAsync(
+        this ITransactions transactions,
+        DbConnection connection,
+        Func<TransactionBuilder, CancellationToken, Task> work,
+        CancellationToken cancellationToken = default) =>
+        transactions.RunAsync(NoGrains.Instance, connection, work, cancellationToken);
+
+    /// <summary>Commits work without grains, and returns the result of the committed attempt.</summary>
+    public static Task<T> RunAsync<T>(
+        this ITransactions transactions,
+        DbConnection connection,
+        Func<TransactionBuilder, CancellationToken, Task<T>> work,
+        CancellationToken cancellationToken = default) =>
+        transactions.RunAsync(NoGrains.Instance, connection, work, cancellationToken);
+
+    /// <summary>Commits work without grains, with options.</summary>
+    [OverloadResolutionPriority(-1)]
+    public static Task RunAsync(
+        this ITransactions transactions,
+        DbConnection connection,
+        Func<TransactionBuilder, CancellationToken, Task> work,
+        EnlistedWorkOptions options,
+        CancellationToken cancellationToken = default) =>
+        transactions.RunAsync(NoGrains.Instance, connection, work, options, cancellationToken);
+
+    /// <summary>Commits work without grains, with options, and returns its result.</summary>
+    [OverloadResolutionPriority(-1)]
+    public static Task<T> RunAsync<T>(
+        this ITransactions transactions,
+        DbConnection connection,
+        Func<TransactionBuilder, CancellationToken, Task<T>> work,
+        EnlistedWorkOptions options,
+        CancellationToken cancellationToken = default) =>
+        transactions.RunAsync(NoGrains.Instance, connection, work, options, cancellationToken);
 }
 
 /// <summary>The options of <see cref="EnlistedWork"/>.</summary>
@@ -84,4 +120,13 @@ public interface IEnlistableGrains
 {
     /// <summary>Runs grain calls as a part of a transaction.</summary>
     Task EnlistAsync(TransactionBuilder transaction, Func<Task> calls, CancellationToken cancellationToken);
+}
+
+/// <summary>Runs work that calls no enlisted grains.</summary>
+internal sealed class NoGrains : IEnlistableGrains
+{
+    public static NoGrains Instance { get; } = new();
+
+    public Task EnlistAsync(TransactionBuilder transaction, Func<Task> calls, CancellationToken cancellationToken) =>
+        calls();
 }

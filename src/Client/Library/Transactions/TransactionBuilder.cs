@@ -49,6 +49,12 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// <summary>The coordinator of the enlisted resources; null without any.</summary>
     internal EnlistedTransactionCoordinator? Enlisted => _enlisted;
 
+    /// <summary>In a branch: the transaction of its caller. Otherwise null.</summary>
+    internal CallToken? Caller { get; init; }
+
+    /// <summary>In a branch: whether its own connection is being enlisted.</summary>
+    internal bool AcceptsConnections { get; set; }
+
     private string OwnTree => _client.OwnTree;
 
     private bool HasOtherParticipants => _participants.Keys.Any(p => p != OwnTree);
@@ -73,10 +79,16 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// <exception cref="InvalidOperationException">
     /// The transaction was already submitted, or the client has no session.
     /// </exception>
+    /// <exception cref="NotSupportedException">The transaction calls services, or is a branch.</exception>
     public TransactionBuilder Require(Holding held)
     {
         ArgumentNullException.ThrowIfNull(held);
         RequireNotSubmitted();
+        if (Caller is not null || _enlisted?.Calls is not null)
+        {
+            throw LockWithBranches();
+        }
+
         if (_client.Session is null)
         {
             throw new InvalidOperationException(
@@ -161,7 +173,19 @@ public sealed class TransactionBuilder : IAsyncDisposable
             throw new InvalidOperationException($"transaction {Id} was continued with a ticket, and may have committed without this connection: begin another one");
         }
 
-        (_enlisted ??= _client.Coordinate(Ticket, _settings, _required)).Enlist(resource);
+        if (Caller is not null && resource is IOrderingResource)
+        {
+            throw NotInBranch(resource.Name);
+        }
+
+        if (Caller is not null && resource is IEndableResource && !AcceptsConnections)
+        {
+            throw new NotSupportedException(
+                $"a branch outlives its request, so it must own its connection to {resource.Name}: join the "
+                + "transaction once for each database, with its data source");
+        }
+
+        Coordinate().Enlist(resource);
         return this;
     }
 
@@ -175,10 +199,15 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// </returns>
     /// <exception cref="TransactionRefusedException">The servers reject the transaction because something is invalid or not permitted. It has not started, unless it was continued from a ticket:
     /// then another process may have started it, so query its outcome.</exception>
-    /// <exception cref="InvalidOperationException">The transaction has no participants.</exception>
+    /// <exception cref="InvalidOperationException">The transaction has no participants, or is a branch.</exception>
     public Task<TransactionOutcome> CommitAsync(CancellationToken cancellationToken = default)
     {
-        if (_participants.Count == 0 && _enlisted is not { Count: > 0 })
+        if (Caller is not null)
+        {
+            throw new InvalidOperationException("only the caller commits a branch: return from the work instead");
+        }
+
+        if (_participants.Count == 0 && _enlisted is not ({ Count: > 0 } or { Calls: not null }))
         {
             throw new InvalidOperationException("a transaction needs at least one participant: add a tree, a grain or a database");
         }
@@ -226,9 +255,10 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// <summary>Begins to record a database while its connection is still being enlisted.</summary>
     internal void Announce(string name, string databaseId)
     {
-        if (!_submitted && !_isContinued && _enlisted is not { Count: EnlistedTransactionStore.MaxDatabases })
+        if (!_submitted && !_isContinued && _enlisted is not { Count: EnlistedTransactionStore.MaxDatabases }
+            && (Caller is null || AcceptsConnections))
         {
-            (_enlisted ??= _client.Coordinate(Ticket, _settings, _required)).AddDatabase(new(name, databaseId));
+            Coordinate().AddDatabase(new(name, databaseId));
         }
     }
 
@@ -237,11 +267,59 @@ public sealed class TransactionBuilder : IAsyncDisposable
     internal Task<string> EnlistNamedAsync(ITransactionResource resource, CancellationToken cancellationToken) =>
         Enlist(resource)._enlisted!.GetLastBranchAsync(cancellationToken);
 
-    private CommitAbortedException ErrorOf(TransactionOutcome.Aborted aborted) =>
+    /// <summary>Runs a call to other services, on the caller's scheduler. Calls may run concurrently.</summary>
+    internal async Task<T> RunCallAsync<T>(Func<ServiceCall, Task<T>> send, CancellationToken token)
+    {
+        if (_isContinued || Flow.Ended.IsCompleted)
+        {
+            throw new InvalidOperationException(
+                $"transaction {Id} has ended, or was continued with a ticket: begin another one for calls to services");
+        }
+
+        var coordinator = _required.Paths.Count == 0 ? Coordinate() : throw LockWithBranches();
+        var calls = coordinator.BeginCall();
+        var caller = Caller ?? new((await coordinator.GetReferenceAsync(token).ConfigureAwait(true)).Id, Id);
+        return await calls.RunAsync(caller, send, token).OnPool();
+    }
+
+    /// <summary>Prepares a branch, votes, and follows the caller's decision.</summary>
+    /// <param name="vote">See <see cref="EnlistedTransactionCoordinator.Vote"/>.</param>
+    internal Task<TransactionOutcome> CommitAsBranchAsync(Func<IReadOnlyList<BranchVote>, Task<bool>> vote)
+    {
+        ObjectDisposedException.ThrowIf(Flow.Ended.IsCompleted, this);
+        var coordinator = Coordinate();
+        coordinator.EnsureRecord();
+        (_submitted, coordinator.Vote) = (true, vote);
+        Flow.End();
+        return CommitEnlistedAsync(coordinator, CancellationToken.None);
+    }
+
+    /// <summary>Returns the exception for an abort.</summary>
+    internal CommitAbortedException ErrorOf(TransactionOutcome.Aborted aborted) =>
         new(aborted, _enlisted?.Cause is DbException error ? error : _required.FindLoss(aborted) ?? _enlisted?.Cause)
         {
             IsNotApplied = _enlisted?.MayHaveCommittedPart != true,
         };
+
+    private static NotSupportedException LockWithBranches() => new(
+        "a transaction across services cannot require a lock, because the next holder could read before the services "
+        + "have applied the commit: lock rows in the databases instead");
+
+    private static NotSupportedException NotInBranch(string participant) => new(
+        $"the branch of a called service cannot have the participant {participant}: add nodes, grains and the "
+        + "servers' databases to the transaction of the outermost caller");
+
+    private EnlistedTransactionCoordinator Coordinate()
+    {
+        if (Volatile.Read(ref _enlisted) is null)
+        {
+            var created = _client.Coordinate(Ticket, _settings, _required);
+            created.Caller = Caller?.Record;
+            Interlocked.CompareExchange(ref _enlisted, created, null);
+        }
+
+        return _enlisted!;
+    }
 
     private async Task<TransactionOutcome> CommitUnderLocksAsync(CancellationToken token)
     {
@@ -380,6 +458,11 @@ public sealed class TransactionBuilder : IAsyncDisposable
     private TransactionBuilder Add(string name, byte[] operations)
     {
         RequireNotSubmitted();
+        if (Caller is not null)
+        {
+            throw NotInBranch(name);
+        }
+
         if (!new ParticipantId(name).IsValid)
         {
             throw new ArgumentException($"'{name}' cannot name a participant: use 1 to {ParticipantId.MaxLength} characters of a-z A-Z 0-9 . _ -");

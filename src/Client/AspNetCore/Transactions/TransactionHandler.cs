@@ -1,0 +1,108 @@
+using System.Net;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>Adds the token of the current call to requests, and passes the votes of their responses to it.</summary>
+internal sealed class TransactionHandler : DelegatingHandler
+{
+    /// <summary>The call that the asynchronous flow is making.</summary>
+    public static AsyncLocal<ServiceCall?> Current { get; } = new();
+
+    protected override Task<HttpResponseMessage> SendAsync(HttpRequestMessage request, CancellationToken token) =>
+        Current.Value is { HasEnded: false } call ? SendAsync(call, request, token) : base.SendAsync(request, token);
+
+    protected override HttpResponseMessage Send(HttpRequestMessage request, CancellationToken token) =>
+        Current.Value is { HasEnded: false }
+            ? throw new NotSupportedException("requests in a transaction must be asynchronous: use SendAsync")
+            : base.Send(request, token);
+
+    // The query and the user's part may have secrets.
+    private static string? NameOf(HttpRequestMessage request) => request.RequestUri is { IsAbsoluteUri: true } uri
+        ? uri.GetComponents(UriComponents.SchemeAndServer | UriComponents.Path, UriFormat.UriEscaped)
+        : "the service";
+
+    private static string? Read(HttpResponseMessage response, string header) =>
+        response.Headers.NonValidated.TryGetValues(header, out var values) ? string.Join(',', values) : null;
+
+    private async Task<HttpResponseMessage> SendAsync(
+        ServiceCall call, HttpRequestMessage request, CancellationToken token)
+    {
+        // Inner handlers may make requests of their own, such as for an access token.
+        Current.Value = null;
+        request.Headers.Remove(TransactionHeaders.Token);
+        request.Headers.Add(TransactionHeaders.Token, call.Token.ToString());
+        var response = await base.SendAsync(request, token).ConfigureAwait(false);
+        try
+        {
+            if (response.IsSuccessStatusCode)
+            {
+                var votes = call.Accept(Read(response, TransactionHeaders.Vote) ?? throw new InvalidOperationException(
+                    $"{NameOf(request)} has answered without a vote, so its changes are no part of the transaction: "
+                    + $"call JoinTransactionAsync there, and let proxies pass the header {TransactionHeaders.Vote}"));
+                response.Content = new VotingContent(response.Content, () => call.Withdraw(votes));
+            }
+            else if (Read(response, TransactionHeaders.Failure) is { } name)
+            {
+                var reason = Enum.GetValues<JoinFailure>().FirstOrDefault(known => known.ToString() == name);
+                var failure = new JoinFailedException(reason);
+                throw new HttpRequestException($"{NameOf(request)}: {failure.Message}", failure, response.StatusCode);
+            }
+
+            return response;
+        }
+        catch
+        {
+            response.Dispose();
+            throw;
+        }
+    }
+
+    /// <summary>Withdraws the votes if the body cannot be read, because the call may catch that, and retry.</summary>
+    private sealed class VotingContent : HttpContent
+    {
+        private readonly HttpContent _inner;
+        private readonly Action _withdraw;
+
+        public VotingContent(HttpContent inner, Action withdraw)
+        {
+            (_inner, _withdraw) = (inner, withdraw);
+            foreach (var (name, values) in inner.Headers.NonValidated)
+            {
+                Headers.TryAddWithoutValidation(name, values);
+            }
+        }
+
+        protected override Task SerializeToStreamAsync(Stream stream, TransportContext? context) =>
+            SerializeToStreamAsync(stream, context, CancellationToken.None);
+
+        protected override async Task SerializeToStreamAsync(
+            Stream stream, TransportContext? context, CancellationToken cancellationToken)
+        {
+            try
+            {
+                await _inner.CopyToAsync(stream, context, cancellationToken).ConfigureAwait(false);
+            }
+            catch
+            {
+                _withdraw();
+                throw;
+            }
+        }
+
+        protected override bool TryComputeLength(out long length)
+        {
+            length = 0;
+            return false;
+        }
+
+        protected override void Dispose(bool disposing)
+        {
+            if (disposing)
+            {
+                _inner.Dispose();
+            }
+
+            base.Dispose(disposing);
+        }
+    }
+}

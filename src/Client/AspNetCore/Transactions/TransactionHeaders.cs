@@ -1,0 +1,14 @@
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>The HTTP headers of transactions across services.</summary>
+internal static class TransactionHeaders
+{
+    /// <summary>In a request: a <see cref="CallToken"/>.</summary>
+    public const string Token = "GrainKeeper-Transaction";
+
+    /// <summary>In a successful response: one <see cref="BranchVote"/> or more.</summary>
+    public const string Vote = "GrainKeeper-Vote";
+
+    /// <summary>In a failed response: the name of a <see cref="JoinFailure"/>.</summary>
+    public const string Failure = "GrainKeeper-Failure";
+}

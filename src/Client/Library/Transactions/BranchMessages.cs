@@ -1,0 +1,71 @@
+using System.Buffers.Text;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>What a request tells a service about its transaction, as <c>RECORD/TRANSACTION</c>.</summary>
+/// <param name="Record">The name of the outermost caller's record.</param>
+/// <param name="Transaction">Its <see cref="TransactionBuilder.Id"/>.</param>
+internal sealed record CallToken(string Record, string Transaction)
+{
+    private const int MaxLength = 256;
+
+    /// <summary>Returns null if the text has another form.</summary>
+    public static CallToken? TryParse(string? text) =>
+        text is { Length: <= MaxLength } && text.Split('/') is [var record, var transaction]
+        && IsRecordName(record) && TransactionId.TryParse(transaction, out _)
+            ? new(record, transaction)
+            : null;
+
+    /// <summary>Whether a text is a UUID in the only form that names of records have.</summary>
+    public static bool IsRecordName(string text) => Guid.TryParseExact(text, "D", out var id) && id.ToString() == text;
+
+    public override string ToString() => $"{Record}/{Transaction}";
+}
+
+/// <summary>States that a branch is prepared, as <c>RECORD.BASE64URL</c>. Commas separate several votes.</summary>
+/// <param name="Record">The name of the branch's record.</param>
+/// <param name="Committed">The content of that record after a commit.</param>
+internal sealed record BranchVote(string Record, byte[] Committed)
+{
+    /// <summary>The maximum number of branches of a transaction.</summary>
+    public const int MaxBranches = 64;
+
+    private const int MaxLength = 4_096;
+
+    /// <summary>Parses the votes of a response.</summary>
+    /// <param name="text">The text.</param>
+    /// <param name="caller">The record that each vote must name as its caller.</param>
+    /// <exception cref="BadArgumentsException">The text has another form, or is too long.</exception>
+    public static BranchVote[] Parse(string text, string caller) =>
+        text.Split(',', MaxBranches + 1, StringSplitOptions.TrimEntries) is { Length: <= MaxBranches } all
+            ? Array.ConvertAll(all, one => ParseOne(one, caller))
+            : throw TooMany();
+
+    public static BadArgumentsException TooMany() => new(
+        $"a transaction has at most {MaxBranches} branches, one for each call: do more work in one call", null);
+
+    public static BadArgumentsException Foreign(string record) => new(
+        $"the response has a vote for {record}, which is no branch of this transaction: return the vote that joining "
+        + "it has given, and do not cache responses",
+        null);
+
+    public override string ToString() => $"{Record}.{Base64Url.EncodeToString(Committed)}";
+
+    private static BranchVote ParseOne(string text, string caller)
+    {
+        if (text.Length <= MaxLength && text.Split('.') is [var id, var encoded] && CallToken.IsRecordName(id)
+            && Base64Url.IsValid(encoded) && Base64Url.DecodeFromChars(encoded) is var data
+            && EnlistedTransactionRecord.Decode(data) is { Decision: EnlistedTransactionRecord.Commit } record)
+        {
+            return record.Caller == caller && record.Barriers is null ? new(id, data) : throw Foreign(id);
+        }
+
+        throw new BadArgumentsException(
+            $"the response has a vote that is malformed, or has more than {MaxLength} characters: return the vote "
+            + "that joining the transaction has given, unchanged",
+            null);
+    }
+}

@@ -1,0 +1,210 @@
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Recipes;
+using GrainKeeper.Client.Scheduling;
+using Microsoft.Extensions.Logging;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>
+/// The part of a called service in a transaction, from its request until its outcome. It has an ordinary record, whose
+/// owner node the caller's decision deletes. So it can abort by itself until then, although it is prepared.
+/// </summary>
+/// <param name="transactions">The session's transactions.</param>
+/// <param name="caller">The caller's transaction.</param>
+/// <param name="settings">The limits.</param>
+internal sealed class BranchRun(TransactionClient transactions, CallToken caller, TransactionSettings settings)
+    : IDisposable
+{
+    /// <summary>Explains to a caller why a branch that has voted can no longer commit.</summary>
+    public const string EndedEarly = "the service has aborted its part before the commit, because it has stopped, has "
+        + "lost its session, or has waited for longer than its BranchOptions.Timeout";
+
+    private readonly GrainKeeperClient _client = transactions.Session!;
+
+    // Cancelled when the caller's decision cannot include this branch any longer, or already does.
+    private readonly CancellationTokenSource _released = new();
+    private readonly Lock _lock = new();
+    private volatile bool _hasCallerEnded;
+    private bool _isDisposed;
+
+    /// <summary>Runs after the outcome, or after a failure. Its argument is whether the branch has committed.</summary>
+    public Func<bool, Task>? CleanUp { get; init; }
+
+    /// <summary>Ends when the branch has finished, or is left to a worker. Never fails.</summary>
+    public Task Finishing { get; private set; } = Task.CompletedTask;
+
+    /// <summary>Runs the work, and prepares it. The branch continues in the background.</summary>
+    public Task<PreparedBranch<T>> JoinAsync<T>(
+        Func<TransactionBuilder, CancellationToken, Task<T>> work, CancellationToken token)
+    {
+        var prepared = new TaskCompletionSource<PreparedBranch<T>>(TaskCreationOptions.RunContinuationsAsynchronously);
+        Finishing = _client.Branches.TrackAsync(() => RunAsync(work, prepared, token));
+        return prepared.Task;
+    }
+
+    /// <summary>Makes the branch abort unless its caller has committed it. Thread-safe.</summary>
+    public void Release()
+    {
+        lock (_lock)
+        {
+            // The callbacks do not run on this thread, because a driver's cancellation may block.
+            _ = _isDisposed ? null : ProgramContext.CancelAsync(_released);
+        }
+    }
+
+    public void Dispose()
+    {
+        lock (_lock)
+        {
+            _isDisposed = true;
+            _released.Dispose();
+        }
+    }
+
+    private async Task RunAsync<T>(
+        Func<TransactionBuilder, CancellationToken, Task<T>> work,
+        TaskCompletionSource<PreparedBranch<T>> prepared,
+        CancellationToken request)
+    {
+        using var run = this;
+        using var end = CancellationTokenSource.CreateLinkedTokenSource(_released.Token, _client.Branches.Stopping);
+        using var watching = new CancellationTokenSource();
+        ProgramContext.CancelAfter(end, settings.Timeout);
+        var branch = new TransactionBuilder(transactions, settings, new(caller.Transaction, [], 0, []))
+        {
+            Flow = new TransactionFlow().Enter(),
+            Caller = caller,
+        };
+        (Exception? Failure, TransactionOutcome? Outcome) ended = default;
+        try
+        {
+            T result;
+            using (var limit = CancellationTokenSource.CreateLinkedTokenSource(end.Token, request))
+            {
+                using (limit.Token.UnsafeRegister(_ => watching.Cancel(), null))
+                {
+                    await RequireOpenAsync(watching.Token).OnPool();
+                }
+
+                result = await work(branch, limit.Token).OnPool();
+                limit.Token.ThrowIfCancellationRequested();
+            }
+
+            ended.Outcome = await branch.CommitAsBranchAsync(votes =>
+            {
+                prepared.SetResult(new(this, result, string.Join(',', votes)));
+                return WaitForDecisionAsync(votes[0].Record, end.Token);
+            }).OnPool();
+        }
+        catch (Exception e)
+        {
+            ended.Failure = e is OperationCanceledException && end.IsCancellationRequested
+                && !request.IsCancellationRequested
+                ? new JoinFailedException(_hasCallerEnded ? JoinFailure.Ended : JoinFailure.Timeout, e)
+                : e;
+        }
+
+        await branch.DisposeAsync().AsTask().EndedOnPool();
+        if (ended.Outcome is null or TransactionOutcome.Aborted && !_hasCallerEnded)
+        {
+            branch.Enlisted?.Calls?.DropAll(caller.Record);
+        }
+
+        watching.Cancel();
+        await (CleanUp?.Invoke(ended.Outcome is TransactionOutcome.Committed) ?? Task.CompletedTask).EndedOnPool();
+        if (!prepared.Task.IsCompleted)
+        {
+            var failure = ended.Failure ?? branch.ErrorOf((TransactionOutcome.Aborted)ended.Outcome!);
+            prepared.SetException(Explain(branch, failure));
+        }
+        else if (ended.Outcome is null or TransactionOutcome.InDoubt)
+        {
+            _client.Logger?.LogWarning(
+                "A branch of transaction {Id} holds locks until a worker finishes it, because its outcome is unknown: "
+                    + "see 'gk tx show {Id}'",
+                caller.Transaction,
+                caller.Transaction);
+        }
+    }
+
+    private static Exception Explain(TransactionBuilder branch, Exception failure) =>
+        EnlistedRun.FindPartialCommit(branch, failure)
+        ?? (EnlistedRun.CauseOf(failure) is { } cause
+            && (cause.SqlState == "55P03" || cause.Data["Server Error Code"] is 1205)
+            ? new JoinFailedException(JoinFailure.LockWait, failure)
+            : failure);
+
+    /// <summary>Checks that the caller's transaction is open, and releases the branch when it ends.</summary>
+    private async Task RequireOpenAsync(CancellationToken token)
+    {
+        var isOpen = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
+        var path = EnlistedTransactionStore.OwnerOf(caller.Record);
+        _ = WatchAsync();
+        if (!await isOpen.Task.OnPool())
+        {
+            var isOwn = await _client.EnlistedTransactions.IsOwnAsync(caller.Record, token).OnPool();
+            throw new JoinFailedException(isOwn ? JoinFailure.Ended : JoinFailure.Foreign);
+        }
+
+        async Task WatchAsync()
+        {
+            try
+            {
+                await RecipeCall.RunAsync(_client, null, path, FollowAsync, token).OnPool();
+                if (await isOpen.Task.OnPool())
+                {
+                    _hasCallerEnded = true;
+                    Release();
+                }
+            }
+            catch (Exception e)
+            {
+                // Later failures end the session, which the branch's own requests notice.
+                isOpen.TrySetException(e is NoAuthException ? new JoinFailedException(JoinFailure.Denied, e) : e);
+            }
+        }
+
+        async Task FollowAsync(RecipeCall call)
+        {
+            var owner = await call.GetAsync(path, watch: true).ConfigureAwait(true);
+            if (owner is null)
+            {
+                // The server may not have applied the creation yet.
+                call.Session.FreshReads.Mark();
+                owner = await call.GetAsync(path, watch: true).ConfigureAwait(true);
+            }
+
+            isOpen.SetResult(owner is not null);
+            await (owner is null ? Task.CompletedTask : call.ChangedAsync()).ConfigureAwait(true);
+        }
+    }
+
+    /// <summary>Waits until the branch should resolve. Resolving too early costs the commit, but is safe.</summary>
+    /// <returns>Whether the caller may still be deciding, so that a coordinator may lock the owner node.</returns>
+    private async Task<bool> WaitForDecisionAsync(string record, CancellationToken token)
+    {
+        var path = EnlistedTransactionStore.OwnerOf(record);
+        var waiting = RecipeCall.RunAsync(_client, null, path, FollowAsync, token);
+        await waiting.EndedOnPool();
+        if (waiting.IsCompletedSuccessfully || _released.IsCancellationRequested)
+        {
+            return false;
+        }
+
+        _client.Logger?.LogWarning(
+            "A branch of transaction {Id} stops waiting for its caller, and aborts unless that has committed: {Reason}",
+            caller.Transaction,
+            waiting.Exception?.InnerException?.Message ?? (_client.Branches.Stopping.IsCancellationRequested
+                ? "the client is being disposed of"
+                : $"BranchOptions.Timeout is {settings.Timeout}"));
+        return true;
+
+        async Task FollowAsync(RecipeCall call)
+        {
+            if (await call.GetAsync(path, watch: true).ConfigureAwait(true) is not null)
+            {
+                await call.ChangedAsync().ConfigureAwait(true);
+            }
+        }
+    }
+}

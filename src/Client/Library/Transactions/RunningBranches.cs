@@ -1,0 +1,56 @@
+using GrainKeeper.Client.Scheduling;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>Counts a client's branches, which outlive their requests, so that a host can wait. Thread-safe.</summary>
+internal sealed class RunningBranches : IDisposable
+{
+    private readonly Lock _lock = new();
+    private readonly CancellationTokenSource _stopping = new();
+    private TaskCompletionSource? _idle;
+    private int _count;
+
+    /// <summary>Cancelled when branches must no longer wait for their callers.</summary>
+    public CancellationToken Stopping => _stopping.Token;
+
+    /// <summary>Completes when no branch is running.</summary>
+    public Task Idle
+    {
+        get
+        {
+            lock (_lock)
+            {
+                return _count == 0 ? Task.CompletedTask : (_idle ??= new()).Task;
+            }
+        }
+    }
+
+    public async Task TrackAsync(Func<Task> run)
+    {
+        lock (_lock)
+        {
+            _count++;
+        }
+
+        try
+        {
+            await run().OnPool();
+        }
+        finally
+        {
+            TaskCompletionSource? idle;
+            lock (_lock)
+            {
+                (idle, _idle) = --_count == 0 ? (_idle, null) : ((TaskCompletionSource?)null, _idle);
+            }
+
+            idle?.SetResult();
+        }
+    }
+
+    /// <summary>Lets the branches follow their callers, until the shutdown timeout of a host ends.</summary>
+    public async Task DrainAsync(CancellationToken shutdown) => await Idle.WaitAsync(shutdown).EndedOnPool();
+
+    /// <summary>Makes all branches abort, unless their callers have committed them.</summary>
+    public void Dispose() => _ = ProgramContext.CancelAsync(_stopping);
+}

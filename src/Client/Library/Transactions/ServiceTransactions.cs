@@ -1,0 +1,196 @@
+using System.Data;
+using System.Data.Common;
+using GrainKeeper.Client.Scheduling;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>
+/// One transaction across services, over any transport: a request carries a token, and its response a vote. Both are
+/// ASCII texts. For HTTP, use the package <c>GrainKeeper.Client.AspNetCore</c>.
+/// </summary>
+public static class ServiceTransactions
+{
+    /// <summary>
+    /// Calls a service, whose changes commit together with the transaction. If this method throws, the call has no
+    /// effect, and the transaction can continue. Calls may run concurrently.
+    /// </summary>
+    /// <param name="transaction">The transaction, or the branch of a service that calls another one.</param>
+    /// <param name="call">Sends the token, and returns the result and the vote of one successful response.</param>
+    /// <param name="cancellationToken">Cancels the waits for the servers.</param>
+    /// <exception cref="NotSupportedException">The transaction requires a lock.</exception>
+    /// <exception cref="Errors.BadArgumentsException">The vote is wrong, or 64 branches exist.</exception>
+    public static Task<T> CallServiceAsync<T>(
+        this TransactionBuilder transaction,
+        Func<string, Task<(T Result, string? Vote)>> call,
+        CancellationToken cancellationToken = default)
+    {
+        ArgumentNullException.ThrowIfNull(transaction);
+        ArgumentNullException.ThrowIfNull(call);
+        return transaction.RunCallAsync(SendAsync, cancellationToken);
+
+        async Task<T> SendAsync(ServiceCall own)
+        {
+            var (result, vote) = await call(own.Token.ToString()).OnPool();
+            own.Accept(string.IsNullOrEmpty(vote)
+                ? throw new InvalidOperationException("the response has no vote: return that of JoinAsync")
+                : vote);
+            return result;
+        }
+    }
+
+    /// <summary>
+    /// Runs work on a new connection as a branch of the caller's transaction, and prepares it. The branch keeps the
+    /// connection until it has followed the caller's decision. If this method throws, the work is rolled back.
+    /// </summary>
+    /// <param name="transactions">The transactions of a client in the caller's ensemble, tree and chroot.</param>
+    /// <param name="token">The token of the request.</param>
+    /// <param name="database">A data source of Npgsql or MySqlConnector.</param>
+    /// <param name="work">Its token is also cancelled by the end of the transaction, and by the timeout.</param>
+    /// <param name="options">The options; null for the defaults.</param>
+    /// <param name="cancellationToken">Cancels the work. It has no effect on a prepared branch.</param>
+    /// <exception cref="JoinFailedException">The token is wrong, its transaction has ended, or a wait has.</exception>
+    /// <exception cref="CommitAbortedException">The database could not prepare the work.</exception>
+    public static Task<PreparedBranch<T>> JoinAsync<T>(
+        this ITransactions transactions,
+        string? token,
+        DbDataSource database,
+        Func<TransactionBuilder, DbConnection, CancellationToken, Task<T>> work,
+        BranchOptions? options = null,
+        CancellationToken cancellationToken = default)
+    {
+        ArgumentNullException.ThrowIfNull(database);
+        var connections = new BranchDatabase<DbConnection>(Create);
+        return transactions.JoinAsync(token, connections, work, options, cancellationToken);
+
+        Task<(DbConnection, EnlistedRun)> Create(CancellationToken end)
+        {
+            var connection = database.CreateConnection();
+            return Task.FromResult((connection, new EnlistedRun(connection, new())));
+        }
+    }
+
+    /// <summary>Joins a transaction with a new context of EF Core, and saves its changes after the work.</summary>
+    public static Task<PreparedBranch<T>> JoinAsync<TContext, T>(
+        this ITransactions transactions,
+        string? token,
+        BranchDatabase<TContext> database,
+        Func<TransactionBuilder, TContext, CancellationToken, Task<T>> work,
+        BranchOptions? options = null,
+        CancellationToken cancellationToken = default)
+        where TContext : class, IAsyncDisposable
+    {
+        ArgumentNullException.ThrowIfNull(database);
+        ArgumentNullException.ThrowIfNull(work);
+        options ??= new();
+        (TContext Context, EnlistedRun Run)? created = null;
+        return JoinAsync(transactions, token, options, WorkAsync, CleanUpAsync, cancellationToken);
+
+        async Task<T> WorkAsync(TransactionBuilder branch, CancellationToken end)
+        {
+            var (context, run) = (created = await database.Create(end).OnPool()).Value;
+            branch.AcceptsConnections = true;
+            await run.EnlistAsync(new(branch, run.Connection, options.IsolationLevel, false), end).OnPool();
+            branch.AcceptsConnections = false;
+            Task<T> result = null!;
+            await run.WorkAsync(() => result = work(branch, context, end), end).OnPool();
+            return await result.OnPool();
+        }
+
+        async Task CleanUpAsync(bool hasCommitted)
+        {
+            if (created is var (context, run))
+            {
+                await using var end = context.OnPool();
+                await run.EndAsync(hasCommitted).OnPool();
+            }
+        }
+    }
+
+    /// <summary>
+    /// Joins a transaction without a database, for a service that only calls others. The work may also enlist your own
+    /// <see cref="ITransactionResource"/>, which must stay usable until it is committed or rolled back.
+    /// </summary>
+    public static Task<PreparedBranch<T>> JoinAsync<T>(
+        this ITransactions transactions,
+        string? token,
+        Func<TransactionBuilder, CancellationToken, Task<T>> work,
+        BranchOptions? options = null,
+        CancellationToken cancellationToken = default)
+    {
+        ArgumentNullException.ThrowIfNull(work);
+        return JoinAsync(transactions, token, options ?? new(), work, null, cancellationToken);
+    }
+
+    private static Task<PreparedBranch<T>> JoinAsync<T>(
+        ITransactions transactions,
+        string? token,
+        BranchOptions options,
+        Func<TransactionBuilder, CancellationToken, Task<T>> work,
+        Func<bool, Task>? cleanUp,
+        CancellationToken cancellationToken)
+    {
+        ArgumentNullException.ThrowIfNull(transactions);
+        var settings = new TransactionSettings { LockWait = options.LockWait, Timeout = options.Timeout };
+        settings.Validate();
+        if (transactions is not TransactionClient { Session: not null } client)
+        {
+            throw new InvalidOperationException("a branch needs a session: join with GrainKeeperClient.Transactions");
+        }
+
+        return CallToken.TryParse(token) is { } caller
+            ? new BranchRun(client, caller, settings) { CleanUp = cleanUp }.JoinAsync(work, cancellationToken)
+            : Task.FromException<PreparedBranch<T>>(
+                new JoinFailedException(string.IsNullOrEmpty(token) ? JoinFailure.Missing : JoinFailure.Malformed));
+    }
+}
+
+/// <summary>The prepared part of a called service. It commits only if the caller receives its vote.</summary>
+/// <typeparam name="T">The result of the work.</typeparam>
+public sealed class PreparedBranch<T>
+{
+    private readonly BranchRun _run;
+
+    internal PreparedBranch(BranchRun run, T result, string vote) => (_run, Result, Vote) = (run, result, vote);
+
+    /// <summary>The result of the work.</summary>
+    public T Result { get; }
+
+    /// <summary>The text for the response. It includes the votes of the branch's own calls.</summary>
+    public string Vote { get; }
+
+    /// <inheritdoc cref="BranchRun.Finishing"/>
+    internal Task Finishing => _run.Finishing;
+
+    /// <summary>
+    /// Begins to roll back, unless the caller has committed. Call it if the vote will not reach the caller: otherwise
+    /// the rows stay locked until the caller's transaction ends. Thread-safe.
+    /// </summary>
+    public void Abandon() => _run.Release();
+}
+
+/// <summary>The options of a called service's part in a transaction.</summary>
+public sealed record BranchOptions
+{
+    /// <summary>Default READ COMMITTED.</summary>
+    public IsolationLevel IsolationLevel { get; init; } = IsolationLevel.ReadCommitted;
+
+    /// <summary>How long a statement waits for a lock. 1 ms to 1 h; default 5 s.</summary>
+    public TimeSpan LockWait { get; init; } = TimeSpan.FromSeconds(5);
+
+    /// <summary>The time from the request until the caller's commit, after which the branch aborts.</summary>
+    /// <remarks>100 ms to 1 h; default 30 s.</remarks>
+    public TimeSpan Timeout { get; init; } = TimeSpan.FromSeconds(30);
+}
+
+/// <summary>
+/// Creates a context for each branch. <c>AsBranchDatabase</c> of the package
+/// <c>GrainKeeper.Client.EntityFrameworkCore</c> returns one for a factory of contexts.
+/// </summary>
+/// <typeparam name="TContext">The context.</typeparam>
+public sealed class BranchDatabase<TContext>
+    where TContext : class, IAsyncDisposable
+{
+    internal BranchDatabase(Func<CancellationToken, Task<(TContext, EnlistedRun)>> create) => Create = create;
+
+    internal Func<CancellationToken, Task<(TContext, EnlistedRun)>> Create { get; }
+}
