@@ -41,6 +41,7 @@
   - { name: Transaction hosting, href: transaction-hosting.md }
   - { name: Transaction participants, href: transaction-participants.md }
   - { name: Enlisted grains, href: enlisted-grains.md }
+  - { name: Detached entities, href: detached-entities.md }
 - name: Tests
   expanded: true
   items:

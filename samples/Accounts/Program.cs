@@ -19,21 +19,21 @@ await using (await client.GetLock("/locks/schema").AcquireAsync())
     await db.CreateLockTableAsync();
 }
 
+var accounts = await db.Accounts.ToListAsync();
 var moved = 0;
 for (var i = 0; i < 200; i++)
 {
-    var pair = Ledger.Ids.Shuffle().Take(2).ToList();
+    var pair = accounts.Shuffle().Take(2).ToList();
+    var (payer, payee) = (pair[0], pair[1]);
 
-    // The work may run again, so only its result leaves it.
-    moved += await client.RunAsync(pair.Select(id => $"/locks/accounts/{id}"), db, async token =>
+    // Each attempt reloads the accounts under the locks. The work may run again, so only its result leaves it.
+    moved += await client.RunAsync(pair.Select(account => $"/locks/accounts/{account.Id}"), db, _ =>
     {
-        var payer = await db.Accounts.SingleAsync(account => account.Id == pair[0], token);
-        var payee = await db.Accounts.SingleAsync(account => account.Id == pair[1], token);
         var amount = payer.Balance / 2;
         payer.Balance -= amount;
         payee.Balance += amount;
-        return amount;
-    });
+        return Task.FromResult(amount);
+    }, new GuardOptions { ReloadEntities = true });
 }
 
 var total = await db.Accounts.SumAsync(account => account.Balance);

@@ -106,6 +106,31 @@ public sealed class EntityGraphTests : RecipeTest
         }
     }
 
+    [Fact]
+    public async Task New_entity_can_refer_to_an_earlier_one_whose_row_the_work_has_read()
+    {
+        using var directory = new TemporaryDirectory();
+        var client = await ConnectAsync();
+        var options = new DbContextOptionsBuilder().UseSqlite($"Data Source={directory.Below("db")}").UseLockGuard();
+        await using var db = new Blog(options.Options);
+        await db.Database.EnsureCreatedAsync();
+        await db.CreateLockTableAsync();
+        var post = db.Add(new Post()).Entity;
+        await db.SaveChangesAsync();
+        await client.RunAsync(["/l"], db, async end => (await db.Set<Post>().SingleAsync(end)).Votes.Add(1));
+
+        // The first one depends on the work's entity, and must stay when that is detached.
+        db.Add(new Visit { PostId = post.Id });
+        db.Add(new Comment { Post = post });
+        await db.SaveChangesAsync();
+
+        db.ChangeTracker.Clear();
+        var saved = await db.Set<Comment>().Include(c => c.Post).SingleAsync();
+        Assert.Equal(
+            (post.Id, 1, 1, 1),
+            (saved.Post!.Id, saved.Post.Votes.Count, db.Set<Post>().Count(), db.Set<Visit>().Count()));
+    }
+
     private sealed class Blog(DbContextOptions options) : DbContext(options)
     {
         protected override void OnModelCreating(ModelBuilder modelBuilder)
@@ -113,6 +138,7 @@ public sealed class EntityGraphTests : RecipeTest
             var post = modelBuilder.Entity<Post>();
             post.HasMany(p => p.Tags).WithMany();
             post.HasOne<Tag>().WithMany().HasForeignKey(p => p.PinnedId);
+            post.HasMany<Visit>().WithOne().HasForeignKey(v => v.PostId);
             post.OwnsOne(p => p.Note);
             post.ComplexProperty(p => p.Size);
             post.ComplexCollection(p => p.Parts, parts => parts.ToJson());
@@ -148,6 +174,13 @@ public sealed class EntityGraphTests : RecipeTest
         public List<Comment> Replies { get; } = [];
 
         public List<Note> Drafts { get; } = [];
+    }
+
+    private sealed class Visit
+    {
+        public int Id { get; set; }
+
+        public int PostId { get; set; }
     }
 
     private sealed class Tag

@@ -12,31 +12,40 @@ internal sealed class EntityProgram : IDisposable
     private static readonly Lazy<Task<SqliteConnection>> Template = new(CreateTemplateAsync);
     private readonly SqliteConnection _connection = new("Data Source=:memory:");
     private readonly GrainKeeperClient? _client;
+    private readonly DbContextOptions _options;
+    private readonly Kind _kind;
+    private (long Changes, string Text) _rows = (-1, string.Empty);
 
-    private EntityProgram(GrainKeeperClient? client)
+    private EntityProgram(GrainKeeperClient? client, Kind kind)
     {
-        _client = client;
+        (_client, _kind) = (client, kind);
         _connection.Open();
         var options = new DbContextOptionsBuilder().UseSqlite(_connection);
-        Db = new((client is null ? options : options.UseLockGuard()).Options);
+        _options = (client is null ? options : options.UseLockGuard()).Options;
+        Db = CreateContext();
+    }
+
+    internal enum Kind
+    {
+        Detaching,
+
+        /// <summary>Has no owned collections. Its calls reload, and follow other callers and failed calls.</summary>
+        Reloading,
+
+        ReloadingOwnedCollections,
     }
 
     public Store Db { get; }
 
     /// <summary>All rows, without generated keys, which depend on the order of insertions.</summary>
-    public string Rows => string.Join("; ", _connection.Query<string>("""
-        SELECT json_array('account', Name, Balance, Limits_Day, Limits_Week, Region, Notes, Memo) FROM Account
-        UNION ALL SELECT json_array('budget', Sum, Plans, Extra_Day) FROM Budget
-        UNION ALL SELECT json_array('order', Total, AccountId, Address_Zip) FROM Orders
-        UNION ALL SELECT json_array('line', Price, min(OrderId, 3)) FROM Line
-        UNION ALL SELECT json_array('parcel', Weight, min(OrderId, 3)) FROM Parcel
-        UNION ALL SELECT json_array('tag', Rank) FROM Tag
-        UNION ALL SELECT json_array('link', min(OrdersId, 3), min(TagsId, 3)) FROM OrderTag ORDER BY 1
-        """));
+    public string Rows => _connection.ExecuteScalar<long>("SELECT total_changes()") is var changes
+        && changes != _rows.Changes ? (_rows = (changes, ReadRows())).Text : _rows.Text;
 
-    public static async Task<EntityProgram> StartAsync(GrainKeeperClient? client)
+    public string Lock { get; set; } = "/l";
+
+    public static async Task<EntityProgram> StartAsync(GrainKeeperClient? client, Kind kind = Kind.Detaching)
     {
-        var program = new EntityProgram(client);
+        var program = new EntityProgram(client, kind);
         (await Template.Value).BackupDatabase(program._connection);
         return program;
     }
@@ -45,22 +54,26 @@ internal sealed class EntityProgram : IDisposable
     public List<(string Text, Func<Task> Run)> Generate(int seed)
     {
         var (random, steps) = (new Random(seed), new List<(string, Func<Task>)>());
-        var outer = new Variables(Db, random);
+        var outer = new Variables(Db, random, _kind);
         Add([.. outer.Queries()]);
         for (var round = random.Next(1, 4); round > 0; round--)
         {
             AddChanges(random.Next(4) / 3);
             for (var calls = random.Next(1, 3); calls > 0; calls--)
             {
+                if (_kind != Kind.Detaching)
+                {
+                    AddReloadingCall();
+                    continue;
+                }
+
                 // Most works read their own entities, as the manual demands.
-                var inner = random.Next(12) == 0 ? outer : new Variables(Db, random);
+                var inner = random.Next(12) == 0 ? outer : new Variables(Db, random, _kind);
                 List<Step> work = random.Next(2) == 0
                     ? [new(() => Db.Add(new Tag()))]
                     : [.. inner.Queries(), .. inner.Changes(random.Next(1, 3))];
                 work.AddRange(random.Next(30) == 0 ? outer.Changes(1) : []);
-                steps.Add((
-                    $"Run {{ {string.Join("; ", work.Select(step => step.Text))} }}",
-                    () => RunAsync(() => work.ForEach(step => step.Run()))));
+                AddCall("Run", RunAsync, work);
             }
 
             Add(random.Next(4) == 0 ? [.. outer.Queries()] : []);
@@ -68,6 +81,35 @@ internal sealed class EntityProgram : IDisposable
         }
 
         return steps;
+
+        void AddCall(string name, Func<Action, Task> call, List<Step> work) => steps.Add((
+            $"{name} {{ {string.Join("; ", work.Select(step => step.Text))} }}",
+            () => call(() => work.ForEach(step => step.Run()))));
+
+        void AddReloadingCall()
+        {
+            Add([.. Enumerable.Range(0, random.Next(3)).Select(_ => ChangeOfAnotherCaller(random))]);
+            AddFailure();
+            AddCall("Run", RunAsync, Work());
+            AddFailure();
+        }
+
+        void AddFailure()
+        {
+            if (random.Next(5) == 0)
+            {
+                // A rollback restores only tracked entities.
+                List<Step> work = [.. Work(), new(() => Db.SaveChanges()), .. outer.Changes(random.Next(2))];
+                AddCall("Fail", run => outer.AreTracked ? FailAsync(run) : Task.CompletedTask, work);
+            }
+        }
+
+        List<Step> Work()
+        {
+            var inner = new Variables(Db, random, _kind);
+            List<Step> own = random.Next(3) == 0 ? [.. inner.Queries(), .. inner.Changes(1)] : [];
+            return [.. own, .. outer.Changes(random.Next(1, 4))];
+        }
 
         void AddChanges(int count) => Add(count == 0 ? [] : [.. outer.Changes(count), new(() => Db.SaveChanges())]);
 
@@ -83,7 +125,8 @@ internal sealed class EntityProgram : IDisposable
         }
         else
         {
-            await _client.RunAsync(["/l"], Db, end => Task.Run(work, end));
+            var options = new GuardOptions { ReloadEntities = _kind != Kind.Detaching };
+            await _client.RunAsync([Lock], Db, end => Task.Run(work, end), options);
         }
     }
 
@@ -98,7 +141,7 @@ internal sealed class EntityProgram : IDisposable
 
     private static async Task<SqliteConnection> CreateTemplateAsync()
     {
-        var program = new EntityProgram(null);
+        var program = new EntityProgram(null, Kind.Detaching);
         await program.Db.Database.EnsureCreatedAsync();
         await program.Db.CreateLockTableAsync();
         for (var id = 1; id <= 2; id++)
@@ -119,15 +162,71 @@ internal sealed class EntityProgram : IDisposable
         return program._connection;
     }
 
+    private string ReadRows() => string.Join("; ", _connection.Query<string>("""
+        SELECT json_array('account', Name, Balance, Limits_Day, Limits_Week, Region, Notes, Memo) FROM Account
+        UNION ALL SELECT json_array('budget', Sum, Plans, Extra_Day) FROM Budget
+        UNION ALL SELECT json_array('order', Total, AccountId, Address_Zip) FROM Orders
+        UNION ALL SELECT json_array('line', Price, min(OrderId, 3)) FROM Line
+        UNION ALL SELECT json_array('parcel', Weight, min(OrderId, 3)) FROM Parcel
+        UNION ALL SELECT json_array('tag', Rank) FROM Tag
+        UNION ALL SELECT json_array('link', min(OrdersId, 3), min(TagsId, 3)) FROM OrderTag ORDER BY 1
+        """));
+
+    private Store CreateContext() =>
+        _kind == Kind.Reloading ? new StoreWithoutOwnedCollections(_options) : new Store(_options);
+
+    // A call that is rolled back must equal no call.
+    private Task FailAsync(Action work) => _client is null
+        ? Task.CompletedTask
+        : Record.ExceptionAsync(() => RunAsync(work + (() => throw new FormatException())));
+
+    // The plain program makes the change in its own context, which so has the values that a reload must produce.
+    private Step ChangeOfAnotherCaller(Random random)
+    {
+        var (id, line, other) = (random.Next(1, 3), random.Next(1, 5), random.Next(1, 3));
+        Write[] all =
+        [
+            new(db => db.Find<Account>(id)!.Balance += 1000),
+            new(db => db.Find<Account>(id)!.Limits.Day += 1000),
+            new(db => db.Find<Account>(id)!.Memo = new() { Code = line }),
+            new(db => db.Entry(db.Find<Account>(id)!).Property<int>("Region").CurrentValue += 1000),
+            new(db => db.Find<Order>(id)?.Total += 1000),
+            new(db => db.Find<Order>(id)?.Address.Zip += 1000),
+            new(db => db.Find<Order>(id)?.Account = db.Find<Account>(other)),
+            new(db => db.Find<Order>(id)?.Lines.Add(new() { Price = 1000 })),
+            new(db => db.Find<Order>(id)?.Tags.Add(new() { Rank = 1000 })),
+            new(db => db.Orders.Include(o => o.Tags).SingleOrDefault(o => o.Id == id)?.Tags.Clear()),
+            new(db => db.Find<Line>(line)?.Price += 1000),
+            new(db => db.Find<Line>(line)?.OrderId = other),
+            new(db => db.Find<Tag>(id)?.Rank += 1000),
+            new(db => db.RemoveRange(db.Set<Line>().Where(l => l.Id == line && id == other))),
+        ];
+        var write = all[random.Next(all.Length)];
+        return new(Run, $"another caller: {write.Text}, id = {id}, line = {line}, other = {other}");
+
+        object Run()
+        {
+            using var own = _client is null ? null : CreateContext();
+            write.Run(own ?? Db);
+            return (own ?? Db).SaveChanges();
+        }
+    }
+
+    private sealed record Write(Action<Store> Run, [CallerArgumentExpression(nameof(Run))] string Text = "");
+
     private sealed record Step(Func<object?> Run, [CallerArgumentExpression(nameof(Run))] string Text = "");
 
-    private sealed class Variables(Store db, Random random)
+    private sealed class Variables(Store db, Random random, Kind kind)
     {
+        private static readonly string[] OwnedCollections = [nameof(Account.Notes), nameof(Order.Parcels)];
         private Order _order = null!;
         private Account _account = null!;
         private Line _line = null!;
         private Tag _tag = null!;
         private bool _hasTags;
+
+        public bool AreTracked =>
+            !new object[] { _order, _account, _line, _tag }.Any(each => db.Entry(each).State == EntityState.Detached);
 
         public IEnumerable<Step> Queries()
         {
@@ -153,7 +252,7 @@ internal sealed class EntityProgram : IDisposable
         // Small values often restore an earlier one.
         private Step[] Change()
         {
-            var n = random.Next(3);
+            var (n, hasTags) = (random.Next(3), _hasTags);
             Step order = new(() => _order), account = new(() => _account), line = new(() => _line);
             (Step? Target, Step Change)[] all =
             [
@@ -186,6 +285,16 @@ internal sealed class EntityProgram : IDisposable
                 (null, new(() => db.Add(new Order { Account = _account, Tags = [_tag] }))),
                 (null, new(() => db.SaveChanges())),
             ];
+            (Step?, Step)[] reads =
+            [
+                (order, new(() => _order.Total += _order.Lines.Sum(l => l.Price + 1))),
+                (order, new(() => _order.Total += hasTags ? _order.Tags.Sum(t => t.Rank + 1) : 0)),
+                (order, new(() => _order.Total += _account.Limits.Day + _account.Memo.Code)),
+                (order, new(() => _order.Total += db.Entry(_account).Property<int>("Region").CurrentValue)),
+            ];
+            all = kind == Kind.Reloading
+                ? [.. all.Where(each => !OwnedCollections.Any(each.Change.Text.Contains)), .. reads]
+                : all;
             var (target, change) = all[random.Next(all.Length)];
             change = change with { Text = $"{change.Text}, n = {n}" };
             Step update = new(() => db.Update(Target())), attach = new(() => db.Attach(Target()));
@@ -195,6 +304,9 @@ internal sealed class EntityProgram : IDisposable
                 [change], [change, update], [change, update], [update, change], [attach, change], [change, attach],
                 [reload, change], [change, reload], [change, mark], [change, attach, mark],
             ];
+
+            // Attach marks the changes of a tracked entity as stored, so the plain program would keep false values.
+            forms = kind == Kind.Detaching ? forms : [.. forms.Where(form => !form.Contains(attach))];
             return target is null ? [change] : forms[random.Next(forms.Length)];
 
             object Target() => target!.Run()!;
@@ -207,7 +319,7 @@ internal sealed class EntityProgram : IDisposable
         }
     }
 
-    internal sealed class Store(DbContextOptions options) : DbContext(options)
+    internal class Store(DbContextOptions options) : DbContext(options)
     {
         public DbSet<Order> Orders => Set<Order>();
 
@@ -220,6 +332,16 @@ internal sealed class EntityProgram : IDisposable
             account.Property(a => a.Memo).HasConversion(memo => memo.Code, code => new Memo { Code = code });
             modelBuilder.Entity<Budget>().ComplexCollection(b => b.Plans, p => p.ToJson())
                 .ComplexProperty(b => b.Extra);
+        }
+    }
+
+    internal sealed class StoreWithoutOwnedCollections(DbContextOptions options) : Store(options)
+    {
+        protected override void OnModelCreating(ModelBuilder modelBuilder)
+        {
+            base.OnModelCreating(modelBuilder);
+            modelBuilder.Entity<Order>().Ignore(o => o.Parcels);
+            modelBuilder.Entity<Account>().Ignore(a => a.Notes);
         }
     }
 

@@ -19,6 +19,7 @@ public sealed class GuardedWorkTests(GuardDatabases databases) : RecipeTest
     private const string Increment = "UPDATE counters SET n = n + 1";
     private const string Disconnect = "pg_terminate_backend(pg_backend_pid()), pg_sleep(60)";
     private static readonly string[] Locks = ["/b", "/a"];
+    private static readonly GuardOptions Reload = new() { ReloadEntities = true };
 
     public static TheoryData<string> Databases => new(GuardDatabases.Kinds);
 
@@ -44,6 +45,55 @@ public sealed class GuardedWorkTests(GuardDatabases databases) : RecipeTest
 
         Assert.Equal(Enumerable.Range(1, 8), results.Order());
         await AssertEndedAsync(client, database, 8);
+    }
+
+    [Theory]
+    [MemberData(nameof(Databases))]
+    public async Task Calls_that_reload_earlier_entities_lose_no_update(string kind)
+    {
+        var (database, client) = (await databases.ResetAsync(kind, counters: 70), await ConnectAsync());
+        var contexts = Enumerable.Range(0, 8).Select(_ => new CounterContext(database.Options())).ToList();
+        var rows = contexts.ConvertAll(db => db.Counters.ToList());
+
+        var results = await Task.WhenAll(contexts.Select(async (db, i) =>
+        {
+            await using var owned = db;
+            return await client.RunAsync(Locks, db, _ => Task.FromResult(rows[i].Min(row => ++row.N)), Reload);
+        }));
+
+        Assert.Equal(Enumerable.Range(1, 8), results.Order());
+        await AssertEndedAsync(client, database, 8 * 70);
+    }
+
+    [Theory]
+    [InlineData("postgres", "DO $$ BEGIN RAISE deadlock_detected; END $$")]
+    [InlineData("mariadb", "KILL CONNECTION_ID()")]
+    public async Task Each_attempt_reloads_and_a_cancellation_restores(string kind, string failure)
+    {
+        var (database, client) = (await databases.ResetAsync(kind), await ConnectAsync());
+        await using var db = new CounterContext(database.Options());
+        using var cancellation = new CancellationTokenSource();
+        var (row, seen) = (await db.Counters.SingleAsync(), new List<int>());
+        await database.RunAsync(Increment);
+
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(
+            () => client.RunAsync(Locks, db, WorkAsync, Reload, cancellation.Token));
+        Assert.Equal((0, 0), (row.N, await db.SaveChangesAsync()));
+        await client.RunAsync(Locks, db, WorkAsync, Reload);
+
+        Assert.Equal([1, 1, 1], seen);
+        Assert.Equal((11, EntityState.Unchanged), (row.N, db.Entry(row).State));
+        await AssertEndedAsync(client, database, 11);
+
+        async Task WorkAsync(CancellationToken end)
+        {
+            seen.Add(row.N);
+            row.N += 10;
+            db.AddRange(seen.Count < 3 ? [new CounterRow { Id = 2, N = 100 }] : []);
+            await db.SaveChangesAsync(end);
+            await (seen.Count == 1 ? cancellation.CancelAsync() : Task.CompletedTask);
+            await db.Database.ExecuteSqlRawAsync(seen.Count == 2 ? failure : "SELECT 1", end);
+        }
     }
 
     [Theory]

@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Tests.Recipes;
 using Microsoft.EntityFrameworkCore;
 using Xunit.Abstractions;
@@ -10,8 +11,6 @@ namespace GrainKeeper.Client.Tests.Guard;
 [Trait("Tier", "Full")]
 public sealed class PlainContextOracleTests(ITestOutputHelper output) : RecipeTest
 {
-    private const int Seeds = 300;
-
     internal enum Outcome
     {
         Same,
@@ -22,25 +21,15 @@ public sealed class PlainContextOracleTests(ITestOutputHelper output) : RecipeTe
         Invalid,
     }
 
-    [Theory]
-    [InlineData(0)]
-    [InlineData(Seeds)]
-    [InlineData(2 * Seeds)]
-    [InlineData(3 * Seeds)]
-    [InlineData(4 * Seeds)]
-    public async Task Seeded_program_stores_the_same_or_is_refused_before_a_wrong_write(int first)
-    {
-        var (client, results) = (await ConnectAsync(), new List<(Outcome Outcome, int Steps, string Text)>());
-        for (var seed = first; seed < first + Seeds; seed++)
-        {
-            results.Add(await CompareAsync(client, seed));
-        }
+    [Fact]
+    public Task Seeded_program_stores_the_same_or_is_refused_before_a_wrong_write() =>
+        AssertSeedsAsync(TestDepth.Of(gate: 150, whole: 1500), _ => Kind.Detaching, leastSame: 0.33);
 
-        var groups = results.ToLookup(result => result.Outcome, result => result.Text);
-        output.WriteLine(string.Join(", ", groups.Select(group => $"{group.Key}: {group.Count()}")));
-        Assert.False(groups[Outcome.Wrong].Any(), groups[Outcome.Wrong].MinBy(text => text.Length));
-        Assert.InRange(groups[Outcome.Same].Count(), Seeds / 3, Seeds);
-    }
+    [Fact]
+    public Task Seeded_program_that_reloads_stores_the_same_or_is_refused() => AssertSeedsAsync(
+        TestDepth.Of(gate: 200, whole: 5000),
+        seed => seed % 50 == 0 ? Kind.ReloadingOwnedCollections : Kind.Reloading,
+        leastSame: 0.5);
 
     [Fact]
     public Task Update_keeps_a_guarded_deposit_and_a_change_inside_of_an_object() => AssertSameAsync(async (p, db) =>
@@ -269,21 +258,22 @@ public sealed class PlainContextOracleTests(ITestOutputHelper output) : RecipeTe
         }
     });
 
-    internal static async Task<(Outcome, int, string)> CompareAsync(GrainKeeperClient client, int seed)
+    internal static async Task<(Outcome, int, string)> CompareAsync(GrainKeeperClient client, int seed, Kind kind)
     {
-        using EntityProgram plain = await StartAsync(null), guarded = await StartAsync(client);
+        using EntityProgram plain = await StartAsync(null, kind), guarded = await StartAsync(client, kind);
+        guarded.Lock = $"/l{seed}";
         var (text, rows, steps) = ($"seed {seed}", plain.Rows, 0);
         foreach (var (expected, actual) in plain.Generate(seed).Zip(guarded.Generate(seed)))
         {
             text += $"\n{expected.Text}";
-            if (await Record.ExceptionAsync(expected.Run) is not null)
+            if (await Record.ExceptionAsync(expected.Run) is { } invalid)
             {
-                return (Outcome.Invalid, steps, text);
+                return (Outcome.Invalid, steps, $"{text}\n{invalid.GetBaseException().Message}");
             }
 
             var error = await Record.ExceptionAsync(actual.Run);
             rows = error is null ? plain.Rows : rows;
-            if (guarded.Rows != rows || error is not (null or InvalidOperationException or DbUpdateException))
+            if (guarded.Rows != rows || !(error is null || IsRefusal(error, kind)))
             {
                 return (Outcome.Wrong, steps, $"{text}\nexpected: {rows}\nactual: {guarded.Rows}\n{error}");
             }
@@ -297,6 +287,31 @@ public sealed class PlainContextOracleTests(ITestOutputHelper output) : RecipeTe
         }
 
         return (Outcome.Same, steps, text);
+    }
+
+    // With reloading, only RunAsync itself may refuse.
+    private static bool IsRefusal(Exception error, Kind kind) => kind == Kind.Detaching
+        ? error is InvalidOperationException or DbUpdateException
+        : error is InvalidOperationException
+            && error.TargetSite?.Module.Assembly == typeof(GuardedContextWork).Assembly;
+
+    private async Task AssertSeedsAsync(int seeds, Func<int, Kind> kindOf, double leastSame)
+    {
+        var (client, results) = (await ConnectAsync(), new (Outcome Outcome, int Steps, string Text)[seeds]);
+        await Parallel.ForAsync(0, seeds, new ParallelOptions { MaxDegreeOfParallelism = 4 }, async (seed, _) =>
+            results[seed] = await CompareAsync(client, seed, kindOf(seed)));
+
+        var groups = results.ToLookup(result => result.Outcome, result => result.Text);
+        output.WriteLine(string.Join("; ", groups.Select(g => $"{g.Key} {g.Count()}, {1.0 * g.Count() / seeds:P1}")));
+        foreach (var (reason, count) in results.Where(result => result.Outcome is Outcome.Refused or Outcome.Invalid)
+            .CountBy(result => $"{result.Outcome}: {result.Text.Split('\n')[^1]}"))
+        {
+            output.WriteLine($"{count} {reason}");
+        }
+
+        var shortest = groups[Outcome.Wrong].OrderBy(text => text.Length).Take(3);
+        Assert.False(groups[Outcome.Wrong].Any(), string.Join("\n\n", shortest));
+        Assert.InRange(groups[Outcome.Same].Count(), seeds * leastSame, seeds);
     }
 
     private async Task AssertSameAsync(Func<EntityProgram, Store, Task> request)

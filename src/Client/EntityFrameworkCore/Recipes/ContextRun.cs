@@ -1,17 +1,22 @@
 using System.Data.Common;
+using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.ChangeTracking;
 using Microsoft.EntityFrameworkCore.Diagnostics;
 using Microsoft.EntityFrameworkCore.Infrastructure;
 using Microsoft.EntityFrameworkCore.Storage;
+using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Recipes;
 
-/// <summary>Guards a context during each attempt, and commits only entities that this one has read or added.</summary>
+/// <summary>
+/// Guards a context during each attempt, and commits only entities that this one has read, reloaded or added.
+/// </summary>
 internal sealed class ContextRun(DbContext context, GuardOptions options)
     : GuardedRun(new ContextTarget(context, options.Schema) { UsesStrategy = false }, options)
 {
+    private static readonly ConditionalWeakTable<GrainKeeperClient, GrainKeeperClient> Warned = [];
     private readonly GuardedContext _guard = GuardedContext.For(context);
     private ReadEntities _read = new();
     private Guid _transaction;
@@ -29,7 +34,10 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
     protected override bool CommitsAtOnce => ContextTarget.InterceptorsOf(context.GetService<IDbContextOptions>())
         .OfType<IDbTransactionInterceptor>().All(each => each is GuardInterceptor);
 
-    private DetachedEntities Detached => _guard.Detached ??= new(context);
+    // Exactly one of these two handles the entities from before the call.
+    private EntityReloader? Reloader => Options.ReloadEntities ? _guard.Reloader : null;
+
+    private DetachedEntities? Detached => Options.ReloadEntities ? null : _guard.Detached ??= new(context);
 
     internal async Task RunAsync(
         IGrainKeeperClient client,
@@ -38,11 +46,13 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
         CancellationToken token)
     {
         RequireIdle();
+        WarnOfDetaching(client);
         await RunAsync(client, locks, WorkAndSaveAsync, token).ConfigureAwait(false);
 
         // An override of SaveChanges is the program's code too, so it runs in the caller's context.
         async Task WorkAndSaveAsync(DbTransaction transaction, CancellationToken end)
         {
+            await (Reloader?.ReloadAsync(end) ?? Task.CompletedTask).ConfigureAwait(true);
             await work(end).ConfigureAwait(true);
             IsSaving = true;
 
@@ -53,7 +63,8 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
                 await context.SaveChangesAsync(end).ConfigureAwait(false);
             }
 
-            Detached.RequireUnchanged();
+            Detached?.RequireUnchanged();
+            Reloader?.RequireDroppedUnchanged();
             if (_unreadType is not null)
             {
                 throw new InvalidOperationException($"an entity of type {_unreadType} may be older than the lock, so "
@@ -98,7 +109,7 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
     {
         // The program may have changed an entity while the call waited for its locks.
         RequireIdle();
-        Detached.BeginWork();
+        Detached?.BeginWork();
         var behavior = context.Database.AutoTransactionBehavior;
         Holdings.ForEach(_guard.Add);
         (_guard.Run, IsSaving, IsCommitting, _unreadType) = (this, false, false, null);
@@ -123,11 +134,13 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
             (_guard.Run, context.Database.AutoTransactionBehavior) = (null, behavior);
             if (HasCommitted)
             {
-                Detached.CommitWork();
+                Detached?.CommitWork();
+                Reloader?.CommitWork();
             }
             else
             {
-                Detached.RollBackWork(_read);
+                Detached?.RollBackWork(_read);
+                Reloader?.RollBackWork(_read);
                 _read = new();
             }
         }
@@ -153,9 +166,26 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
         }
     }
 
-    private void RequireIdle() => new ContextTarget(context).RequireIdle(HasChanges()
-        ? "its unsaved changes are older than the lock. Make them in the work, or save them first"
-        : null);
+    private void RequireIdle()
+    {
+        new ContextTarget(context).RequireIdle(HasChanges()
+            ? "its unsaved changes are older than the lock. Make them in the work, or save them first"
+            : null);
+        Reloader?.RequireReloadable();
+    }
+
+    private void WarnOfDetaching(IGrainKeeperClient client)
+    {
+        if (!Options.ReloadEntities && GrainKeeperClient.Of(client) is { Logger: { } logger } inner
+            && TrackedEntities.WithoutDetection(context, () => context.ChangeTracker.Entries().Any())
+            && Warned.TryAdd(inner, inner))
+        {
+            logger.LogWarning(
+                "RunAsync detaches the entities that {Context} tracks from before the call. To keep them, with their "
+                    + "present values, pass GuardOptions with ReloadEntities = true",
+                context.GetType().Name);
+        }
+    }
 
     private bool HasChanges()
     {
@@ -177,7 +207,8 @@ internal sealed class ContextRun(DbContext context, GuardOptions options)
             _read.Add(e.Entry);
         }
         else if (!e.Entry.Metadata.IsOwned()
-            && (e.Entry.State != EntityState.Added || Detached.Contains(e.Entry.Entity)))
+            && (e.Entry.State != EntityState.Added || Detached?.Contains(e.Entry.Entity) == true
+                || Reloader?.HasDropped(e.Entry.Entity) == true))
         {
             _unreadType = e.Entry.Metadata.DisplayName();
         }

@@ -10,6 +10,7 @@ namespace GrainKeeper.Client.Recipes;
 /// snapshot, and both follow the context's saves. A save writes exactly the differences between them, or is refused.
 /// That ends when the program releases an entity, by clearing the context or by detaching the entity of its row.
 /// </summary>
+/// <remarks>This mechanism is frozen, and gets no new rule: see docs/inside/detached-entities.md.</remarks>
 internal sealed class DetachedEntities
 {
     private readonly ConditionalWeakTable<object, EntitySnapshot> _entities = [];
@@ -47,6 +48,9 @@ internal sealed class DetachedEntities
         context.ChangeTracker.StateChanged += NoteState;
     }
 
+    /// <summary>Whether the context has ever had a detached entity.</summary>
+    internal bool HasDetached { get; private set; }
+
     private bool IsEmpty => _unlocked.Count == 0 && !_entities.Any();
 
     // Earlier entities get the saves from before the clearing, but only at the commit.
@@ -56,12 +60,23 @@ internal sealed class DetachedEntities
 
     internal EntitySnapshot? Find(object entity) => _entities.TryGetValue(entity, out var snapshot) ? snapshot : null;
 
-    internal void Watch(EntitySnapshot snapshot) => _entities.AddOrUpdate(snapshot.Entity, snapshot);
+    internal void Watch(EntitySnapshot snapshot)
+    {
+        _entities.AddOrUpdate(snapshot.Entity, snapshot);
+        HasDetached = true;
+    }
 
     internal void Forget(object entity)
     {
         _entities.Remove(entity);
         _reattached.Remove(entity);
+    }
+
+    internal void ForgetTracked()
+    {
+        _clearing.Reset();
+        _unlocked.Clear();
+        ForgetReattached();
     }
 
     /// <summary>Detaches all entities, because queries would return them with their old values.</summary>
@@ -163,13 +178,6 @@ internal sealed class DetachedEntities
         watched.ToList().ForEach(entry => Watch(new(entry) { Loaded = LoadedOf(entry) }));
         _context.ChangeTracker.Clear();
         ForgetTracked();
-    }
-
-    private void ForgetTracked()
-    {
-        _clearing.Reset();
-        _unlocked.Clear();
-        ForgetReattached();
     }
 
     /// <summary>Marks the entities that plain EF Core would no longer track.</summary>
@@ -322,13 +330,17 @@ internal sealed class DetachedEntities
             return;
         }
 
-        var tracked = TrackedEntities.WithoutDetection(_context, () => new TrackedEntities(_context));
-        if (tracked.Find(stored.Key) is not null && tracked.All.TrueForAll(
-            entry => entry.State == EntityState.Unchanged && FindAny(entry.Entity) is { IsUnchanged: true }))
+        using var manual = new ManualTracking(_context);
+        var tracked = new TrackedEntities(_context);
+        var rivals = tracked.All.FindAll(entry => FindAny(entry.Entity) is not null);
+        if (rivals.Contains(tracked.Find(stored.Key)!) && tracked.All.TrueForAll(e => FindAny(e.Entity) is { } old
+            ? e.State == EntityState.Unchanged && old.IsUnchanged
+            : e.Metadata.AllNavigations().SelectMany(navigation => navigation.Items(e.Entity))
+                .All(item => tracked.Find(item) is null || FindAny(item) is null)))
         {
-            tracked.All.ForEach(entry => Watch(new(entry) { Loaded = LoadedOf(entry) }));
+            rivals.ForEach(entry => Watch(new(entry) { Loaded = LoadedOf(entry) }));
             _context.ChangeTracker.StateChanged -= NoteState;
-            tracked.All.ForEach(entry => entry.State = EntityState.Detached);
+            rivals.ForEach(entry => entry.State = EntityState.Detached);
             _context.ChangeTracker.StateChanged += NoteState;
             _unlocked.Clear();
         }

@@ -29,6 +29,11 @@ internal sealed class GuardedContext(DbContext context)
 
     internal DetachedEntities? Detached { get; set; }
 
+    internal EntityReloader Reloader => field ??= new(context, this);
+
+    /// <summary>The names of the collections that <see cref="FilteredIncludes"/> has noticed.</summary>
+    internal HashSet<string> Filtered { get; } = [];
+
     /// <summary>The last transaction that the guard has ended without a commit.</summary>
     internal Guid? Failed { get; private set; }
 

@@ -10,7 +10,7 @@ public static class GuardedContextWork
     /// <summary>
     /// Acquires locks in a fixed order, claims the database, runs work in a transaction, saves the context's changes,
     /// commits, and releases the locks. It repeats work that has certainly not committed. The context's earlier
-    /// entities are detached, so that the work reads them again.
+    /// entities are detached; to keep them, pass options with <see cref="GuardOptions.ReloadEntities"/>.
     /// </summary>
     /// <exception cref="CommitUnknownException">The work may have committed. Other exceptions roll back.</exception>
     /// <exception cref="LockLostException">The last attempt has lost a lock, or has met an outage.</exception>
@@ -36,6 +36,9 @@ public static class GuardedContextWork
         client.RunAsync(locks, context, work, new GuardOptions(), cancellationToken);
 
     /// <summary>Runs work in a transaction under locks, with options.</summary>
+    /// <exception cref="InvalidOperationException">
+    /// Also if <see cref="GuardOptions.ReloadEntities"/> cannot reload an entity. The work has then not run.
+    /// </exception>
     [OverloadResolutionPriority(-1)]
     public static Task RunAsync(
         this IGrainKeeperClient client,

@@ -48,6 +48,12 @@ public static class GuardedWork
     {
         ArgumentNullException.ThrowIfNull(work);
         ArgumentNullException.ThrowIfNull(options);
+        if (options.ReloadEntities)
+        {
+            throw new ArgumentException(
+                "ReloadEntities needs a context of EF Core: pass that instead of its connection", nameof(options));
+        }
+
         return new GuardedRun(new(connection, options.Schema), options)
             .RunAsync(client, locks, work, cancellationToken);
     }
