@@ -14,11 +14,14 @@ using Org.BouncyCastle.X509;
 
 namespace GrainKeeper.KeyStores;
 
-/// <summary>A certificate revocation list (RFC 5280, section 5). Immutable.</summary>
+/// <summary>A certificate revocation list (RFC 5280, section 5). Thread-safe.</summary>
 internal sealed class RevocationList
 {
     /// <summary>The label of a list in PEM format.</summary>
     public const string Label = "X509 CRL";
+
+    /// <summary>The id of the extension of a certificate that has the addresses of its lists.</summary>
+    public const string AddressExtension = "2.5.29.31";
 
     private readonly X509Crl _list;
     private readonly HashSet<BigInteger> _revoked;
@@ -63,6 +66,9 @@ internal sealed class RevocationList
         ? DerInteger.GetInstance(Asn1Object.FromByteArray(number.GetOctets())).Value.ToByteArray()
         : [];
 
+    /// <summary>A certificate in DER format for which <see cref="IsSignedBy"/> was true; otherwise null.</summary>
+    public byte[]? Signer { get; private set; }
+
     /// <summary>The revoked certificates, with the times of their revocation in UTC.</summary>
     public IEnumerable<(byte[] SerialNumber, DateTime RevokedAt)> Entries =>
         _list.GetRevokedCertificates()?.Select(e => (e.SerialNumber.ToByteArray(), e.RevocationDate)) ?? [];
@@ -92,11 +98,37 @@ internal sealed class RevocationList
     /// <summary>Returns the addresses of the lists for a certificate (its CRL distribution points).</summary>
     /// <exception cref="CryptographicException">The certificate's extension is malformed.</exception>
     public static string[] AddressesIn(X509Certificate2 certificate) =>
-        certificate.Extensions[X509Extensions.CrlDistributionPoints.Id] is not { RawData: var points } ? [] : Parse(
+        certificate.Extensions[AddressExtension] is not { RawData: var points } ? [] : Parse(
             "the address of its revocation list",
             () => CrlDistPoint.GetInstance(Asn1Object.FromByteArray(points)).GetDistributionPoints()
                 .SelectMany(point => NamesOf(point.DistributionPointName))
                 .ToArray());
+
+    /// <summary>Counts the certificates that some lists revoke, and hashes their serial numbers.</summary>
+    public static (int Count, string Digest) DigestEntries(IEnumerable<RevocationList> lists)
+    {
+        using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
+        var numbers = lists.SelectMany(list => list._revoked).Distinct().Order().ToList();
+        numbers.ForEach(number => hash.AppendData(new DerInteger(number).GetEncoded()));
+        return (numbers.Count, Convert.ToHexString(hash.GetHashAndReset()));
+    }
+
+    /// <summary>Whether this list makes an earlier one of the same authority unnecessary.</summary>
+    public bool Replaces(RevocationList earlier, DateTimeOffset now)
+    {
+        var byTime = IssuedAt.CompareTo(earlier.IssuedAt);
+        var order = Number is [] || earlier.Number is []
+            ? byTime
+            : new BigInteger(Number).CompareTo(new BigInteger(earlier.Number));
+        if (order < 0 || (ExpiresAt < now.UtcDateTime && !(earlier.ExpiresAt < now.UtcDateTime)))
+        {
+            return false;
+        }
+
+        // Only a list that is certainly the successor may omit a certificate.
+        return (IsComplete || !earlier.IsComplete) && (_revoked.IsSupersetOf(earlier._revoked)
+            || (order > 0 && byTime >= 0 && (Series == earlier.Series || (IsComplete && !earlier.IsComplete))));
+    }
 
     /// <param name="authority">A trusted authority. The result is kept for each.</param>
     public bool IsSignedBy(X509Certificate2 authority) =>
@@ -128,7 +160,13 @@ internal sealed class RevocationList
         try
         {
             var signer = new X509CertificateParser().ReadCertificate(authority.RawData);
-            return _list.IssuerDN.Equivalent(signer.SubjectDN) && IsSignatureValid(signer.GetPublicKey());
+            var isValid = _list.IssuerDN.Equivalent(signer.SubjectDN) && IsSignatureValid(signer.GetPublicKey());
+            if (isValid)
+            {
+                Signer = authority.RawData;
+            }
+
+            return isValid;
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {

@@ -44,7 +44,7 @@ internal sealed partial class TrustFileContent
 
     public IReadOnlyList<RevocationList> Lists => _lists;
 
-    /// <summary>Describes the parts that have no effect. Explanatory text and private keys are not among them.</summary>
+    /// <summary>Describes the parts that have no effect, except explanatory text and private keys.</summary>
     public IReadOnlyList<(string What, string Remedy)> Unusable => _unusable;
 
     private static RevocationList? ReadList(CertificateFilePart part, string file, bool needsLists)
@@ -80,7 +80,7 @@ internal sealed partial class TrustFileContent
         };
     }
 
-    /// <summary>Matches an HTML or JSON response, binary data, and the rest of a block without its first line.</summary>
+    /// <summary>Matches an HTML or JSON response, binary data, and a block without its first line.</summary>
     [GeneratedRegex(
         @"\A[\s\uFEFF]*[<{]|[\x00-\x08\x0E-\x19\x1C-\x1F]|-----(BEGIN|END) |^MI[A-Za-z0-9+/]{60}",
         RegexOptions.Multiline)]

@@ -19,6 +19,7 @@ public sealed class CertificateExpiryTests : IDisposable
 {
     private static readonly DateTime Today = DateTime.UtcNow.Date;
     private readonly TemporaryConfiguration _file = TemporaryConfiguration.With("secret=0123456789abcdef\n");
+    private readonly ServerCertificates _loaded = new(NullLogger<ServerCertificates>.Instance);
 
     private string Own => Path.Combine(_file.Directory, "own.pem");
 
@@ -55,7 +56,8 @@ public sealed class CertificateExpiryTests : IDisposable
         using var errors = new StringWriter();
         var sources = new ConfigurationSources { File = _file.File, Settings = PeerTls };
         Assert.Equal(0, CheckCommand.Run(ServerConfigurationLoader.Examine(sources), TextWriter.Null, errors));
-        using var monitor = new CertificateMonitor(_file.Load(PeerTls), NullLogger<CertificateMonitor>.Instance);
+        using var monitor = new CertificateMonitor(
+            _file.Load(PeerTls), _loaded, NullLogger<CertificateMonitor>.Instance);
         monitor.Check(DateTime.UtcNow);
 
         var line = $"warning: TLS: {monitor.Problems.SingleOrDefault()}; see docs/use/security.md\n";
@@ -101,7 +103,8 @@ public sealed class CertificateExpiryTests : IDisposable
     {
         File.WriteAllText(Own, Pem("CN=own", -9, 90));
         File.WriteAllText(Trust, Pem("CN=A", -9, 90));
-        using var monitor = new CertificateMonitor(_file.Load(PeerTls), NullLogger<CertificateMonitor>.Instance);
+        using var monitor = new CertificateMonitor(
+            _file.Load(PeerTls), _loaded, NullLogger<CertificateMonitor>.Instance);
 
         File.WriteAllText(Path.Combine(_file.Directory, name), string.Empty);
         monitor.Check(DateTime.UtcNow);
@@ -148,7 +151,10 @@ public sealed class CertificateExpiryTests : IDisposable
         using var peer = new CertificateRequest("CN=peer", key, HashAlgorithmName.SHA256)
             .Create(root, Today.AddDays(-9), Today.AddDays(9), [1]);
         Assert.Equal((2, null), (used.Authorities.Count, used.Trust.Validate(peer, null)));
-        Assert.Contains("the revocation list of CN=authority has expired", files.Problem, StringComparison.Ordinal);
+        Assert.StartsWith(
+            $"{Trust} has an older or expired version of the revocation list of CN=authority",
+            Assert.Single(used.Trust.FindRunningProblems()).Text,
+            StringComparison.Ordinal);
     }
 
     [Theory]
@@ -159,8 +165,8 @@ public sealed class CertificateExpiryTests : IDisposable
     {
         await File.WriteAllTextAsync(Own, Pem("CN=own", -9, 9));
         await File.WriteAllTextAsync(Trust, Pem("CN=localhost", -9, 9));
-        var migration = new QuorumTls(new(Own, null, Trust, null, VerifyHostNames: true));
-        await using var pair = new RemoteEnsemble(new(Own, null, Trust, null, ClientCertificateRule.Need));
+        var migration = new QuorumTls(new(Own, null, Trust, null, VerifyHostNames: true), _loaded);
+        await using var pair = new RemoteEnsemble(new(Own, null, Trust, null, ClientCertificateRule.Need), _loaded);
         var other = new SslServerAuthenticationOptions
         {
             ServerCertificateContext = PeerCertificates.Load(new(Trust, null, Trust, null, false)).Own.Chain,

@@ -92,7 +92,10 @@ public sealed class CertificateValidatorTests
         using var log = new RecordingLoggerProvider();
         using var loggers = LoggerFactory.Create(b => b.AddProvider(log));
         var rule = ClientCertificateRule.Need;
-        var certificates = ClientCertificates.Open(new ClientTlsOptions(store, "opensesame", trust, null, rule), loggers).Current;
+        var certificates = new ClientCertificates(
+            new(store, "opensesame", trust, null, default),
+            new(loggers.CreateLogger<Transport.ServerCertificates>()),
+            loggers.CreateLogger<ClientCertificates>());
         var validate = certificates.Handshake(rule, new IPEndPoint(IPAddress.Loopback, 4711)).RemoteCertificateValidationCallback!;
         for (var i = 0; i < 2; i++)
         {

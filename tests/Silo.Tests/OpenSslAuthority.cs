@@ -44,10 +44,10 @@ internal sealed class OpenSslAuthority
     public byte[] Pem => File.ReadAllBytes(PathOf("ca.crt"));
 
     /// <summary>Issues a certificate, and writes NAME.crt and NAME.key.</summary>
-    public X509Certificate2 Issue(string name, bool isRevoked = false)
+    public X509Certificate2 Issue(string name, bool isRevoked = false, string options = "")
     {
         Run($"req -config config -x509 -days 400 -nodes -newkey {Ecdsa} -keyout {name}.key -out {name}.crt "
-            + $"-subj /CN={name} -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:false");
+            + $"-subj /CN={name} -CA ca.crt -CAkey ca.key -addext basicConstraints=CA:false{options}");
         if (isRevoked)
         {
             Run($"ca -config config -cert ca.crt -keyfile ca.key -md default -revoke {name}.crt");

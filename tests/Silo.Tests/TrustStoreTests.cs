@@ -1,10 +1,13 @@
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Silo.Commands;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Silo.Membership;
+using GrainKeeper.Silo.Transport;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Silo.Tests;
@@ -24,9 +27,11 @@ public sealed class TrustStoreTests : IDisposable
 
     private string Trust => Path.Combine(_file.Directory, "trust.pem");
 
+    private bool ChecksLists { get; set; } = true;
+
     private string[] Settings =>
     [
-        "clientPort=2181", "sslQuorum=true", "ssl.quorum.crl=true", "ssl.quorum.trustStore.location=" + Trust,
+        "clientPort=2181", "sslQuorum=true", $"ssl.quorum.crl={ChecksLists}", "ssl.quorum.trustStore.location=" + Trust,
         "ssl.quorum.keyStore.location=" + _authority.PathOf("valid.crt"),
     ];
 
@@ -55,7 +60,7 @@ public sealed class TrustStoreTests : IDisposable
     public void Layout_of_the_file_changes_nothing()
     {
         Create();
-        var other = new OpenSslAuthority(_file.Directory, "other");
+        var other = Authority("other");
         var (pem, list, der) = (_authority.Pem, _authority.List(), _authority.List(Der));
         var text = Encoding.ASCII.GetString([.. pem, .. list]);
         byte[] mark = [.. Encoding.UTF8.Preamble], wide = [.. Encoding.Unicode.Preamble];
@@ -92,7 +97,7 @@ public sealed class TrustStoreTests : IDisposable
     public void Unusable_part_is_reported_and_does_not_prevent_the_start()
     {
         Create();
-        var (namesake, other) = (new OpenSslAuthority(_file.Directory, "ca"), new OpenSslAuthority(_file.Directory, "b"));
+        var (namesake, other) = (Authority("ca"), Authority("b"));
         var line = $"line {_authority.Pem.Count(b => b == '\n') + 1} of {Trust} ";
         (byte[] Part, string Warning)[] slips =
         [
@@ -118,7 +123,167 @@ public sealed class TrustStoreTests : IDisposable
         }
     }
 
+    [Fact]
+    public void List_on_a_port_that_checks_none_is_reported()
+    {
+        Create();
+        ChecksLists = false;
+        Write(_authority.Pem, _authority.List(Der));
+        Assert.StartsWith($"a port ignores the revocation list in {Trust}", Assert.Single(Warnings()));
+    }
+
+    [Theory]
+    [InlineData("")]
+    [InlineData("-name unnumbered")]
+    public void Running_server_keeps_a_lost_or_newer_list_until_its_successor_arrives(string options)
+    {
+        Create();
+        var (pem, older) = (_authority.Pem, _authority.List(options: options));
+        using var leaked = _authority.Issue("leaked", isRevoked: true);
+        var newer = _authority.List(Der, options);
+        Write(pem, newer);
+        using var server = new RunningServer(_file.Load(Settings));
+        (byte[] Part, string Loss)[] slips =
+        [
+            ([], "has lost"),
+            (Bytes("Service Unavailable"), "has lost"),
+            (older, "has an older or expired version of"),
+            (newer[..^9], "has lost"),
+            (Authority("ca").List(), "has an older or expired version of"),
+        ];
+        foreach (var (part, loss) in slips)
+        {
+            Write(pem, part);
+            Assert.StartsWith($"{Trust} {loss} the revocation list of CN=ca from", server.Problems()[0]);
+            Assert.Null(server.Trust.Validate(_valid, null));
+            Assert.Equal("CN=leaked is revoked", server.Trust.Validate(leaked, null));
+        }
+
+        Write(pem, newer);
+        Assert.Empty(server.Problems());
+
+        // An authority drops certificates from its list when they expire, or when a hold ends.
+        File.WriteAllText(_authority.PathOf("index"), string.Empty);
+        Write(pem, _authority.List(options: $"{options} -crl_lastupdate {DateTime.UtcNow.AddHours(1):yyMMddHHmmss}Z"));
+        Assert.Empty(server.Problems());
+        Assert.Null(server.Trust.Validate(leaked, null));
+    }
+
+    [Fact]
+    public void Lost_list_that_has_expired_refuses_only_its_own_certificates()
+    {
+        Create();
+        Write(_authority.Pem, _authority.List(options: "-crl_lastupdate 200101000000Z -crl_nextupdate 210101000000Z"));
+        using var server = new RunningServer(_file.Load(Settings));
+
+        Write(_authority.Pem);
+        Assert.Contains("from 2020-01-01 00:00 UTC, which has expired", Assert.Single(server.Problems()));
+        Assert.Null(server.Trust.Validate(_valid, null));
+        Assert.Equal("CN=revoked is revoked", server.Trust.Validate(_revoked, null));
+    }
+
+    [Fact]
+    public void List_of_an_intermediate_authority_is_kept_until_its_root_is_removed()
+    {
+        Create();
+        var middle = new OpenSslAuthority(_file.Directory, "middle", above: _authority);
+        using var leaked = middle.Issue("leaked", isRevoked: true);
+        using var sent = new X509Chain();
+        sent.ChainPolicy.ExtraStore.Add(X509CertificateLoader.LoadCertificate(middle.Pem));
+        Write(_authority.Pem, _authority.List(), middle.Pem, middle.List());
+        using var server = new RunningServer(_file.Load(Settings));
+
+        Write(_authority.Pem, _authority.List());
+        Assert.StartsWith($"{Trust} has lost the revocation list of CN=middle", Assert.Single(server.Problems()));
+        Assert.Equal("CN=leaked is revoked", server.Trust.Validate(leaked, sent));
+
+        Write(Authority("ca").Pem);
+        Assert.Empty(server.Problems());
+    }
+
+    [Fact]
+    public void Refusal_for_the_lack_of_a_list_is_reported_until_the_list_arrives()
+    {
+        Create();
+        var address = $"http://127.0.0.1:{LoopbackPorts.Take()}/list";
+        using var client = _authority.Issue("client", options: $" -addext crlDistributionPoints=URI:{address}");
+        Write(_authority.Pem);
+        using var server = new RunningServer(_file.Load(Settings));
+        Assert.Empty(server.Problems());
+
+        Assert.NotNull(server.Trust.Validate(client, null));
+        const string Refuses = "the server refuses certificates of CN=ca, because their revocation list is unavailable";
+        Assert.StartsWith($"{Refuses}: {address}: ", Assert.Single(server.Problems()));
+
+        Write(_authority.Pem, _authority.List(options: "-crlexts elsewhere"));
+        Assert.NotNull(server.Trust.Validate(_valid, null));
+        Assert.Equal([true, true], server.Problems().Select(p => p.StartsWith(Refuses, StringComparison.Ordinal)));
+
+        Write(_authority.Pem, _authority.List());
+        Assert.Empty(server.Problems());
+    }
+
+    [Fact]
+    public async Task Open_connection_ends_only_if_no_trusted_authority_remains_above_it()
+    {
+        Create();
+        ChecksLists = false;
+        var (removed, middle) = (Authority("ca"), new OpenSslAuthority(_file.Directory, "middle", above: _authority));
+        using var sent = new X509Chain();
+        sent.ChainPolicy.ExtraStore.Add(X509CertificateLoader.LoadCertificate(middle.Pem));
+        using var shortLived = new CertificateAuthority("CN=short") { Remaining = TimeSpan.FromDays(-0.5) };
+        using var expired = shortLived.Issue("CN=expired");
+        Write(removed.Pem, middle.Pem);
+        var before = Load().Trust;
+        Write(_authority.Pem, Bytes(shortLived.Pem));
+        var after = Load().Trust;
+        var (ended, checks) = (new bool[3], new int[3]);
+        var watches = Enumerable.Range(0, 3).Select(i => new RevocationWatch(
+            () =>
+            {
+                checks[i]++;
+                return after;
+            },
+            () => ended[i] = true,
+            i,
+            NullLogger.Instance)).ToList();
+
+        Assert.Null(before.Validate(removed.Issue("old"), null, watches[0]));
+        Assert.Null(before.Validate(middle.Issue("moved"), sent, watches[1]));
+        watches[2].Begin(expired, null, before.AuthoritiesId, []);
+        await Eventually.Is(() => ended[0] && checks[1] > 1 && checks[2] > 1, "each connection has been checked");
+        watches.ForEach(watch => watch.Dispose());
+        Assert.Equal([true, false, false], ended);
+    }
+
+    [Fact]
+    public void Comparison_names_the_servers_that_differ_in_effect()
+    {
+        Create();
+        byte[] pem = _authority.Pem, older = _authority.List(), namesake = Authority("ca").Pem;
+        _authority.Issue("leaked", isRevoked: true).Dispose();
+        byte[] newer = [.. pem, .. _authority.List()], same = [.. _authority.List(Der), .. pem, .. older];
+
+        Assert.Empty(Compare(newer, same, newer));
+        Assert.Equal(["different-lists server 3"], Compare(newer, same, [.. pem, .. older]));
+        Assert.Equal(["different-lists server 1, 3"], Compare(pem, newer, pem));
+        Assert.Equal(["different-authorities server 2"], Compare(pem, [.. pem, .. namesake], pem));
+        Assert.Equal(["different-authorities server 1"], Compare(pem, [.. pem, .. namesake], [.. namesake, .. pem]));
+
+        string[] Compare(params byte[][] files)
+        {
+            var stores = files.Select((file, i) =>
+            {
+                Write(file);
+                return (new ServerId(i + 1), Load().Trust.Summarize("key"));
+            });
+            return [.. TrustComparison.Compare(stores).Select(finding => $"{finding.Item} {finding.Where}")];
+        }
+    }
+
     private static byte[] Bytes(string text) => Encoding.UTF8.GetBytes(text);
+
+    private OpenSslAuthority Authority(string name) => new(_file.Directory, name);
 
     private void Create(string key = OpenSslAuthority.Ecdsa)
     {
@@ -144,11 +309,35 @@ public sealed class TrustStoreTests : IDisposable
         using var errors = new StringWriter();
         var sources = new ConfigurationSources { File = _file.File, Settings = Settings };
         Assert.Equal(0, CheckCommand.Run(ServerConfigurationLoader.Examine(sources), TextWriter.Null, errors));
-        using var monitor = new CertificateMonitor(_file.Load(Settings), NullLogger<CertificateMonitor>.Instance);
-        monitor.Check(DateTime.UtcNow);
+        using var monitor = new RunningServer(_file.Load(Settings));
+        var problems = monitor.Problems();
         Assert.Equal(
-            string.Concat(monitor.Problems.Select(p => $"warning: TLS: {p}; see docs/use/security.md\n")),
-            errors.ToString());
-        return [.. monitor.Problems.Select(problem => problem.ToString())];
+            string.Concat(problems.Select(p => $"warning: TLS: {p}; see docs/use/security.md\n")), errors.ToString());
+        return problems;
+    }
+
+    /// <summary>The trust store and the monitor of a running server.</summary>
+    private sealed class RunningServer : IDisposable
+    {
+        private readonly CertificateMonitor _monitor;
+        private readonly CertificateReloader<PeerCertificates> _files;
+
+        public RunningServer(ServerConfiguration configuration)
+        {
+            var loaded = new ServerCertificates(NullLogger<ServerCertificates>.Instance);
+            _files = loaded.Open(TlsFiles.Of(configuration.PeerTls!));
+            _monitor = new CertificateMonitor(configuration, loaded, NullLogger<CertificateMonitor>.Instance);
+        }
+
+        public TrustStore Trust => _files.Refresh().Trust;
+
+        public string[] Problems()
+        {
+            _files.Refresh();
+            _monitor.Check(DateTime.UtcNow);
+            return [.. _monitor.Problems.Select(problem => problem.ToString())];
+        }
+
+        public void Dispose() => _monitor.Dispose();
     }
 }

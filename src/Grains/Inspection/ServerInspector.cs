@@ -17,7 +17,11 @@ namespace GrainKeeper.Grains.Inspection;
 
 /// <summary>Answers the queries of <see cref="EnsembleInspector"/> with what this server knows. Thread-safe.</summary>
 internal sealed class ServerInspector(
-    TreeHosts trees, GrainKeeperServerOptions options, EnsembleDirectory ensemble, ILoggerFactory loggers)
+    TreeHosts trees,
+    GrainKeeperServerOptions options,
+    EnsembleDirectory ensemble,
+    ILoggerFactory loggers,
+    ITrustSource? trust = null)
 {
     /// <summary>Each query in progress can delay a write by one step.</summary>
     private const int MaxQueries = 4;
@@ -146,8 +150,9 @@ internal sealed class ServerInspector(
     private InspectionReport? CheckSettings()
     {
         var pair = trees.GetLatestSample(TreeName.Root)?.Status.Standby?.Record;
+        var (stores, ofTrust) = trust?.Inspect() ?? ([], []);
         return options.Checklist?.OfSettings(ensemble.List.Servers, pair) is { } findings
-            ? new() { Findings = [.. findings], Trees = trees.Names }
+            ? new() { Findings = [.. findings, .. ofTrust], Trees = trees.Names, Trust = stores }
             : null;
     }
 

@@ -206,7 +206,7 @@ public static partial class CertificateFileLoader
     [GeneratedRegex(@"-----BEGIN (?<label>[A-Z ]*PRIVATE KEY)-----\s+Proc-Type:\s*4,\s*ENCRYPTED.*?-----END \k<label>-----", RegexOptions.Singleline)]
     private static partial Regex OlderEncryptedKey();
 
-    /// <summary>Matches where two files were joined. .NET skips blocks that touch, or follow a byte order mark.</summary>
+    /// <summary>Matches where files were joined. .NET skips blocks that touch, or follow a byte order mark.</summary>
     [GeneratedRegex(@"(-----END [A-Z0-9 ]{1,64}-----)|\uFEFF")]
     private static partial Regex Joint();
 }

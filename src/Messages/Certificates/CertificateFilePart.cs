@@ -104,7 +104,7 @@ internal sealed record CertificateFilePart(string? Label, ReadOnlyMemory<byte> R
             isSeparate && framed >= 0);
     }
 
-    /// <summary>Reads a DER sequence, or the bytes before the next. No UTF-8 text has the start of a long one.</summary>
+    /// <summary>Reads a DER sequence, or the bytes before the next. A long one starts with invalid UTF-8.</summary>
     private static CertificateFilePart ReadBinary(ReadOnlyMemory<byte> section, bool isSeparate)
     {
         var bytes = section.Span;

@@ -18,18 +18,21 @@ public static class CertificateValidator
     /// <returns>A description of the problem with the certificate's name; null when the certificate is valid.</returns>
     public static string? Validate(
         X509Certificate2 certificate, X509Chain? sent, X509Certificate2Collection authorities) =>
-        ValidateWithRevocation(certificate, sent, authorities, findRevocation: null);
+        FindPath(certificate, sent, authorities, ignoresTime: false, out _);
 
     /// <summary>
-    /// Like <see cref="Validate"/>. If the chain is trusted, also calls <paramref name="findRevocation"/> with each of
-    /// its certificates and the issuer, from the top down, and returns the first problem.
+    /// Like <see cref="Validate"/>. If the chain is trusted, also returns its certificates from the top down. With
+    /// <paramref name="ignoresTime"/>, they may have expired.
     /// </summary>
-    internal static string? ValidateWithRevocation(
+    internal static string? FindPath(
         X509Certificate2 certificate,
         X509Chain? sent,
         X509Certificate2Collection authorities,
-        Func<X509Certificate2, X509Certificate2, string?>? findRevocation)
+        bool ignoresTime,
+        out X509Certificate2[] path)
     {
+        path = [];
+        var ignored = ignoresTime ? X509ChainStatusFlags.NotTimeValid : X509ChainStatusFlags.NoError;
         if (authorities.Count == 0)
         {
             return "no authority is trusted";
@@ -40,14 +43,12 @@ public static class CertificateValidator
         for (var attempt = 1; ; attempt++)
         {
             using var chain = Create(Except(authorities, rejected), sent is null ? [] : Except(sent.ChainPolicy.ExtraStore, rejected));
-            if (chain.Build(certificate) || ReachesAuthority(chain, authorities))
+            if (chain.Build(certificate) || ReachesAuthority(chain, authorities, ignored))
             {
                 // The certificates above the last trusted one are the peer's choice.
-                var path = chain.ChainElements.Select(e => e.Certificate).Reverse()
-                    .SkipWhile(c => !Contains(authorities, c));
-                return findRevocation is null
-                    ? null
-                    : path.Skip(1).Zip(path, findRevocation).FirstOrDefault(problem => problem is not null);
+                var elements = chain.ChainElements.Select(e => e.Certificate).Reverse();
+                path = [.. elements.SkipWhile(c => !Contains(authorities, c))];
+                return null;
             }
 
             var namesakes = FindNamesakes(chain, authorities).Where(c => !Contains(rejected, c)).ToArray();
@@ -123,16 +124,18 @@ public static class CertificateValidator
     private static string Date(DateTime time) => time.ToString("yyyy-MM-dd", CultureInfo.InvariantCulture);
 
     /// <summary>Whether the chain is valid up to a trusted certificate that is not a root. The certificates above that one do not matter.</summary>
-    private static bool ReachesAuthority(X509Chain chain, X509Certificate2Collection authorities)
+    private static bool ReachesAuthority(
+        X509Chain chain, X509Certificate2Collection authorities, X509ChainStatusFlags ignored)
     {
         foreach (var element in chain.ChainElements)
         {
+            var problems = element.ChainElementStatus.Where(s => s.Status != ignored);
             if (Contains(authorities, element.Certificate))
             {
-                return element.ChainElementStatus.All(s => s.Status == X509ChainStatusFlags.PartialChain);
+                return problems.All(s => s.Status == X509ChainStatusFlags.PartialChain);
             }
 
-            if (element.ChainElementStatus.Length > 0)
+            if (problems.Any())
             {
                 return false;
             }

@@ -100,6 +100,12 @@ internal sealed record InspectionReport
     /// <summary>With the findings about settings: the trees that any server has.</summary>
     public string[]? Trees { get; init; }
 
+    /// <summary>Between servers only: with the findings about settings, the trust stores. Since 0.9.0.</summary>
+    public TrustSummary[]? Trust { get; init; }
+
+    /// <summary>The servers that are too old to report their trust stores. Since 0.9.0.</summary>
+    public int[]? Uncompared { get; init; }
+
     public RecordLocation[]? Chroots { get; init; }
 
     /// <summary>The number of locks or sessions before the limit was applied.</summary>

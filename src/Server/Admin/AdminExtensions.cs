@@ -2,6 +2,8 @@ using GrainKeeper.Contracts.Threads;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Silo.Admin.Dashboard;
 using GrainKeeper.Silo.Hosting;
+using GrainKeeper.Silo.Transport;
+using Microsoft.Extensions.DependencyInjection.Extensions;
 
 namespace GrainKeeper.Silo.Admin;
 
@@ -32,6 +34,7 @@ internal static class AdminExtensions
         services.AddSingleton(ThreadPoolStarvationGuard.OfProcess);
         services.AddSingleton<BlockedThreadMonitor>();
         services.AddHostedService(s => s.GetRequiredService<BlockedThreadMonitor>());
+        services.TryAddSingleton<ServerCertificates>();
         services.AddSingleton<CertificateMonitor>();
         services.AddHostedService(s => s.GetRequiredService<CertificateMonitor>());
         services.AddSingleton<IMachineMonitor, MachineMonitor>();

@@ -176,7 +176,7 @@ internal sealed partial class AdminServer(ServerConfiguration configuration, Adm
                     listen.Protocols = HttpProtocols.Http1;
                     if (configuration.Admin.Tls is { } tls && !adminEndpoint.IsForMetrics)
                     {
-                        AdminTls.Use(listen, tls, configuration.Clients.Tls);
+                        AdminTls.Use(listen, tls, configuration.Clients.Tls, services);
                     }
                 });
             }
@@ -316,7 +316,8 @@ internal static class AdminTls
 {
     private const byte Handshake = 0x16;
 
-    public static void Use(ListenOptions listen, AdminTlsOptions tls, ClientTlsOptions? ofClients)
+    public static void Use(
+        ListenOptions listen, AdminTlsOptions tls, ClientTlsOptions? ofClients, IServiceProvider host)
     {
         ConnectionDelegate? plain = null;
         if (!tls.IsForced)
@@ -325,28 +326,24 @@ internal static class AdminTls
         }
 
         var rule = tls.TrustFile is null ? ClientCertificateRule.None : ClientCertificateRule.Need;
-        var loggers = listen.ApplicationServices.GetRequiredService<ILoggerFactory>();
+        var logger = listen.ApplicationServices.GetRequiredService<ILogger<ClientCertificates>>();
+        var loaded = host.GetRequiredService<ServerCertificates>();
         var clients = tls.TrustFile is not null && ofClients is { ClientCertificate: not ClientCertificateRule.None }
-            ? ClientCertificates.Open(ofClients, loggers)
+            ? new ClientCertificates(TlsFiles.Of(ofClients), loaded, logger)
             : null;
-        var certificates = ClientCertificates.Open(
-            new ClientTlsOptions(tls.CertificateFile, tls.CertificatePassword, tls.TrustFile, tls.TrustPassword, rule)
-            {
-                Restrictions = tls.Restrictions,
-            },
-            loggers);
+        var certificates = new ClientCertificates(TlsFiles.Of(tls), loaded, logger);
         listen.UseHttps(new TlsHandshakeCallbackOptions { OnConnection = c => new(OptionsFor(c.Connection)) });
         listen.Use(next => plain = next);
 
         SslServerAuthenticationOptions OptionsFor(ConnectionContext connection)
         {
-            var options = certificates.Current.Handshake(rule, connection.RemoteEndPoint, Watch(certificates));
+            var options = certificates.Handshake(rule, connection.RemoteEndPoint, Watch(certificates));
             var admits = options.RemoteCertificateValidationCallback!;
             options.RemoteCertificateValidationCallback = (sender, shown, sent, errors) =>
             {
                 var isAdmitted = admits(sender, shown, sent, errors);
                 if (isAdmitted && shown is X509Certificate2 own && clients is not null
-                    && clients.Current.Trust.Validate(own, sent, Watch(clients)) is null)
+                    && clients.Trust.Validate(own, sent, Watch(clients)) is null)
                 {
                     connection.Features.Set(new ClientSubjectFeature(DistinguishedName.Of(own.SubjectName)));
                 }
@@ -355,10 +352,9 @@ internal static class AdminTls
             };
             return options;
 
-            RevocationWatch Watch(CertificateReloader<ClientCertificates> files)
+            RevocationWatch Watch(ClientCertificates files)
             {
-                var logger = loggers.CreateLogger<ClientCertificates>();
-                var watch = new RevocationWatch(() => files.Current.Trust, connection, logger);
+                var watch = new RevocationWatch(() => files.Trust, connection, logger);
                 connection.ConnectionClosed.Register(watch.Dispose);
                 return watch;
             }

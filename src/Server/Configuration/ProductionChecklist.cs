@@ -75,9 +75,9 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             f => !f.Server.Clients.GatewayRequiresTls),
         Listing(
             "certificates",
-            "a certificate or revocation list expires soon or is unusable, so new connections will fail",
+            "a certificate or revocation list expires soon or is unusable, so connections fail or revoked ones pass",
             "Install a valid file that the server's user can read",
-            server => CertificateExpiry.FindWarnings(server).Select(warning => warning.What)),
+            server => CertificateExpiry.FindWarnings(server, withIgnoredLists: false).Select(warning => warning.What)),
         Listing(
             "revocation",
             "the server ignores the revocation list in a trust store, so it admits revoked certificates",
@@ -247,8 +247,8 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
         string name, string risk, string remedy, Func<ServerConfiguration, IEnumerable<string>> causes) =>
         new(name, risk, remedy, f => causes(f.Server).Any()) { Causes = f => causes(f.Server) };
 
-    private static bool IgnoresList(TlsFiles files) => !files.Restrictions.ChecksRevocation
-        && TryLoad(files.Trust, files.TrustPassword, new(ChecksRevocation: true, null)) is { Lists.Count: > 0 };
+    private static bool IgnoresList(TlsFiles files) =>
+        TryLoad(files.Trust, files.TrustPassword, files.Restrictions) is { IgnoresLists: true };
 
     private static bool HasExamplePassword(ReplicaOptions options) =>
         options.SuperDigest?.Split(':')[0] is { } user && ExamplePasswords.Append(user)

@@ -12,6 +12,7 @@ using GrainKeeper.Silo.Membership;
 using GrainKeeper.Silo.Transport;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
+using Microsoft.Extensions.DependencyInjection.Extensions;
 using Orleans.Configuration;
 
 namespace GrainKeeper.Silo.Endpoint;
@@ -66,7 +67,8 @@ public static class ClientEndpointExtensions
         services.AddSingleton(options);
         if (options.Tls is { } tls)
         {
-            services.AddSingleton(s => ClientCertificates.Open(tls, s.GetRequiredService<ILoggerFactory>()));
+            services.TryAddSingleton<ServerCertificates>();
+            services.AddSingleton(s => ActivatorUtilities.CreateInstance<ClientCertificates>(s, TlsFiles.Of(tls)));
         }
 
         services.AddSingleton<EndpointStatistics>();
@@ -202,7 +204,7 @@ internal sealed class ClientEndpointService(ClientEndpointOptions endpoint, ZooK
         builder.Services.AddSingleton(handler);
         if (endpoint.Tls is not null)
         {
-            builder.Services.AddSingleton(host.GetRequiredService<CertificateReloader<ClientCertificates>>());
+            builder.Services.AddSingleton(host.GetRequiredService<ClientCertificates>());
         }
 
         _application = builder.Build();
@@ -215,61 +217,26 @@ internal sealed class ClientEndpointService(ClientEndpointOptions endpoint, ZooK
 }
 
 /// <summary>The certificate that this server presents to clients, and the authorities that it trusts for their certificates.</summary>
-internal sealed partial class ClientCertificates
+internal sealed partial class ClientCertificates(
+    TlsFiles files, ServerCertificates loaded, ILogger<ClientCertificates> logger)
 {
-    private readonly CipherSuitesPolicy? _cipherSuites;
-    private readonly string? _trustFile;
-    private readonly WarningRateLimiter _warnings;
-    private readonly ILogger _logger;
+    private readonly CertificateReloader<PeerCertificates> _files = loaded.Open(files);
+    private readonly WarningRateLimiter _warnings = new();
 
-    private ClientCertificates(
-        ClientTlsOptions options, WarningRateLimiter warnings, ILogger logger, CertificateWithChain? own = null)
-    {
-        Own = own ?? CertificateFileLoader.LoadShared(options.CertificateFile, options.CertificatePassword);
-        Trust = new TrustStore(options.TrustFile, options.TrustPassword, options.Restrictions);
-        _cipherSuites = options.Restrictions.CipherSuites;
-        (_trustFile, _warnings, _logger) = (options.TrustFile, warnings, logger);
-    }
-
-    /// <summary>The server's certificate with its private key.</summary>
-    public CertificateWithChain Own { get; private set; }
-
-    public TrustStore Trust { get; private set; }
-
-    /// <summary>Loads the files, and reloads them when they change.</summary>
-    /// <exception cref="CryptographicException">A file is invalid.</exception>
-    /// <exception cref="IOException">A file cannot be read.</exception>
-    public static CertificateReloader<ClientCertificates> Open(ClientTlsOptions options, ILoggerFactory loggers)
-    {
-        var logger = loggers.CreateLogger<ClientCertificates>();
-        var warnings = new WarningRateLimiter();
-        return new(
-            () => new ClientCertificates(options, warnings, logger),
-            [options.CertificateFile, options.TrustFile],
-            TimeProvider.System,
-            logger)
-        {
-            WithNewTrust = used => new ClientCertificates(options, warnings, logger, used.Own),
-            KeepValidParts = static (used, loaded) =>
-            {
-                (loaded.Own, loaded.Trust, var problem) =
-                    CertificateRenewal.Choose((used.Own, used.Trust), (loaded.Own, loaded.Trust));
-                return problem;
-            },
-        };
-    }
+    /// <summary>The present trust store.</summary>
+    public TrustStore Trust => _files.Current.Trust;
 
     /// <summary>Returns the TLS options for a handshake with a client. A refused certificate is logged, because the client only sees a closed connection.</summary>
     /// <param name="rule">Whether the client needs a certificate.</param>
     /// <param name="client">The client's address.</param>
-    /// <param name="watch">Ends the connection if the certificate is revoked later.</param>
+    /// <param name="watch">Ends the connection if the certificate is revoked or no longer trusted later.</param>
     public SslServerAuthenticationOptions Handshake(
         ClientCertificateRule rule, EndPoint? client, RevocationWatch? watch = null) => new()
     {
-        ServerCertificateContext = Own.Chain,
+        ServerCertificateContext = _files.Current.Own.Chain,
         ClientCertificateRequired = rule != ClientCertificateRule.None,
         CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy(),
-        CipherSuitesPolicy = _cipherSuites,
+        CipherSuitesPolicy = files.Restrictions.CipherSuites,
 
         // TLS session resumption is allowed only without client certificates: a resumed session lacks the intermediate certificates that the client has sent.
         AllowTlsResume = rule == ClientCertificateRule.None,
@@ -280,7 +247,7 @@ internal sealed partial class ClientCertificates
                 : null;
             if (problem is not null && _warnings.ShouldWarn($"{(client as IPEndPoint)?.Address} {problem}"))
             {
-                LogRefused(client, problem, _trustFile);
+                LogRefused(client, problem, files.Trust);
             }
 
             return problem is null;

@@ -9,9 +9,7 @@ namespace GrainKeeper.Silo.Endpoint;
 /// <param name="services">Provides the certificates and the handler of clients.</param>
 internal sealed class ClientTlsMiddleware(ClientEndpointOptions options, IServiceProvider services)
 {
-    private readonly CertificateReloader<ClientCertificates> _certificates =
-        services.GetRequiredService<CertificateReloader<ClientCertificates>>();
-
+    private readonly ClientCertificates _certificates = services.GetRequiredService<ClientCertificates>();
     private readonly ZooKeeperConnectionHandler _clients = services.GetRequiredService<ZooKeeperConnectionHandler>();
     private readonly ILogger _logger = services.GetRequiredService<ILogger<ClientCertificates>>();
 
@@ -22,12 +20,12 @@ internal sealed class ClientTlsMiddleware(ClientEndpointOptions options, IServic
     public async Task RunAsync(ConnectionContext connection, ConnectionDelegate next)
     {
         await using var tls = new TlsLayer(connection);
-        using var watch = new RevocationWatch(() => _certificates.Current.Trust, connection, _logger);
+        using var watch = new RevocationWatch(() => _certificates.Trust, connection, _logger);
         try
         {
             await tls.HandshakeAsync(
                 (stream, token) => stream.AuthenticateAsServerAsync(
-                    _certificates.Current.Handshake(options.Tls!.ClientCertificate, connection.RemoteEndPoint, watch),
+                    _certificates.Handshake(options.Tls!.ClientCertificate, connection.RemoteEndPoint, watch),
                     token),
                 TimeSpan.FromMilliseconds(options.HandshakeTimeout));
         }

@@ -5,7 +5,7 @@ using GrainKeeper.Contracts.Certificates;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.KeyStores;
 using GrainKeeper.Silo.Configuration;
-using GrainKeeper.Silo.Transport;
+using GrainKeeper.Silo.Membership;
 
 namespace GrainKeeper.Silo.Hosting;
 
@@ -22,7 +22,7 @@ internal sealed record CertificateExpiry(
     private const int MaxNoticeDays = 30;
 
     /// <summary>The most problems that are described. A bundle of authorities may contain many old ones.</summary>
-    public const int MaxProblems = 5;
+    private const int MaxProblems = 5;
 
     /// <summary>Whether a list in the trust store has ended its validity.</summary>
     public bool IsRevoked { get; private init; }
@@ -30,24 +30,15 @@ internal sealed record CertificateExpiry(
     /// <summary>The TLS files of all ports of a server.</summary>
     public static IEnumerable<TlsFiles> FilesOf(ServerConfiguration configuration) => new[]
     {
-        configuration.Clients.Tls is { } c
-            ? new TlsFiles(c.CertificateFile, c.CertificatePassword, c.TrustFile, c.TrustPassword, c.Restrictions)
-            : null,
-        configuration.PeerTls is { } p
-            ? new TlsFiles(p.CertificateFile, p.CertificatePassword, p.TrustFile, p.TrustPassword, p.Restrictions)
-            : null,
-        configuration.Admin.Tls is { } a
-            ? new TlsFiles(a.CertificateFile, a.CertificatePassword, a.TrustFile, a.TrustPassword, a.Restrictions)
-            : null,
+        configuration.Clients.Tls is { } clients ? TlsFiles.Of(clients) : null,
+        configuration.PeerTls is { } peers ? TlsFiles.Of(peers) : null,
+        configuration.Admin.Tls is { } admin ? TlsFiles.Of(admin) : null,
     }.OfType<TlsFiles>().Distinct();
 
-    /// <summary>Reads files. An authority or list is left out if its file also has its successor.</summary>
-    /// <exception cref="CryptographicException">A file is invalid.</exception>
-    /// <exception cref="IOException">A file cannot be read.</exception>
-    public static CertificateReport Read(TlsFiles files)
+    /// <summary>Examines loaded files. An authority or list is left out if its file also has its successor.</summary>
+    public static CertificateReport Examine(TlsFiles files, PeerCertificates loaded)
     {
-        var own = CertificateFileLoader.LoadShared(files.Certificate, files.Password);
-        var trust = new TrustStore(files.Trust, files.TrustPassword, files.Restrictions);
+        var (own, trust) = (loaded.Own, loaded.Trust);
         var above = own.Intermediates.Where(c => c.Subject != own.Certificate.Subject);
         List<CertificateExpiry> expiries =
         [
@@ -57,13 +48,19 @@ internal sealed record CertificateExpiry(
             .. trust.Lists.GroupBy(list => list.Series)
                 .Select(series => Of(files.Trust!, series.MaxBy(list => list.ExpiresAt ?? DateTime.MaxValue)!)),
         ];
-        return new(expiries, [.. trust.FindUnusedParts(own).Distinct().Take(MaxProblems)]);
+        var problems = trust.FindRunningProblems().Concat(trust.FindUnusedParts(own)).Distinct().Take(MaxProblems);
+        var ignored = new Problem(
+            ProblemKind.Certificate,
+            $"a port ignores the revocation list in {files.Trust}, so it admits revoked certificates",
+            "Set ssl.crl=true and ssl.quorum.crl=true");
+        return new(expiries, [.. problems], trust.IgnoresLists ? [ignored] : []);
 
         CertificateExpiry OfOwn(string kind, X509Certificate2 certificate)
         {
             var issuers = own.Intermediates.Concat(trust.Authorities).Where(a => a.Subject == certificate.Issuer);
             var expiry = Of(files.Certificate, kind, certificate);
-            return trust.Lists.FirstOrDefault(l => l.Contains(certificate) && issuers.Any(l.IsSignedBy)) is { } list
+            var lists = trust.Lists.Concat(trust.KeptLists);
+            return lists.FirstOrDefault(l => l.Contains(certificate) && issuers.Any(l.IsSignedBy)) is { } list
                 ? expiry with { Until = list.IssuedAt, IsRevoked = true }
                 : expiry;
         }
@@ -73,13 +70,14 @@ internal sealed record CertificateExpiry(
         new(source, "revocation list", $"of {issuer}", DateTime.MinValue, until, notice);
 
     /// <summary>Reads all files of a server, and returns their present problems.</summary>
-    public static IEnumerable<ConfigurationProblem> FindWarnings(ServerConfiguration configuration)
+    public static IEnumerable<ConfigurationProblem> FindWarnings(
+        ServerConfiguration configuration, bool withIgnoredLists = true)
     {
         string[] problems;
         try
         {
-            var reports = FilesOf(configuration).Select(Read).ToList();
-            var found = reports.SelectMany(report => report.Problems).Distinct()
+            var reports = FilesOf(configuration).Select(files => Examine(files, new(files))).ToList();
+            var found = reports.SelectMany(r => r.Problems.Concat(withIgnoredLists ? r.IgnoredLists : [])).Distinct()
                 .Concat(FindProblems(reports.SelectMany(report => report.Expiries), DateTime.UtcNow));
             problems = [.. found.Select(problem => problem.ToString())];
         }
@@ -130,12 +128,21 @@ internal sealed record CertificateExpiry(
 }
 
 /// <summary>The validities in the files of a port, and the problems of its trust store.</summary>
-internal sealed record CertificateReport(List<CertificateExpiry> Expiries, List<Problem> Problems);
+internal sealed record CertificateReport(List<CertificateExpiry> Expiries, Problem[] Problems, Problem[] IgnoredLists);
 
 /// <summary>The certificate file and the trust store of a port.</summary>
 internal sealed record TlsFiles(
     string Certificate, string? Password, string? Trust, string? TrustPassword, TlsRestrictions Restrictions)
 {
+    public static TlsFiles Of(ClientTlsOptions tls) =>
+        new(tls.CertificateFile, tls.CertificatePassword, tls.TrustFile, tls.TrustPassword, tls.Restrictions);
+
+    public static TlsFiles Of(PeerTlsOptions tls) =>
+        new(tls.CertificateFile, tls.CertificatePassword, tls.TrustFile, tls.TrustPassword, tls.Restrictions);
+
+    public static TlsFiles Of(AdminTlsOptions tls) =>
+        new(tls.CertificateFile, tls.CertificatePassword, tls.TrustFile, tls.TrustPassword, tls.Restrictions);
+
     /// <summary>Returns no password.</summary>
     public override string ToString() => Certificate;
 }

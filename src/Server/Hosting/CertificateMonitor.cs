@@ -2,22 +2,22 @@ using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Transport;
-using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Silo.Hosting;
 
 /// <summary>
 /// Warns in the log, the health report and the metrics before certificates and revocation lists expire. Existing
 /// connections outlive them, so nothing else would show the expiry until a server or client must connect again.
+/// It also reports the parts of a trust store that are unusable or lost.
 /// </summary>
-internal sealed partial class CertificateMonitor(ServerConfiguration configuration, ILogger<CertificateMonitor> logger)
+internal sealed partial class CertificateMonitor(
+    ServerConfiguration configuration, ServerCertificates certificates, ILogger<CertificateMonitor> logger)
     : IHostedService, IDisposable
 {
     private const int Interval = 10_000;
     private static readonly TimeSpan LogInterval = TimeSpan.FromHours(6);
 
     private readonly TlsFiles[] _files = [.. CertificateExpiry.FilesOf(configuration)];
-    private readonly Dictionary<TlsFiles, CertificateReloader<CertificateReport>> _loaded = [];
     private Dictionary<Problem, DateTime> _loggedAt = [];
     private ITimer? _timer;
     private volatile CertificateExpiry[] _expiries = [];
@@ -72,16 +72,12 @@ internal sealed partial class CertificateMonitor(ServerConfiguration configurati
         string? failure;
         try
         {
-            if (!_loaded.TryGetValue(files, out var loaded))
-            {
-                string?[] paths = [files.Certificate, files.Trust];
-                loaded = new(() => CertificateExpiry.Read(files), paths, TimeProvider.System, NullLogger.Instance);
-                _loaded.Add(files, loaded);
-            }
-
-            var report = loaded.Current;
+            var loaded = certificates.Open(files);
+            var used = loaded.Current;
+            used.Trust.ReviewRefusals();
+            var report = CertificateExpiry.Examine(files, used);
             (expiries, failure) = (report.Expiries, loaded.Problem);
-            problems.AddRange(report.Problems);
+            problems.AddRange([.. report.Problems, .. report.IgnoredLists]);
         }
         catch (Exception e)
         {

@@ -51,7 +51,8 @@ public static class GrainKeeperServer
         }
 
         silo.ServeClientsAtGateway(configuration);
-        silo.Services.AddSingleton<IRemoteEnsemble>(_ => new RemoteEnsemble(configuration.Clients.Tls)
+        silo.Services.AddSingleton<IRemoteEnsemble>(s => new RemoteEnsemble(
+            configuration.Clients.Tls, s.GetRequiredService<ServerCertificates>())
         {
             Secret = configuration.Secret.Span.SequenceEqual(EnsembleSecret.Derive(configuration.ClusterId))
                 ? default

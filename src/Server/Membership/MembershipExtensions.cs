@@ -1,10 +1,14 @@
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Grains.Migration;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Placement;
 using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Silo.Hosting;
+using GrainKeeper.Silo.Transport;
+using Microsoft.Extensions.DependencyInjection.Extensions;
 using Orleans.Configuration;
 
 namespace GrainKeeper.Silo.Membership;
@@ -57,9 +61,11 @@ public static class MembershipExtensions
         services.AddSingleton<PeerAdmission>();
         services.AddSingleton<PeerDialer>();
         services.AddSingleton<HelloListener>();
+        services.TryAddSingleton<ServerCertificates>();
+        services.AddSingleton<ITrustSource>(s => ActivatorUtilities.CreateInstance<TrustSource>(s, configuration));
         if (configuration.PeerTls is { } tls)
         {
-            services.AddSingleton<IQuorumTls>(new QuorumTls(tls));
+            services.AddSingleton<IQuorumTls>(s => new QuorumTls(tls, s.GetRequiredService<ServerCertificates>()));
         }
 
         services.AddSingleton<ILifecycleParticipant<ISiloLifecycle>>(s => new PeerLifecycle(
@@ -122,8 +128,7 @@ public static class MembershipExtensions
         {
             PeerTlsMiddleware? made = null;
             PeerTlsMiddleware Middleware(IServiceProvider services) => made ??= new PeerTlsMiddleware(
-                PeerCertificates.Open(
-                    tls, TimeProvider.System, services.GetRequiredService<ILogger<PeerCertificates>>()),
+                services.GetRequiredService<ServerCertificates>().Open(TlsFiles.Of(tls)),
                 ensemble,
                 services.GetRequiredService<PeerTracker>(),
                 tls.VerifyHostNames,

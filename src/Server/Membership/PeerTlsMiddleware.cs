@@ -6,9 +6,9 @@ using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Contracts.Certificates;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Silo.Transport;
 using Microsoft.AspNetCore.Connections;
-using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Silo.Membership;
 
@@ -145,11 +145,11 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
 /// <summary>The certificate that this server presents to its peers, and the authorities that it trusts for their certificates.</summary>
 public sealed class PeerCertificates
 {
-    private PeerCertificates(PeerTlsOptions options, CertificateWithChain? own = null)
+    internal PeerCertificates(TlsFiles files, CertificateWithChain? own = null)
     {
-        Own = own ?? CertificateFileLoader.LoadShared(options.CertificateFile, options.CertificatePassword);
-        Trust = new TrustStore(options.TrustFile, options.TrustPassword, options.Restrictions);
-        CipherSuites = options.Restrictions.CipherSuites;
+        Own = own ?? CertificateFileLoader.LoadShared(files.Certificate, files.Password);
+        Trust = new TrustStore(files.Trust, files.TrustPassword, files.Restrictions);
+        CipherSuites = files.Restrictions.CipherSuites;
     }
 
     /// <summary>The server's certificate with its private key.</summary>
@@ -165,36 +165,7 @@ public sealed class PeerCertificates
     /// <summary>Loads both files.</summary>
     /// <exception cref="CryptographicException">A file is invalid.</exception>
     /// <exception cref="IOException">A file cannot be read.</exception>
-    public static PeerCertificates Load(PeerTlsOptions options) => new(options);
-
-    /// <summary>Loads both files, and reloads them when they change.</summary>
-    internal static CertificateReloader<PeerCertificates> Open(
-        PeerTlsOptions options, TimeProvider time, ILogger logger) =>
-        new(() => Load(options), [options.CertificateFile, options.TrustFile], time, logger)
-        {
-            KeepValidParts = KeepValidParts,
-            WithNewTrust = used => new(options, used.Own),
-        };
-
-    /// <summary>
-    /// For connections to another ensemble: returns a function that gives the last usable content of the files, or
-    /// throws if they never had one. It logs nothing, because this server's own ports use the same files.
-    /// </summary>
-    internal static Func<PeerCertificates> OpenForOtherEnsemble(PeerTlsOptions options)
-    {
-        var files = new Lazy<CertificateReloader<PeerCertificates>>(
-            () => Open(options, TimeProvider.System, NullLogger.Instance), LazyThreadSafetyMode.PublicationOnly);
-        try
-        {
-            _ = files.Value;
-        }
-        catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
-        {
-            // Most servers never open such a connection, so this must not prevent their start.
-        }
-
-        return () => files.Value.Current;
-    }
+    public static PeerCertificates Load(PeerTlsOptions options) => new(TlsFiles.Of(options));
 
     /// <summary>See <see cref="CertificateReloader{T}.KeepValidParts"/>.</summary>
     internal static string? KeepValidParts(PeerCertificates used, PeerCertificates loaded)

@@ -2,15 +2,17 @@ using System.Net.Security;
 using System.Security.Authentication;
 using GrainKeeper.Grains.Migration;
 using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Silo.Hosting;
+using GrainKeeper.Silo.Transport;
 
 namespace GrainKeeper.Silo.Membership;
 
 /// <summary>
 /// Encrypts connections to ZooKeeper's quorum ports with the certificate that this server presents to its own peers.
 /// </summary>
-internal sealed class QuorumTls(PeerTlsOptions options) : IQuorumTls
+internal sealed class QuorumTls(PeerTlsOptions options, ServerCertificates loaded) : IQuorumTls
 {
-    private readonly Func<PeerCertificates> _files = PeerCertificates.OpenForOtherEnsemble(options);
+    private readonly Func<PeerCertificates> _files = loaded.OpenForOtherEnsemble(TlsFiles.Of(options));
     private readonly bool _verifiesHost = options.VerifyHostNames;
 
     /// <inheritdoc/>

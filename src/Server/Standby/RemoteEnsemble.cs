@@ -13,6 +13,7 @@ using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.Standby;
 using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Silo.Membership;
 using GrainKeeper.Silo.Transport;
 using Microsoft.Extensions.Logging.Abstractions;
@@ -24,12 +25,14 @@ namespace GrainKeeper.Silo.Standby;
 /// because a single connection is slow on a network that loses packets.
 /// </summary>
 /// <param name="tls">This server's certificates for clients with TLS, which it also presents to the other ensemble; null if it has none.</param>
-internal sealed class RemoteEnsemble(ClientTlsOptions? tls) : IRemoteEnsemble, IAsyncDisposable
+/// <param name="loaded">Loads them.</param>
+internal sealed class RemoteEnsemble(ClientTlsOptions? tls, ServerCertificates loaded)
+    : IRemoteEnsemble, IAsyncDisposable
 {
     private const int ConnectionsPerServer = 8;
 
     private readonly ConcurrentDictionary<(string Address, int Index), RemoteConnection> _connections = [];
-    private readonly Func<PeerCertificates>? _files = tls is null ? null : Open(tls);
+    private readonly Func<PeerCertificates>? _files = tls is null ? null : loaded.OpenForOtherEnsemble(FilesOf(tls));
     private int _next;
 
     /// <inheritdoc/>
@@ -64,14 +67,9 @@ internal sealed class RemoteEnsemble(ClientTlsOptions? tls) : IRemoteEnsemble, I
         _connections.Clear();
     }
 
-    private static Func<PeerCertificates> Open(ClientTlsOptions tls)
-    {
-        var (trust, password) = tls.TrustFile is null
-            ? (tls.CertificateFile, tls.CertificatePassword)
-            : (tls.TrustFile, tls.TrustPassword);
-        var files = new PeerTlsOptions(tls.CertificateFile, tls.CertificatePassword, trust, password, true);
-        return PeerCertificates.OpenForOtherEnsemble(files with { Restrictions = tls.Restrictions });
-    }
+    private static TlsFiles FilesOf(ClientTlsOptions tls) => tls.TrustFile is null
+        ? TlsFiles.Of(tls) with { Trust = tls.CertificateFile, TrustPassword = tls.CertificatePassword }
+        : TlsFiles.Of(tls);
 }
 
 /// <summary>One connection for calls to a server of another ensemble. It opens with the first call.</summary>

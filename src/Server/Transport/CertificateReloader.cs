@@ -74,6 +74,16 @@ internal sealed class CertificateReloader<T>
         }
     }
 
+    /// <summary>Like <see cref="Current"/>, but checks the files even if the pause has not ended.</summary>
+    public T Refresh()
+    {
+        lock (_gate)
+        {
+            ReloadIfChanged();
+            return _current;
+        }
+    }
+
     private void ReloadIfChanged()
     {
         Volatile.Write(ref _checkedAt, _time.GetTimestamp());

@@ -15,19 +15,12 @@ internal static class CertificateRenewal
     {
         var ofOwn = ProblemOf(used.Own) is null ? ProblemOf(loaded.Own) : null;
         var ofTrust = ProblemOf(used.Trust) is null ? ProblemOf(loaded.Trust) : null;
-        var (trust, ofList) = ofTrust is null ? KeepCurrentLists(used.Trust, loaded.Trust) : (used.Trust, null);
-        return (ofOwn is null ? loaded.Own : used.Own, trust, ofOwn ?? ofTrust ?? ofList);
-    }
+        if (ofTrust is null)
+        {
+            loaded.Trust.Succeed(used.Trust);
+        }
 
-    /// <summary>Keeps the current lists whose successors have expired. The rest of the new file applies.</summary>
-    private static (TrustStore Trust, string? Problem) KeepCurrentLists(TrustStore used, TrustStore loaded)
-    {
-        var now = DateTime.UtcNow;
-        var expired = loaded.Lists.GroupBy(l => l.Series).Where(s => s.All(l => l.ExpiresAt < now)).Select(s => s.Key);
-        var kept = used.Lists.Where(l => !(l.ExpiresAt < now) && expired.Contains(l.Series)).ToList();
-        return kept is [var first, ..]
-            ? (loaded.With(kept), $"the revocation list of {first.Issuer} has expired")
-            : (loaded, null);
+        return (ofOwn is null ? loaded.Own : used.Own, ofTrust is null ? loaded.Trust : used.Trust, ofOwn ?? ofTrust);
     }
 
     private static string? ProblemOf(CertificateWithChain own) =>

@@ -2,14 +2,16 @@ using System.Collections.Concurrent;
 using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Contracts.Certificates;
 using GrainKeeper.Grains.EventLoops;
+using GrainKeeper.KeyStores;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Silo.Transport;
 
 /// <summary>
-/// Ends a connection when the certificate of its other side, or an authority above it, is revoked. An expired or
-/// unavailable list ends none, because it would end all. Dispose of the watch with its connection. Thread-safe.
+/// Ends a connection when the certificate of its other side, or an authority above it, is revoked or no longer trusted.
+/// An expired certificate, and an expired or unavailable list, end none, because they could end all at once. Dispose of
+/// the watch with its connection. Thread-safe.
 /// </summary>
 /// <param name="trust">Returns the present trust store.</param>
 /// <param name="abort">Ends the connection.</param>
@@ -20,7 +22,6 @@ internal sealed class RevocationWatch(Func<TrustStore> trust, Action abort, obje
 {
     private const int Interval = 3_000;
     private const string Name = "The check for revoked certificates";
-    private const string ListAddresses = "2.5.29.31";
 
     private static readonly ConcurrentDictionary<RevocationWatch, SideTask> Open = [];
 
@@ -33,6 +34,10 @@ internal sealed class RevocationWatch(Func<TrustStore> trust, Action abort, obje
 
     private readonly Lock _gate = new();
     private List<(X509Certificate2 Issued, X509Certificate2 Issuer)> _path = [];
+
+    // TLS disposes of the certificates that it has received. The first is that of the other side.
+    private byte[][] _shown = [];
+    private string? _authoritiesId;
     private TrustStore? _settledBy;
     private bool _isDisposed;
 
@@ -42,14 +47,19 @@ internal sealed class RevocationWatch(Func<TrustStore> trust, Action abort, obje
     }
 
     /// <summary>Begins to watch the certificates that a handshake has accepted.</summary>
-    public void Begin(List<(X509Certificate2 Issued, X509Certificate2 Issuer)> path)
+    public void Begin(
+        X509Certificate2 certificate,
+        X509Chain? sent,
+        string authoritiesId,
+        List<(X509Certificate2 Issued, X509Certificate2 Issuer)> path)
     {
         _ = Timer.Value;
         lock (_gate)
         {
             if (!_isDisposed)
             {
-                _path = path;
+                _shown = [certificate.RawData, .. sent?.ChainPolicy.ExtraStore.Select(c => c.RawData) ?? []];
+                (_authoritiesId, _path) = (authoritiesId, path);
                 Open[this] = new SideTask(Name, logger);
             }
         }
@@ -80,19 +90,39 @@ internal sealed class RevocationWatch(Func<TrustStore> trust, Action abort, obje
             return;
         }
 
-        if (_path.Find(c => store.IsRevoked(c.Issued, c.Issuer)).Issued is { } revoked)
+        if ((FindLostTrust(store) ?? FindRevoked(store)) is { } reason)
         {
             abort();
             Dispose();
-            logger.LogWarning(
-                "TLS: the connection with {Remote} is closed, because {Certificate} is revoked.",
-                remote,
-                CertificateValidator.NameOf(revoked));
+            logger.LogWarning("TLS: the connection with {Remote} is closed, because {Reason}.", remote, reason);
         }
-        else if (_path.TrueForAll(c => c.Issued.Extensions[ListAddresses] is null))
+        else if (_path.TrueForAll(c => c.Issued.Extensions[RevocationList.AddressExtension] is null))
         {
             // Without downloads, only another store can change the result.
             _settledBy = store;
         }
     }
+
+    private string? FindLostTrust(TrustStore store)
+    {
+        if (store.AuthoritiesId == _authoritiesId)
+        {
+            return null;
+        }
+
+        using var certificate = X509CertificateLoader.LoadCertificate(_shown[0]);
+        using var sent = new X509Chain();
+        sent.ChainPolicy.ExtraStore.AddRange(_shown.Skip(1).Select(X509CertificateLoader.LoadCertificate).ToArray());
+        var (problem, path) = store.FindPath(certificate, sent, ignoresTime: true);
+        if (problem is not null)
+        {
+            return $"the authority of {CertificateValidator.NameOf(certificate)} is no longer trusted";
+        }
+
+        (_authoritiesId, _path) = (store.AuthoritiesId, path);
+        return null;
+    }
+
+    private string? FindRevoked(TrustStore store) =>
+        _path.Find(store.IsRevoked).Issued is { } revoked ? $"{CertificateValidator.NameOf(revoked)} is revoked" : null;
 }

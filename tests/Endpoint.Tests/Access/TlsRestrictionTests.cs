@@ -89,11 +89,12 @@ public sealed class TlsRestrictionTests : IDisposable
             Write("own.pem", pem), null, Write("remote.pem", _authority.Pem), null, ClientCertificateRule.Need);
         await using var server = await EndpointServer.StartAsync(
             c => c with { SecureClientPort = LoopbackPorts.Take(), Tls = tls });
-        var files = new PeerTlsOptions(tls.CertificateFile, null, Write("trust.pem", _authority.Pem), null, true);
+        var trust = Write("trust.pem", _authority.Pem);
         await using var connection = new RemoteConnection(
             new StandbyEnsemble("other", []) { ClusterId = "endpoint", UsesTls = true },
             $"127.0.0.1:{server.SecurePort}",
-            PeerCertificates.OpenForOtherEnsemble(files with { Restrictions = Revocation }));
+            new ServerCertificates(NullLogger<ServerCertificates>.Instance)
+                .OpenForOtherEnsemble(new(tls.CertificateFile, null, trust, null, Revocation)));
         Assert.True(await AnswersAsync());
 
         using var revoked = X509Certificate2.CreateFromPem(pem);
