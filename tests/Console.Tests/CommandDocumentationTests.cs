@@ -13,6 +13,7 @@ public sealed class CommandDocumentationTests
         ["reconfig"] = "change-servers.md#add-and-remove-servers-at-run-time",
         ["restore"] = "backup.md#undo-a-mistake",
         ["backup"] = "backup.md#back-up-all-trees",
+        ["verify"] = "backup.md#verify-a-backup",
         ["copy-data"] = "backup.md#copy-a-servers-data",
         ["raise-epoch"] = "backup.md#fencing-tokens",
         ["init"] = "recovery.md#founding",

@@ -22,6 +22,7 @@ spec:
             - name: gk
               {{- include "grainkeeper.container" $v | nindent 14 }}
               command: [/usr/bin/gk, --timeout=2m]
+              {{- /* Like 'gk verify', this reads the whole file before it replaces an earlier backup. */}}
               args: [backup, /var/lib/backups/{{ $v.name }}.gk, --keep={{ int $v.backup.keep }}]
               env:
                 {{- include "grainkeeper.connection" $v | nindent 16 }}

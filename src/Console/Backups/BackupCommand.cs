@@ -29,8 +29,15 @@ internal static class BackupCommand
             var name = parsed.GetValue(file)!;
             var replaces = parsed.GetValue(force) || parsed.GetValue(keep) > 0;
             await using var target = await OutputFile.OpenAsync(context.Terminal, name, replaces, token);
+            if (target.IsTerminal)
+            {
+                throw new UsageException("a terminal would damage the backup: name a file, or redirect the output. "
+                    + "With 'kubectl exec', 'docker exec' or 'ssh', omit -t");
+            }
+
             target.Versions = parsed.GetValue(keep);
             var (trees, nodes, notKept) = await WriteAsync(context, parsed, target, token);
+            await (target.RegularFile is { } written ? VerifyAsync(written, token) : Task.CompletedTask);
             await target.CompleteAsync(token);
             var moments = string.Join(", ", trees.Select(t => $"{t.Tree} after {t.Zxid}"));
             var summary = $"{nodes} nodes in {name}: {moments}; not kept: {string.Join(", ", notKept)}";
@@ -57,6 +64,19 @@ internal static class BackupCommand
 
     /// <summary>Returns client options that address the complete tree.</summary>
     internal static GrainKeeperClientOptions WithoutChroot(GrainKeeperClientOptions options, string tree) => options with { Tree = tree, Servers = options.Servers with { Chroot = string.Empty } };
+
+    /// <summary>A file that cannot be restored must not replace an earlier backup.</summary>
+    private static async Task VerifyAsync(FileStream written, CancellationToken token)
+    {
+        try
+        {
+            await BackupVerifier.VerifyAsync(written, token);
+        }
+        catch (FormatException e)
+        {
+            throw new IOException($"the new backup is discarded, and earlier ones are kept: {e.Message}", e);
+        }
+    }
 
     private static async Task<(IReadOnlyList<BackupTreeEntry> Trees, long Nodes, List<string> NotKept)> WriteAsync(
         CommandContext context, ParseResult parsed, OutputFile target, CancellationToken token)

@@ -1,7 +1,9 @@
 using System.Security.Cryptography;
 using System.Text;
 using System.Text.Json;
+using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Transfer;
+using GrainKeeper.Contracts;
 
 namespace GrainKeeper.Console.Backups;
 
@@ -33,6 +35,25 @@ internal static class BackupFile
 
         var end = EndBefore + Convert.ToHexStringLower(hash.Hash!) + EndBehind;
         await output.WriteAsync(Encoding.ASCII.GetBytes(end), token);
+    }
+
+    /// <summary>Opens a backup as a file that can be read twice.</summary>
+    internal static async Task<FileStream> OpenAsync(Terminal terminal, string file, CancellationToken token)
+    {
+        // Opening a named pipe waits for its writer.
+        var input = file == "-"
+            ? terminal.In()
+            : await Task.Run(() => new FileStream(file, FileMode.Open, FileAccess.Read, FileShare.ReadWrite), token)
+                .WaitAsync(token);
+        if (input is FileStream { CanSeek: true } regular)
+        {
+            return regular;
+        }
+
+        await using (input)
+        {
+            return await SpoolAsync(input, token);
+        }
     }
 
     /// <summary>Copies a backup from a pipe to a temporary file, because it must be verified before its use.</summary>
@@ -84,9 +105,15 @@ internal static class BackupFile
             file.Seek(-Math.Min(_endLength, file.Length), SeekOrigin.End);
             await file.ReadAtLeastAsync(tail, tail.Length, throwOnEndOfStream: false, token);
             var checksum = await HashAsync(file, Math.Max(0, file.Length - _endLength), token);
-            return Encoding.ASCII.GetString(tail) == EndBefore + checksum + EndBehind
+            if (Encoding.ASCII.GetString(tail) != EndBefore + checksum + EndBehind)
+            {
+                throw new FormatException(
+                    "the backup is truncated or damaged: its checksum does not match. Use another copy");
+            }
+
+            return header.Trees?.All(t => t is { Zxid: not null } && TreeName.IsValid(t.Tree)) == true
                 ? header with { Checksum = checksum }
-                : throw new FormatException("the backup is truncated or damaged: its checksum does not match. Use another copy");
+                : throw new FormatException("line 1 does not list each tree's name and zxid: use another copy");
         }
     }
 

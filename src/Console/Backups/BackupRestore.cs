@@ -38,7 +38,7 @@ internal static class BackupRestore
 
         try
         {
-            await using var stream = await OpenAsync(context.Terminal, file, token);
+            await using var stream = await BackupFile.OpenAsync(context.Terminal, file, token);
             var whole = await BackupFile.CheckAsync(stream, token);
             var (backup, skipped) = Select(whole, only);
             if (only is null && context.ExplicitTreeOf(parsed) is { } named && backup.Trees.Any(t => t.Tree != named))
@@ -208,25 +208,6 @@ internal static class BackupRestore
         while (await reader.NextAsync(token) is not null)
         {
             token.ThrowIfCancellationRequested();
-        }
-    }
-
-    /// <summary>Opens a backup as a file that can be read twice.</summary>
-    private static async Task<FileStream> OpenAsync(Terminal terminal, string file, CancellationToken token)
-    {
-        // Opening a named pipe waits for its writer.
-        var input = file == "-"
-            ? terminal.In()
-            : await Task.Run(() => new FileStream(file, FileMode.Open, FileAccess.Read, FileShare.ReadWrite), token)
-                .WaitAsync(token);
-        if (input is FileStream { CanSeek: true } regular)
-        {
-            return regular;
-        }
-
-        await using (input)
-        {
-            return await BackupFile.SpoolAsync(input, token);
         }
     }
 

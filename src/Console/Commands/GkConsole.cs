@@ -84,6 +84,7 @@ internal static class GkConsole
     [
         .. NodeCommands.All(context), .. DeletionCommands.All(context), .. ReadCommands.All(context), TreeCommand.Make(context), WatchCommand.Make(context), .. SessionCommands.All(context),
         .. AclCommands.All(context), DigestCommand.Make(context), .. QuotaCommands.All(context), .. ReconfigCommands.All(context), MoveLeaderCommand.Make(context), HistoryCommand.Make(context), RestoreCommand.Make(context), BackupCommand.Make(context), ExportCommand.Make(context), ImportCommand.Make(context),
+        VerifyCommand.Make(context),
         CopyDataCommand.Make(context), EpochCommand.Make(context), .. RecoverCommands.All(context),
         StatusCommand.Make(context), TopCommand.Make(context), .. InspectionCommands.All(context),
         TreesCommand.Make(context), TxCommand.Make(context), LogCommand.Make(context), MigrateCommand.Make(context),

@@ -69,7 +69,7 @@ internal static class ExportCommand
         // The exporter flushes the buffer. Disposing it would close the stream, which belongs to the target.
         var exporter = new Exporter(client, from, without, new BufferedStream(target.Stream, 256 * 1024))
         {
-            IsOnScreen = target.IsStandardOutput && context.Terminal.Interactive,
+            IsOnScreen = target.IsTerminal,
         };
         var end = await ConsoleProgressBar.ShowAsync(
             context.Terminal, $"export of {from}", bar => exporter.RunAsync(context.Tree(parsed), bar, token));

@@ -29,6 +29,10 @@ internal static unsafe partial class Libc
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
     public static partial nint Write(int descriptor, ReadOnlySpan<byte> bytes, nint length);
 
+    [LibraryImport(Name, EntryPoint = "isatty")]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
+    public static partial int IsTerminal(SafeFileHandle file);
+
     [LibraryImport(Name, EntryPoint = "fdatasync", SetLastError = true)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
     public static partial int FlushData(SafeFileHandle file);

@@ -81,6 +81,21 @@ public sealed class OutputFileTests(SharedSilo silo) : IClassFixture<SharedSilo>
         Assert.StartsWith("gk: -: the backup is truncated or damaged", error, StringComparison.Ordinal);
     }
 
+    [Fact]
+    public async Task Backup_can_be_verified_and_is_never_written_to_a_terminal()
+    {
+        var file = _directory.Below("backup");
+        var nodes = (await GkAsync(["backup", file])).Output.Split(' ')[0];
+
+        var verified = await Gk.RunAsync(["verify", file]);
+        var (code, output, error) = await Gk.RunAsync(
+            ["--server", _servers, "--cluster", TestSilo.Cluster, "backup", "-", "--force"], interactive: true);
+
+        Assert.StartsWith($"{file} is intact: {nodes} nodes, made at 2", verified.Output, StringComparison.Ordinal);
+        Assert.Equal((2, string.Empty), (code, output));
+        Assert.StartsWith("gk: a terminal would damage the backup", error, StringComparison.Ordinal);
+    }
+
     private Task<(int Code, string Output, string Error)> GkAsync(string[] args) =>
         SharedSilo.RunAsync(_servers, ["--auth", TestSilo.Administrator, "--timeout", "60", .. args]);
 }
