@@ -39,13 +39,27 @@ public static class EnsembleStatusReader
         }
     }
 
-    private static async Task<EnsembleReport> AskAllAsync(IServerRpcClient link, GrainKeeperClientOptions options, bool allTrees, CancellationToken cancellationToken)
+    internal static async Task<EnsembleReport> AskAllAsync(
+        IServerRpcClient link, GrainKeeperClientOptions options, bool allTrees, CancellationToken cancellationToken)
     {
-        IReadOnlyList<string> trees = [TreeName.Root, .. link.Info.Trees.Where(t => t != TreeName.Root).Order(StringComparer.Ordinal)];
-        var asked = from tree in allTrees ? trees : [options.Tree]
-                    from server in link.Info.Servers.OrderBy(s => s.Id)
-                    select AskAsync(link, tree, server, cancellationToken);
-        return new EnsembleReport(link.Info.Server, trees, await Task.WhenAll(asked.ToList()).ConfigureAwait(false));
+        var known = Sort(link.Info.Trees);
+        var reports = await AskAboutAsync(allTrees ? known : [options.Tree]).ConfigureAwait(false);
+
+        // A server whose root has stopped lacks trees. Servers that lag may still have deleted ones.
+        var statuses = reports.Take(link.Info.Servers.Length).Select(r => r.Status).OfType<ServerStatus>().ToList();
+        var serving = statuses.FindAll(s => s.Phase == ServerPhase.Broadcast);
+        var trees = Sort(known.Concat((serving.Count > 0 ? serving : statuses).SelectMany(s => s.Trees)));
+        var further = await AskAboutAsync(allTrees ? trees.Except(known) : []).ConfigureAwait(false);
+        return new EnsembleReport(
+            link.Info.Server, trees, [.. reports.Concat(further).OrderBy(r => Array.IndexOf(trees, r.Tree))]);
+
+        static string[] Sort(IEnumerable<string> names) =>
+            [TreeName.Root, .. names.Except([TreeName.Root]).Order(StringComparer.Ordinal)];
+
+        Task<ServerReport[]> AskAboutAsync(IEnumerable<string> names) => Task.WhenAll(
+            from tree in names
+            from server in link.Info.Servers.OrderBy(s => s.Id)
+            select AskAsync(link, tree, server, cancellationToken));
     }
 
     private static async Task<ServerReport> AskAsync(IServerRpcClient link, string tree, ServerDescription server, CancellationToken cancellationToken)
