@@ -143,7 +143,8 @@ internal sealed class InspectionText(InspectionReport report, int width)
     {
         foreach (var cycle in locks.Where(l => l.Cycle is not null).GroupBy(l => l.Cycle))
         {
-            yield return "CYCLE: these sessions wait for each other. This may be a deadlock, or independent tasks";
+            yield return "CYCLE: these sessions wait for each other. This may be a deadlock, or independent tasks "
+                + "or elections";
             foreach (var found in cycle)
             {
                 yield return $"  {Name(found, holds: false)} waits for {found.Path}, "
