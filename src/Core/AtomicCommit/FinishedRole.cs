@@ -27,6 +27,9 @@ public sealed record FinishedRole(
     /// <summary>Whether an acceptor must keep the decision, because another acceptor may lack it.</summary>
     public bool AwaitsForget { get; init; }
 
+    /// <summary>Whether an acceptor has read its decision from the log after a restart.</summary>
+    internal bool IsRestarted { get; init; }
+
     /// <summary>See <see cref="ParticipantStateMachine.IsByHand"/>.</summary>
     public bool IsByHand { get; init; }
 
@@ -81,6 +84,7 @@ public sealed record FinishedRole(
             Reason = r.Reason(),
             Unacknowledged = (ulong)r.Long("unacknowledged"),
             AwaitsForget = r.Bool("awaits Forget"),
+            IsRestarted = r.Bool("restarted"),
             IsByHand = r.Bool("by hand"),
             IsReported = r.Bool("reported"),
             IsOlder = r.Bool("older"),
@@ -121,6 +125,7 @@ public sealed record FinishedRole(
         w.Text(TransactionVote.Truncate(Reason));
         w.Long((long)Unacknowledged);
         w.Bool(AwaitsForget);
+        w.Bool(IsRestarted);
         w.Bool(IsByHand);
         w.Bool(IsReported);
         w.Bool(IsOlder);

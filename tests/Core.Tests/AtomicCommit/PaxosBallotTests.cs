@@ -242,6 +242,16 @@ public sealed class PaxosBallotTests
     }
 
     [Fact]
+    public void Restarted_acceptor_logs_Forget_once_and_does_not_ask_again_after_the_next_restart()
+    {
+        var decided = Decided(Decision.Commit, CommitProtocol.PaxosCommit);
+        var acceptor = Acceptor(decided).Repack();
+
+        Assert.Equal(["append commit"], acceptor.From("leader2,leader2", new Forget()));
+        Assert.Equal(["forget"], Acceptor(decided, decided).Wait());
+    }
+
+    [Fact]
     public void Acceptor_without_memory_acknowledges_only_Done()
     {
         var (leader, acceptor) = (ParseRole("leader1"), ParseRole("acceptor2"));

@@ -60,7 +60,8 @@ public sealed class TransactionRecordChecker
     /// <summary>Checks the removal of a party's records.</summary>
     public void Forgotten(Zxid zxid, TransactionRoleKey key)
     {
-        Require(_forgetting.Contains(key), "records are removed only on request", $"{zxid} forgets {key}");
+        var isMark = AgeMark.Read(key) > 0;
+        Require(isMark || _forgetting.Contains(key), "records are removed only on request", $"{zxid} forgets {key}");
         _table.Remove(key);
     }
 

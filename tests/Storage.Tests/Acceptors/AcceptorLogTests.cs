@@ -58,6 +58,25 @@ public sealed class AcceptorLogTests
         }
     }
 
+    [Theory]
+    [InlineData(10)]
+    [InlineData(200)]
+    public async Task Age_of_a_decision_survives_a_restart_and_a_rewrite(int marks)
+    {
+        var (files, key) = (new SimFileSystem(), new TransactionRoleKey(Id(1), TransactionRole.Acceptor(1)));
+        await using (var log = Open(files))
+        {
+            var decided = new TransactionRecord.Decided(Decision.Commit, Descriptor, string.Empty);
+            await log.WriteAsync(1, new(key.Id, key.Role, decided));
+            Enumerable.Repeat(AgeMark.Of(5_000), marks).ToList().ForEach(mark => log.Forget(1, mark));
+            await log.WriteAsync(1, Entry(2, 1));
+        }
+
+        await using var restarted = Open(files);
+
+        Assert.InRange(restarted.CopyRecords().AgeOf(key), (marks * 5_000) - 12_000, (marks - 1) * 5_000);
+    }
+
     [Fact]
     [Trait("Tier", "Full")]
     public async Task Torn_last_frame_is_discarded()

@@ -30,6 +30,33 @@ public sealed class InheritedRetentionTests
     }
 
     [Theory]
+    [MemberData(nameof(Protocols))]
+    public async Task Records_stay_for_the_retention_although_all_servers_restart_every_minute(CommitProtocol protocol)
+    {
+        await using var rig = new MemoryHarness { KeepsClocks = false };
+        await CommitAsync(rig, protocol);
+        var stored = rig.Stored;
+
+        await RestartAsync(minutes: 10);
+        Assert.Equal(stored, rig.Stored);
+        await RestartAsync(minutes: 8);
+        Assert.Equal((0, (2 * Count, 2 * Count)), (rig.Stored, rig.Calls));
+
+        async Task RestartAsync(int minutes)
+        {
+            for (var step = 0; step < minutes * 12; step++)
+            {
+                if (step % 12 == 0)
+                {
+                    rig.RestartAll();
+                }
+
+                await rig.SkipAsync(Minute / 12);
+            }
+        }
+    }
+
+    [Theory]
     [InlineData(CommitProtocol.TwoPhase)]
     [InlineData(CommitProtocol.ThreePhase)]
     public async Task Forgotten_commit_is_not_reported_as_aborted_if_its_id_seems_valid(CommitProtocol protocol)

@@ -59,6 +59,9 @@ internal sealed class MemoryHarness
 
     public TransactionMemory[] Servers { get; }
 
+    /// <summary>False for tables that know only what a replay of their logs shows.</summary>
+    public bool KeepsClocks { get; init; } = true;
+
     /// <summary>The host that neither receives nor sends messages.</summary>
     public string? Down { get; set; }
 
@@ -69,6 +72,9 @@ internal sealed class MemoryHarness
 
     /// <summary>The number of roles in all hosts and logs.</summary>
     public int Remembered => _hosts.Values.Sum(h => h.Host.RoleCount + h.Log.Count);
+
+    /// <summary>The number of roles in all logs.</summary>
+    public int Stored => _hosts.Values.Sum(h => h.Log.Count);
 
     /// <summary>The number of roles with a state machine.</summary>
     public int Machines => _hosts.Values.Sum(h => h.Host.Incarnation?.Roles.Count ?? 0);
@@ -90,6 +96,16 @@ internal sealed class MemoryHarness
         var (host, log) = _hosts[name];
         var records = log.Copy();
         host.Lead(log, ++_epoch, StoredTransactionRole.TakeUnsettled(records), lineage: lineage, settled: records);
+    }
+
+    /// <summary>Starts all hosts from snapshots of their logs.</summary>
+    public void RestartAll()
+    {
+        foreach (var name in Names)
+        {
+            _hosts[name].Log.Reload();
+            Lead(name);
+        }
     }
 
     public async Task<TransactionAnswer> SubmitAsync(TransactionRequest request, bool waits = true)
@@ -128,7 +144,7 @@ internal sealed class MemoryHarness
             await Task.WhenAll(_hosts.Values.Select(h => h.Host.InvokeAsync(() => true)));
         }
 
-        foreach (var tree in Names[..Servers.Length])
+        foreach (var tree in KeepsClocks ? Names[..Servers.Length] : [])
         {
             _hosts[tree].Log.Age(milliseconds);
         }
@@ -206,7 +222,7 @@ internal sealed class MemoryHarness
     private sealed class TableLog(TransactionMemory.Account memory) : ITransactionRecordLog
     {
         private readonly Lock _gate = new();
-        private readonly TransactionRecordTable _table = new();
+        private TransactionRecordTable _table = new();
 
         public int Count => _table.RoleCount;
 
@@ -215,6 +231,16 @@ internal sealed class MemoryHarness
             lock (_gate)
             {
                 _table.Age(milliseconds);
+            }
+        }
+
+        public void Reload()
+        {
+            lock (_gate)
+            {
+                var snapshot = new ArrayBufferWriter<byte>();
+                new TransactionRecordSerializer(_table.SnapshotWithAges()).WriteNext(snapshot, int.MaxValue);
+                TransactionRecordSerializer.Read(snapshot.WrittenSpan, _table = new());
             }
         }
 
@@ -255,7 +281,7 @@ internal sealed class MemoryHarness
         {
             lock (_gate)
             {
-                _table.Remove(key);
+                _table.Forget(key);
                 memory.Set(_table.MemoryBytes);
             }
         }

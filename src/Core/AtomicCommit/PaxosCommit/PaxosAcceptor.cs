@@ -12,6 +12,7 @@ public sealed class PaxosAcceptor : TransactionStateMachine
     private readonly int _number;
     private readonly IReadOnlyList<TransactionRecord> _records;
     private AcceptedVote?[] _accepted = [];
+    private bool _isRestarted;
 
     /// <summary>Creates an acceptor.</summary>
     /// <param name="id">The transaction.</param>
@@ -57,13 +58,14 @@ public sealed class PaxosAcceptor : TransactionStateMachine
     internal override void Recall(FinishedRole state)
     {
         base.Recall(state);
-        Descriptor = state.Descriptor;
+        (Descriptor, _isRestarted) = (state.Descriptor, state.IsRestarted);
     }
 
     private protected override FinishedRole Summarize(long deadline) =>
         new(CommitProtocol.PaxosCommit, Decision, Descriptor, deadline)
         {
             AwaitsForget = IsSet(TransactionTimer.Termination),
+            IsRestarted = _isRestarted,
         };
 
     private protected override void OnStart()
@@ -71,6 +73,12 @@ public sealed class PaxosAcceptor : TransactionStateMachine
         foreach (var record in _records)
         {
             Apply(record);
+        }
+
+        _isRestarted = Decision is not null;
+        if (_records is [.., TransactionRecord.Decided, TransactionRecord.Decided])
+        {
+            BeginRetention();
         }
 
         if (_records.Count > 0)
@@ -83,9 +91,14 @@ public sealed class PaxosAcceptor : TransactionStateMachine
     {
         switch (message)
         {
-            case TransactionMessage.Forget when Decision is not null:
-                Clear(TransactionTimer.Termination);
-                ScheduleForget();
+            case TransactionMessage.Forget when Decision is { } known:
+                // The repeated decision records Forget, so that further restarts continue the retention.
+                if (_isRestarted && IsSet(TransactionTimer.Termination))
+                {
+                    Append(new TransactionRecord.Decided(known, Descriptor, string.Empty));
+                }
+
+                BeginRetention();
                 break;
             case TransactionMessage.Done m:
                 OnDone(from, m);
@@ -143,6 +156,12 @@ public sealed class PaxosAcceptor : TransactionStateMachine
     }
 
     private TransactionRole _doneFrom;
+
+    private void BeginRetention()
+    {
+        Clear(TransactionTimer.Termination);
+        ScheduleForget();
+    }
 
     private bool TryInitialize(TransactionDescriptor terms)
     {

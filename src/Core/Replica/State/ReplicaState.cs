@@ -144,7 +144,7 @@ public sealed class ReplicaState
     internal IStateReader OpenSnapshot() => Open(IsWitness ? null : AclHistory);
 
     private ReplicaStateReader Open(AclHistory? acls) => new(
-        Tree.OpenState(), Sessions.ToCopy(), TransactionRecordTable.Snapshot(), CommittedMembership,
+        Tree.OpenState(), Sessions.ToCopy(), TransactionRecordTable.SnapshotWithAges(), CommittedMembership,
         LatestMembership, Standby, PairSessionKey, new ReplyCacheSerializer(ReplyCache), acls, EpochEnds);
 
     /// <summary>Copies what a witness keeps of this state.</summary>

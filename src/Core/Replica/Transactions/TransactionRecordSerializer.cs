@@ -28,10 +28,14 @@ internal sealed class TransactionRecordSerializer(IEnumerable<TransactionRecordS
         writer.Byte(Format);
         for (var size = 0; !IsDone && size < targetBytes;)
         {
-            var entry = _role!.Entries[_entry++];
-            writer.Unsigned((uint)entry.Length + 1UL);
-            writer.Raw(entry.Span);
-            size += entry.Length;
+            if (_role!.Entries.Count > 0)
+            {
+                var entry = _role.Entries[_entry++];
+                writer.Unsigned((uint)entry.Length + 1UL);
+                writer.Raw(entry.Span);
+                size += entry.Length;
+            }
+
             if (_entry == _role.Entries.Count)
             {
                 if (_role.IsFinished)

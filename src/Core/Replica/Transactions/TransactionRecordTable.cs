@@ -32,6 +32,9 @@ public sealed class TransactionRecordTable
     private long _settledSnapshotBytes;
     private long _age;
 
+    // Whether this server measures the time. The marks of the log would count it twice.
+    private bool _hasClock;
+
     /// <summary>The number of transaction roles with records.</summary>
     public int RoleCount => _unsettled.Count + _settled.Count;
 
@@ -75,6 +78,34 @@ public sealed class TransactionRecordTable
     /// <summary>The present records, which are decoded one by one. Later changes do not affect the result.</summary>
     public IEnumerable<TransactionRecordSet> Snapshot() => _unsettled.Values.ToArray()
         .Concat(_settled.Snapshot().Select(static role => TransactionRecordSet.Unpack(role.Key, role.Value.Span)));
+
+    /// <summary>Like <see cref="Snapshot"/>, with each <see cref="AgeMark"/> as a role without entries.</summary>
+    internal IEnumerable<TransactionRecordSet> SnapshotWithAges()
+    {
+        return _unsettled.Values.ToArray().Concat(Enumerate(_settled.Snapshot(), _age));
+
+        static IEnumerable<TransactionRecordSet> Enumerate(
+            IEnumerable<(TransactionRoleKey Key, ReadOnlyMemory<byte> Value)> roles, long now)
+        {
+            long? reached = null;
+            foreach (var (key, packed) in roles)
+            {
+                var since = Math.Min(SettledSince(packed.Span), now);
+                if (since > reached)
+                {
+                    yield return TransactionRecordSet.OfAgeMark(since - reached.Value);
+                }
+
+                reached = Math.Max(reached ?? 0, since);
+                yield return TransactionRecordSet.Unpack(key, packed.Span);
+            }
+
+            if (now > reached)
+            {
+                yield return TransactionRecordSet.OfAgeMark(now - reached.Value);
+            }
+        }
+    }
 
     /// <summary>Copies the table, so that the copy can be changed. The records are shared.</summary>
     public TransactionRecordTable Copy()
@@ -122,13 +153,20 @@ public sealed class TransactionRecordTable
         }
     }
 
-    /// <summary>Makes the settled roles older. Ages are local to this server, and begin at 0 after a load.</summary>
-    internal void Age(long milliseconds) => _age += milliseconds;
+    /// <summary>Makes the settled roles older by this server's clock. Later age marks are ignored.</summary>
+    internal void Age(long milliseconds) => (_age, _hasClock) = (_age + milliseconds, true);
+
+    /// <summary>Applies a removal from a log, which may be an <see cref="AgeMark"/>.</summary>
+    /// <returns>The records of the role; null if it has none.</returns>
+    internal TransactionRecordSet? Forget(TransactionRoleKey key)
+    {
+        _age += _hasClock ? 0 : AgeMark.Read(key);
+        return Remove(key);
+    }
 
     /// <summary>Returns the time in ms for which a role has at least been settled; 0 for other roles.</summary>
-    internal long AgeOf(TransactionRoleKey key) => _settled.Find(key) is { } packed
-        ? Math.Max(0, _age - ((long)BinaryPrimitives.ReadUInt32LittleEndian(packed.Span[^sizeof(uint)..]) * AgeUnit))
-        : 0;
+    internal long AgeOf(TransactionRoleKey key) =>
+        _settled.Find(key) is { } packed ? Math.Max(0, _age - SettledSince(packed.Span)) : 0;
 
     /// <summary>Updates <see cref="LastForgotten"/> at the end of a role's retention.</summary>
     internal void OnForgotten(TransactionRoleKey key)
@@ -150,7 +188,7 @@ public sealed class TransactionRecordTable
         {
             Finish(TransactionRecordCodec.DecodeKey(bytes));
         }
-        else if (Remove(TransactionRecordCodec.DecodeKey(bytes)) is { } forgotten)
+        else if (Forget(TransactionRecordCodec.DecodeKey(bytes)) is { } forgotten)
         {
             OnForgotten(forgotten.Key);
         }
@@ -158,11 +196,14 @@ public sealed class TransactionRecordTable
 
     internal void Finish(TransactionRoleKey key)
     {
-        if (Remove(key) is { } known)
+        if (Forget(key) is { } known)
         {
             Add(known.IsFinished ? known : known.Finish());
         }
     }
+
+    private static long SettledSince(ReadOnlySpan<byte> packed) =>
+        (long)BinaryPrimitives.ReadUInt32LittleEndian(packed[^sizeof(uint)..]) * AgeUnit;
 
     // A finished role also has a mark, which is shorter than its last entry.
     private static int SnapshotBytesOf(TransactionRecordSet role)
@@ -182,7 +223,8 @@ public sealed class TransactionRecordTable
         {
             _buffer.Clear();
             role.Pack(_buffer);
-            BinaryPrimitives.WriteUInt32LittleEndian(_buffer.GetSpan(sizeof(uint)), (uint)(_age / AgeUnit) + 1);
+            var since = _age + (_hasClock ? 0 : AgeMark.MaxOfLog);
+            BinaryPrimitives.WriteUInt32LittleEndian(_buffer.GetSpan(sizeof(uint)), (uint)(since / AgeUnit) + 1);
             _buffer.Advance(sizeof(uint));
             _settled.Add(role.Key, _buffer.Written);
             _settledSnapshotBytes += SnapshotBytesOf(role);
@@ -272,6 +314,10 @@ public sealed class TransactionRecordSet
 
         return records;
     }
+
+    /// <summary>Returns an <see cref="AgeMark"/> for <see cref="TransactionRecordTable.SnapshotWithAges"/>.</summary>
+    internal static TransactionRecordSet OfAgeMark(long milliseconds) =>
+        new(AgeMark.Of(milliseconds), [], since: 0, isFinished: true, isOpen: false);
 
     /// <summary>Reads the bytes of <see cref="Pack"/>.</summary>
     internal static TransactionRecordSet Unpack(TransactionRoleKey key, ReadOnlySpan<byte> packed)

@@ -185,7 +185,7 @@ internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
             return entry.Length;
         }
 
-        return -live.Remove(operation.Key)?.Entries.Sum(e => (long)e.Length) ?? 0;
+        return -live.Forget(operation.Key)?.Entries.Sum(e => (long)e.Length) ?? 0;
     }
 
     private void Add(AcceptorLogOperation operation, TaskCompletionSource<bool>? done)
@@ -301,8 +301,9 @@ internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
     {
         try
         {
-            var operations = _live.Snapshot()
-                .SelectMany(role => role.Entries.Select(entry => new AcceptorLogOperation(role.Key, entry.ToArray())));
+            var operations = _live.SnapshotWithAges().SelectMany(role => role.Entries
+                .Select(entry => new AcceptorLogOperation(role.Key, entry.ToArray()))
+                .DefaultIfEmpty(AcceptorLogOperation.Forget(role.Key)));
             _file = AcceptorLogFile.Replace(_files, _directory, _identity, _file, operations);
         }
         catch (DiskFullException)

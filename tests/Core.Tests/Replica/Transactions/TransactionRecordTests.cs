@@ -63,6 +63,32 @@ public class TransactionRecordTests
     }
 
     [Fact]
+    public void Restarted_server_takes_ages_from_its_snapshot_and_log_and_never_counts_time_twice()
+    {
+        Leader.Write(TransactionLogProbe.Entry(1));
+        _ensemble.Run();
+        _ensemble.Advance(30_000);
+        _ensemble.Servers.ForEach(server => server.SaveSnapshot());
+        for (var mark = 1; mark <= 6; mark++)
+        {
+            _ensemble.Advance(AgeMark.MaxOfLog);
+            Leader.Write(TransactionLogProbe.Entry(1 + mark));
+            Leader.Forget(AgeMark.Of(AgeMark.MaxOfLog));
+            _ensemble.Run();
+        }
+
+        AssertAges((1, 58_000, 60_000), (2, 23_000, 25_000), (7, 0, 0));
+        _ensemble.Servers.ForEach(_ensemble.Kill);
+        _ensemble.Servers.ForEach(server => server.Restart());
+        _ensemble.Elect(3);
+        AssertAges((1, 50_000, 60_000), (2, 23_000, 25_000), (7, 0, 0));
+
+        void AssertAges(params (int Role, long Least, long Most)[] ages) => Assert.All(ages, age => Assert.All(
+            _ensemble.Servers.Select(s => s.Core.StoredTransactionRecords.AgeOf(TransactionLogProbe.Key(age.Role))),
+            found => Assert.InRange(found, age.Least, age.Most)));
+    }
+
+    [Fact]
     public void Every_server_knows_the_newest_forgotten_coordinator_that_had_records()
     {
         foreach (var number in new[] { 2, 1 })

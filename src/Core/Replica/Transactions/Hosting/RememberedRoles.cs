@@ -35,6 +35,7 @@ public sealed class RememberedRoles(HostIncarnation incarnation, TransactionReco
     private readonly PackedRoles _unacknowledged = new();
     private readonly PackedRoles _awaitingForget = new();
     private readonly ArrayBufferWriter<byte> _buffer = new();
+    private readonly AgeMarkWriter _ageMarks = new(incarnation, inherited.RoleCount > 0);
     private bool _isForgetting;
 
     /// <summary>The number of roles. Other threads may read an earlier value.</summary>
@@ -118,11 +119,12 @@ public sealed class RememberedRoles(HostIncarnation incarnation, TransactionReco
             Forget(now);
         }
 
+        var nextMark = _ageMarks.Tick(now);
         var next = inherited.RoleCount > 0
             ? now
             : Math.Min(DeadlineOf(_awaitingForget), Math.Min(DeadlineOf(_ended), DeadlineOf(_unacknowledged)));
         Deadline = long.MaxValue;
-        WakeAt(Math.Max(Math.Min(next, DeadlineOf(_aged)), now + BatchPause));
+        WakeAt(Math.Max(Math.Min(Math.Min(next, nextMark), DeadlineOf(_aged)), now + BatchPause));
         incarnation.CountMemory();
     }
 
@@ -160,9 +162,11 @@ public sealed class RememberedRoles(HostIncarnation incarnation, TransactionReco
         {
             incarnation.Schedule(role, Math.Max(now, deadline));
         }
-        else if (role.Summarize() is { AwaitsForget: false } state)
+        else if (role.Summarize() is { } state)
         {
-            Add(_aged, key, state with { Deadline = deadline });
+            // An acceptor that awaits Forget only asks for it sooner.
+            var due = state.AwaitsForget ? state.Deadline - age : deadline;
+            Add(state.AwaitsForget ? _awaitingForget : _aged, key, state with { Deadline = due });
             incarnation.Remove(role);
         }
     }
