@@ -247,6 +247,11 @@ internal sealed class EntityProgram : IDisposable
             return list;
         }
 
+        // The two programs track different entities, whose links a deleted tag would bring back. A second item for one
+        // link would make the plain program count it twice.
+        private bool CanLinkTag(Order? order) => kind == Kind.Detaching
+            || (db.Entry(_tag).State != EntityState.Detached && order?.Tags.Contains(_tag) != true);
+
         private int Id(int count) => random.Next(count) + 1;
 
         // Small values often restore an earlier one.
@@ -271,7 +276,7 @@ internal sealed class EntityProgram : IDisposable
                 (order, new(() => Add(_order.Lines, new() { Price = n }))),
                 (order, new(() => _order.Lines.RemoveAll(l => l.Id == _order.Id))),
                 (order, new(() => Add(_order.Tags, new() { Rank = n }))),
-                (order, new(() => _tag.Id == _order.Id ? null : Add(_order.Tags, _tag))),
+                (order, new(() => _tag.Id == _order.Id || !CanLinkTag(_order) ? null : Add(_order.Tags, _tag))),
                 (order, _hasTags ? new(() => _order.Tags.RemoveAll(t => t.Id == _order.Id)) : order),
                 (order, new(() => _line.Price++)),
                 (line, new(() => _line.Price = n)),
@@ -282,7 +287,7 @@ internal sealed class EntityProgram : IDisposable
                 (null, new(() => db.Remove<object>(n == 0 ? _order : _tag))),
                 (null, new(() => db.Add(new Line { Order = _order }))),
                 (null, new(() => db.Add(new Line { OrderId = _order.Id }))),
-                (null, new(() => db.Add(new Order { Account = _account, Tags = [_tag] }))),
+                (null, new(() => db.Add(new Order { Account = _account, Tags = CanLinkTag(null) ? [_tag] : [] }))),
                 (null, new(() => db.SaveChanges())),
             ];
             (Step?, Step)[] reads =

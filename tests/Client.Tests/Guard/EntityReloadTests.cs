@@ -138,6 +138,68 @@ public sealed class EntityReloadTests : RecipeTest, IDisposable
             text.Split('\n').Where(line => !line.Contains("Code", StringComparison.Ordinal));
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Reference_that_the_program_has_cleared_is_reloaded(bool inWork)
+    {
+        var (db, hotel) = await StartAsync();
+        await SaveAsync(db, inWork, () => db.Remove(hotel.Sign!).Entity.Hotel!.Manager = null);
+        Execute("UPDATE Hotel SET ManagerId = 2; UPDATE Sign SET HotelId = 1");
+
+        await RunAsync(db, () => Assert.Equal((2, 2), (hotel.Manager?.Id.Value, hotel.Sign?.Id)));
+    }
+
+    [Fact]
+    public async Task Reference_whose_foreign_key_a_work_has_assigned_is_reloaded()
+    {
+        var (db, hotel) = await StartAsync();
+        await RunAsync(db, () => db.Entry(hotel).Property("ManagerId").CurrentValue = new PersonId(2));
+
+        await RunAsync(db, () => Assert.Equal(2, hotel.Manager?.Id.Value));
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Entity_that_the_program_has_added_gets_its_present_relations(bool inWork)
+    {
+        var (db, _) = await StartAsync();
+        var hotel = new Hotel { Id = 9, Rooms = { new() { Number = 9 } } };
+        await SaveAsync(db, inWork, () => db.Add(hotel));
+        Execute("UPDATE Hotel SET ManagerId = 2; UPDATE Sign SET HotelId = 9 WHERE Id = 2; "
+            + "UPDATE Room SET HotelId = 9 WHERE Number = 2; INSERT INTO HotelLabel (HotelId, LabelsId) VALUES (9, 2)");
+
+        await RunAsync(db, () => Assert.Equal(
+            (2, 2, 11, 2),
+            (hotel.Manager?.Id.Value, hotel.Sign?.Id, hotel.Rooms.Sum(r => r.Number), hotel.Labels.Sum(l => l.Id))));
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task First_item_of_a_collection_gets_the_navigations_that_its_query_has_named(bool byText)
+    {
+        var (db, _) = await StartAsync();
+        db.ChangeTracker.Clear();
+        var hotel = (byText ? db.Set<Hotel>().Include("Rooms.Kind") : db.Hotels).Single(h => h.Id == 3);
+        Execute("UPDATE Room SET HotelId = 3 WHERE Number = 2");
+
+        await RunAsync(db, () => Assert.Equal(2, Assert.Single(hotel.Rooms).Kind?.Id));
+    }
+
+    [Fact]
+    public async Task Entity_whose_key_is_stored_in_another_form_is_reloaded()
+    {
+        var (db, _) = await StartAsync();
+        var coupon = db.Attach(new Coupon { Id = "a" }).Entity;
+        Execute("INSERT INTO Coupon (Id, Uses) VALUES ('A', 5)");
+
+        await RunAsync(db, () => coupon.Uses++);
+
+        Assert.Equal(6, db.Set<Coupon>().Sum(c => c.Uses));
+    }
+
     [Fact]
     public async Task Principals_of_a_one_to_one_relationship_can_exchange_their_dependents()
     {
@@ -159,7 +221,7 @@ public sealed class EntityReloadTests : RecipeTest, IDisposable
     [InlineData("UPDATE Room SET Discriminator = 'Suite', Beds = 0", "type Room now has another type or key")]
     [InlineData("UPDATE RoomKind SET Code = '00000000-0000-0000-0000-000000000001' WHERE Id = 1", "type or key")]
     [InlineData("UPDATE Stay SET GuestsId = 2", "type Stay now has another type or key")]
-    [InlineData("UPDATE Room SET IsClosed = 1", "a query filter hides an item of Hotel.Rooms")]
+    [InlineData("UPDATE Room SET IsClosed = 1", "a query of Hotel.Rooms does not return one of its items")]
     [InlineData(
         "WITH RECURSIVE n(i) AS (VALUES (100) UNION SELECT i + 1 FROM n WHERE i < 5000) "
             + "INSERT INTO Room (Wing, Number, HotelId, IsClosed, Discriminator) SELECT '', i, 1, 0, 'Room' FROM n",
@@ -183,7 +245,7 @@ public sealed class EntityReloadTests : RecipeTest, IDisposable
         [
             ("unsaved changes", (_, h) => h.Cash++),
             ("unsaved changes", (db, h) => db.Entry(h).Property(x => x.Version).OriginalValue = 7),
-            ("Invoice.Spots is an owned collection", (db, _) => db.Add(new Invoice()).Context.SaveChanges()),
+            ("Route is or contains an owned collection", (db, _) => db.Add(new Invoice()).Context.SaveChanges()),
             ("Hotel.Sign refers to an entity that", (db, h) => db.Entry(h.Sign!).State = EntityState.Detached),
             ("more than 1000", (db, _) => db.AttachRange(Enumerable.Range(9, 1000).Select(i => new Label { Id = i }))),
             ("Rooms may come from an Include", (db, _) => hotels(db).Include(h => h.Rooms.Take(1)).Load()),
@@ -198,7 +260,7 @@ public sealed class EntityReloadTests : RecipeTest, IDisposable
             await RefusedAsync(reason, () => RunAsync(db, () => Assert.Fail("the work has run")));
 
             db.ChangeTracker.Clear();
-            await RunAsync(db, () => db.Hotels.Load());
+            db.Hotels.Load();
             hotels(db).Include(h => h.Rooms.Take(1)).AsNoTracking().Load();
             await RunAsync(db, () => db.Find<Hotel>(1)!.Cash++);
         }
@@ -264,11 +326,14 @@ public sealed class EntityReloadTests : RecipeTest, IDisposable
             throw new FormatException();
         }));
 
-        await RefusedAsync("in each attempt", () => RunAsync(db, () => kept!.Cash = 5));
+        kept!.Cash = 1;
+        await RunAsync(db, () => { });
+        await RefusedAsync("in each attempt", () => RunAsync(db, () => kept.Cash = 5));
+        await RefusedAsync("in each attempt", () => RunAsync(db, () => kept.Cash = 5));
 
         Assert.Equal(0, db.Set<Hotel>().Sum(h => h.Cash));
-        db.Attach(kept!);
-        await RunAsync(db, () => kept!.Cash += 7);
+        db.Attach(kept);
+        await RunAsync(db, () => kept.Cash += 7);
         Assert.Equal(7, db.Set<Hotel>().Sum(h => h.Cash));
     }
 
@@ -338,6 +403,12 @@ public sealed class EntityReloadTests : RecipeTest, IDisposable
 
     private async Task RunAsync(DbContext db, Action work) =>
         await (_client ??= await ConnectAsync()).RunAsync(["/l"], db, end => Task.Run(work, end), Reload);
+
+    private async Task SaveAsync(DbContext db, bool inWork, Action change)
+    {
+        await (inWork ? RunAsync(db, change) : Task.Run(change));
+        await db.SaveChangesAsync();
+    }
 
     private sealed record Change(
         Action<ReloadedModel, Hotel> Run, [CallerArgumentExpression(nameof(Run))] string Text = "");

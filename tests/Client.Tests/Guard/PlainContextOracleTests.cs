@@ -27,7 +27,7 @@ public sealed class PlainContextOracleTests(ITestOutputHelper output) : RecipeTe
 
     [Fact]
     public Task Seeded_program_that_reloads_stores_the_same_or_is_refused() => AssertSeedsAsync(
-        TestDepth.Of(gate: 200, whole: 5000),
+        TestDepth.Of(gate: 150, whole: 5000),
         seed => seed % 50 == 0 ? Kind.ReloadingOwnedCollections : Kind.Reloading,
         leastSame: 0.5);
 

@@ -91,7 +91,8 @@ internal sealed class ReloadedModel(DbContextOptions options) : DbContext(option
         modelBuilder.Entity<Suite>();
         modelBuilder.Entity<RoomKind>().HasAlternateKey(k => k.Code);
         modelBuilder.Entity<Person>().Property(p => p.Id).HasConversion(id => id.Value, value => new(value));
-        modelBuilder.Entity<Invoice>().OwnsMany(i => i.Spots).ToJson();
+        modelBuilder.Entity<Invoice>().OwnsOne(i => i.Route, route => route.ToJson().OwnsMany(r => r.Spots));
+        modelBuilder.Entity<Coupon>().Property(c => c.Id).UseCollation("NOCASE");
     }
 
     internal readonly record struct PersonId(int Value);
@@ -236,6 +237,18 @@ internal sealed class ReloadedModel(DbContextOptions options) : DbContext(option
     {
         public int Id { get; set; }
 
+        public Route? Route { get; set; }
+    }
+
+    internal sealed class Route
+    {
         public List<Spot> Spots { get; } = [];
+    }
+
+    internal sealed class Coupon
+    {
+        public required string Id { get; init; }
+
+        public int Uses { get; set; }
     }
 }

@@ -10,7 +10,7 @@ public static class DbContextGuard
     public static DbContextOptionsBuilder UseLockGuard(this DbContextOptionsBuilder options) =>
         ContextTarget.InterceptorsOf(options.Options).Contains(GuardInterceptor.Instance)
             ? options
-            : options.AddInterceptors(GuardInterceptor.Instance, RawSql.QueryMarker, FilteredIncludes.Instance);
+            : options.AddInterceptors(GuardInterceptor.Instance, RawSql.QueryMarker, IncludeObserver.Instance);
 
     /// <inheritdoc cref="UseLockGuard(DbContextOptionsBuilder)"/>
     public static DbContextOptionsBuilder<TContext> UseLockGuard<TContext>(

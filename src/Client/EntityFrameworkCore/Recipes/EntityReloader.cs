@@ -17,7 +17,7 @@ internal sealed class EntityReloader
     private const int MaxPasses = 4;
 
     // What failed attempts have read. The program may have kept such an entity, but no save sees its changes.
-    private readonly ConditionalWeakTable<object, EntitySnapshot> _dropped = [];
+    private readonly ConditionalWeakTable<object, Dropped> _dropped = [];
     private readonly DbContext _context;
     private readonly GuardedContext _guard;
     private TrackerSnapshot? _before;
@@ -57,11 +57,10 @@ internal sealed class EntityReloader
         {
             foreach (var navigation in entry.Metadata.AllNavigations())
             {
-                var obstacle = navigation is INavigation { IsCollection: true, ForeignKey.IsOwnership: true }
-                        ? "is an owned collection"
+                var obstacle = HasOwnedCollection(navigation) ? "is or contains an owned collection"
                     : navigation.Items(entry.Entity).Any(item => tracked.Find(item) is null)
                         ? "refers to an entity that the context does not track"
-                    : _guard.Filtered.Contains(navigation.Name) && LoadedNavigations.IsLoaded(entry, navigation)
+                    : _guard.History.Filtered.Contains(navigation.Name) && NavigationHistory.IsLoaded(entry, navigation)
                         ? "may come from an Include that filters or sorts it"
                     : null;
                 if (obstacle is not null)
@@ -71,23 +70,30 @@ internal sealed class EntityReloader
             }
         }
 
-        _guard.Filtered.Clear();
+        _guard.History.Filtered.Clear();
     }
 
     /// <summary>Runs in the transaction of each attempt, in the caller's synchronization context.</summary>
     internal async Task ReloadAsync(CancellationToken token)
     {
         using var manual = new ManualTracking(_context);
+        foreach (var (entity, dropped) in _dropped.Where(each => !each.Value.Stored.IsUnchanged))
+        {
+            // Outside of a work, the program may change them like any detached entity.
+            dropped.Stored = new(dropped.Stored.Type, entity, member => member.Read(entity));
+        }
+
         var entries = _context.ChangeTracker.Entries().ToList();
         var (present, unlinked) = (new List<(EntityEntry Entry, StoredRow Row)>(), new List<EntityEntry>());
         foreach (var group in entries.Where(entry => !entry.Metadata.IsOwned()).GroupBy(entry => entry.Metadata))
         {
             var key = group.Key.FindPrimaryKey()!;
-            var rows = await EntityRows.Of(group.Key)
-                .ReadAsync(_context, group.Select(entry => KeyValue.Of(key, entry)), token).ConfigureAwait(true);
+            var rows = await ReadAsync(group).ConfigureAwait(true);
             foreach (var entry in group)
             {
-                if (rows.TryGetValue(KeyValue.Of(key, entry), out var row))
+                // The database may return another form of a key, such as a rounded time.
+                if ((rows.GetValueOrDefault(KeyValue.Of(key, entry))
+                    ?? (await ReadAsync([entry]).ConfigureAwait(true)).Values.FirstOrDefault()) is { } row)
                 {
                     RequireSameIdentity(entry, row.Copy, row);
                     present.Add((entry, row));
@@ -99,9 +105,12 @@ internal sealed class EntityReloader
                         $"the row of an entity of type {group.Key.DisplayName()} was deleted"));
                 }
             }
+
+            Task<Dictionary<KeyValue, StoredRow>> ReadAsync(IEnumerable<EntityEntry> some) =>
+                EntityRows.Of(group.Key).ReadAsync(_context, some.Select(entry => KeyValue.Of(key, entry)), token);
         }
 
-        var loaded = new LoadedNavigations(_context, entries);
+        var loaded = new LoadedNavigations(_context, entries, _guard.History);
         _before = new(_context, entries);
         unlinked.ForEach(entry => entry.State = EntityState.Deleted);
         for (var pass = 1; present.FindAll(e => Assign(e.Entry, e.Row.Copy, e.Row)) is [var first, ..]; pass++)
@@ -122,7 +131,7 @@ internal sealed class EntityReloader
     /// <summary>Throws if the program has changed an entity that a failed attempt has read.</summary>
     internal void RequireDroppedUnchanged()
     {
-        if (_dropped.FirstOrDefault(each => !each.Value.IsUnchanged).Value is { } changed)
+        if (_dropped.FirstOrDefault(each => each.Value.HasChanged).Value?.Stored is { } changed)
         {
             throw new InvalidOperationException($"a changed entity of type {changed.Type.DisplayName()} comes from an "
                 + "attempt that was rolled back, so nothing was written: query it in each attempt, in a new context");
@@ -140,12 +149,17 @@ internal sealed class EntityReloader
         }
 
         _before = null;
-        _guard.Filtered.Clear();
+        _guard.History.Filtered.Clear();
         using var manual = new ManualTracking(_context);
+        foreach (var (_, dropped) in _dropped)
+        {
+            dropped.HasChangedInWork = dropped.HasChanged;
+        }
+
         before.Detach();
         foreach (var entry in read.Revert(_context))
         {
-            _dropped.AddOrUpdate(entry.Entity, new(entry));
+            _dropped.AddOrUpdate(entry.Entity, new() { Stored = new(entry) });
         }
 
         before.Restore();
@@ -171,8 +185,14 @@ internal sealed class EntityReloader
         }
     }
 
-    private static bool IsIdentifying(IProperty property) => property.IsKey()
-        || property.GetContainingForeignKeys().Any(key => key.GetReferencingSkipNavigations().Any());
+    // The query has matched the primary key, unless the entity is owned.
+    private static bool IsIdentifying(IProperty property) => property.IsPrimaryKey()
+        ? property.DeclaringType.ContainingEntityType.IsOwned()
+        : property.IsKey() || property.GetContainingForeignKeys().Any(key => key.GetReferencingSkipNavigations().Any());
+
+    private static bool HasOwnedCollection(INavigationBase navigation) =>
+        navigation is INavigation { ForeignKey.IsOwnership: true, IsOnDependent: false }
+        && (navigation.IsCollection || navigation.TargetEntityType.GetNavigations().Any(HasOwnedCollection));
 
     /// <summary>Gives an entity and its owned ones the values of a copy. Returns whether any was different.</summary>
     private static bool Assign(EntityEntry entry, object copy, StoredRow row)
@@ -228,5 +248,15 @@ internal sealed class EntityReloader
         }
 
         owned?.State = EntityState.Deleted;
+    }
+
+    private sealed class Dropped
+    {
+        public required EntitySnapshot Stored { get; set; }
+
+        // It stays, because a second assignment of the same value cannot be noticed.
+        public bool HasChangedInWork { get; set; }
+
+        public bool HasChanged => HasChangedInWork || !Stored.IsUnchanged;
     }
 }

@@ -69,7 +69,11 @@ internal sealed class GuardInterceptor : IDbCommandInterceptor, IDbTransactionIn
 
     public InterceptionResult<int> SavingChanges(DbContextEventData eventData, InterceptionResult<int> result)
     {
-        GuardedContext.Of(eventData.Context)?.Saving();
+        if (eventData.Context is { } context)
+        {
+            GuardedContext.For(context).Saving();
+        }
+
         return result;
     }
 

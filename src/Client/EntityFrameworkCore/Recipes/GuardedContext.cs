@@ -31,8 +31,7 @@ internal sealed class GuardedContext(DbContext context)
 
     internal EntityReloader Reloader => field ??= new(context, this);
 
-    /// <summary>The names of the collections that <see cref="FilteredIncludes"/> has noticed.</summary>
-    internal HashSet<string> Filtered { get; } = [];
+    internal NavigationHistory History => field ??= new(context);
 
     /// <summary>The last transaction that the guard has ended without a commit.</summary>
     internal Guid? Failed { get; private set; }
@@ -63,6 +62,7 @@ internal sealed class GuardedContext(DbContext context)
     internal void Saving()
     {
         _savesAlone = context.Database.CurrentTransaction is null;
+        History.Listen();
         Detached?.BeginSave();
     }
 

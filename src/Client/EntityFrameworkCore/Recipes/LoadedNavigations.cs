@@ -5,16 +5,13 @@ using Microsoft.EntityFrameworkCore.Metadata;
 namespace GrainKeeper.Client.Recipes;
 
 /// <summary>
-/// Loads the navigations again that were loaded before a reload. An entity that arrives in this way gets those that
-/// were loaded in any entity of its type, as with <c>ThenInclude</c>.
+/// Loads the navigations again that were complete before a reload. An entity that arrives in this way gets those that
+/// were complete in any entity of its type, and those of <c>ThenInclude</c>.
 /// </summary>
-internal sealed class LoadedNavigations(DbContext context, List<EntityEntry> entries)
+internal sealed class LoadedNavigations(DbContext context, List<EntityEntry> entries, NavigationHistory history)
 {
-    private readonly ILookup<INavigationBase, EntityEntry> _loaded = Select(entries, IsLoaded);
+    private readonly ILookup<INavigationBase, EntityEntry> _loaded = Select(entries, history.IsComplete);
     private readonly List<EntityEntry> _arrived = [];
-
-    internal static bool IsLoaded(EntityEntry entry, INavigationBase navigation) =>
-        entry.Navigation(navigation).IsLoaded || (!navigation.IsCollection && navigation.Items(entry.Entity).Any());
 
     /// <summary>The tracked entities must have their present foreign keys.</summary>
     internal async Task LoadAsync(CancellationToken token)
@@ -30,7 +27,7 @@ internal sealed class LoadedNavigations(DbContext context, List<EntityEntry> ent
                         .ConfigureAwait(true);
                 }
 
-                next = Select(_arrived[done..], (_, navigation) => _loaded.Contains(navigation));
+                next = Select(_arrived[done..], (_, n) => _loaded.Contains(n) || history.Nested.Contains(n.Name));
             }
         }
         finally
@@ -66,12 +63,16 @@ internal sealed class LoadedNavigations(DbContext context, List<EntityEntry> ent
             // EF Core would take the removal of such an item for a change.
             if (!owners.TrueForAll(owner => navigation.Items(owner.Entity).All(item => isVisible(owner, item))))
             {
-                throw EntityReloader.Refusal("a query filter hides an item of "
-                    + $"{navigation.DeclaringEntityType.DisplayName()}.{navigation.Name}");
+                throw EntityReloader.Refusal($"a query of {navigation.DeclaringEntityType.DisplayName()}."
+                    + $"{navigation.Name} does not return one of its items, for example because of a query filter");
             }
         }
 
-        owners.ForEach(owner => owner.Navigation(navigation).IsLoaded = true);
+        foreach (var owner in owners)
+        {
+            owner.Navigation(navigation).IsLoaded = true;
+            history.Remember(owner, navigation);
+        }
     }
 
     /// <summary>Loads the items of collections, and returns whether the queries have found an owner's item.</summary>

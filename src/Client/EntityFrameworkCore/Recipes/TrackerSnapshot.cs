@@ -97,7 +97,7 @@ internal sealed class TrackerSnapshot(DbContext context, List<EntityEntry> entri
         [
             .. from navigation in entry.Metadata.AllNavigations()
                where !navigation.IsShadowProperty()
-               select (navigation, navigation.Read(entry.Entity), LoadedNavigations.IsLoaded(entry, navigation)),
+               select (navigation, navigation.Read(entry.Entity), NavigationHistory.IsLoaded(entry, navigation)),
         ];
     }
 }
