@@ -24,12 +24,17 @@ tests:
         values: '5x20 20000x20 5x40'
       - series: 'grainkeeper_tree_irreplaceable{tree="root",instance="a"}'
         values: '0x20 1x20 0x40'
+      # First the heap is nearly full, and later the container. Between them, the process is larger than its heap.
+      - series: 'jvm_memory_bytes_used{job="grainkeeper",instance="a",area="heap"}'
+        values: '100x20 900x40 100x140'
       - series: 'process_resident_memory_bytes{job="grainkeeper",instance="a"}'
-        values: '100x20 900x40 100x40'
+        values: '1100x100 1940x40 1100x60'
+      - { series: 'grainkeeper_memory_limit_bytes{job="grainkeeper",instance="a"}', values: '2000x200' }
       - series: 'jvm_memory_bytes_max{job="grainkeeper",instance="a",area="heap"}'
         values: '1000x200'
       # A Java program has series with the same names.
       - { series: 'jvm_memory_bytes_max{job="zookeeper",instance="z",area="heap"}', values: '1000x200' }
+      - { series: 'jvm_memory_bytes_used{job="zookeeper",instance="z",area="heap"}', values: '999x200' }
       - { series: 'jvm_memory_bytes_max{job="zookeeper",instance="z",area="nonheap"}', values: '-1x200' }
       - { series: 'open_file_descriptor_count{job="zookeeper",instance="z"}', values: '99x200' }
       - { series: 'max_file_descriptor_count{job="zookeeper",instance="z"}', values: '100x200' }
@@ -150,7 +155,17 @@ tests:
               description: "the process needs nearly all memory"
               remedy: "add memory"
               manual: "docs/use/overload.md#capacity-for-data"
-      - { eval_time: 20m, alertname: GrainKeeperMemory, exp_alerts: [] }
+      - { eval_time: 22m, alertname: GrainKeeperMemory, exp_alerts: [] }
+      - eval_time: 33m
+        alertname: GrainKeeperMemory
+        exp_alerts:
+          - exp_labels: { severity: warn, instance: a }
+            exp_annotations:
+              summary: "a uses 97% of its memory"
+              description: "the process needs nearly all memory"
+              remedy: "add memory"
+              manual: "docs/use/overload.md#capacity-for-data"
+      - { eval_time: 40m, alertname: GrainKeeperMemory, exp_alerts: [] }
       - eval_time: 8m
         alertname: GrainKeeperNoRoom
         exp_alerts:

@@ -167,8 +167,8 @@ groups:
           manual: "docs/use/overload.md"
       - alert: GrainKeeperMemory
         expr: >-
-          process_resident_memory_bytes{job="grainkeeper"} / on (instance)
-          max by (instance) (jvm_memory_bytes_max{area="heap"}) > 0.85
+          max by (instance) (jvm_memory_bytes_used{job="grainkeeper",area="heap"} / jvm_memory_bytes_max) > 0.75 or
+          max by (instance) (process_resident_memory_bytes / grainkeeper_memory_limit_bytes) > 0.95
         for: 5m
         labels: { severity: warn }
         annotations:

@@ -35,6 +35,7 @@ public static class GrainKeeperGrainsExtensions
     {
         options.Validate();
         SmallHeapTrimmer.Start();
+        HeapTrimmer.Start();
         ThreadPoolGuardTimer.Start();
         var services = silo.Services;
         services.AddSingleton(options);

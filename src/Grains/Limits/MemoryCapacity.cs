@@ -188,13 +188,22 @@ internal readonly record struct HeapUsage(long Limit, long Live, long Collection
     /// <summary>Whether the heap has a limit of its own, given by the container or <c>DOTNET_GCHeapHardLimit</c>.</summary>
     public static bool HasLimit { get; } = GC.GetConfigurationVariables().TryGetValue("GCHeapHardLimit", out var limit) && limit is > 0L;
 
+    /// <summary>The result of the last collection of all generations.</summary>
+    public static GCMemoryInfo LastFullCollection
+    {
+        get
+        {
+            var blocking = GC.GetGCMemoryInfo(GCKind.FullBlocking);
+            var background = GC.GetGCMemoryInfo(GCKind.Background);
+            return background.Index > blocking.Index ? background : blocking;
+        }
+    }
+
     /// <summary>Reads the current values.</summary>
     public static HeapUsage Measure()
     {
         var latest = GC.GetGCMemoryInfo(GCKind.Any);
-        var blocking = GC.GetGCMemoryInfo(GCKind.FullBlocking);
-        var background = GC.GetGCMemoryInfo(GCKind.Background);
-        var full = background.Index > blocking.Index ? background : blocking;
+        var full = LastFullCollection;
         return new HeapUsage(
             latest.TotalAvailableMemoryBytes,
             full.Index == 0 ? GC.GetTotalMemory(forceFullCollection: false) : full.HeapSizeBytes - full.FragmentedBytes,

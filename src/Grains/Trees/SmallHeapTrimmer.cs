@@ -11,6 +11,7 @@ namespace GrainKeeper.Grains.Trees;
 internal sealed class SmallHeapTrimmer
 {
     private const long MaxHeapSize = 2L << 30;
+    private const long MinHeadroom = 64L << 20;
 
     /// <summary>The minimum time between two of these collections, in milliseconds: each takes as long as moving all live objects, 20 to 40 ms for 800 MB.</summary>
     private const int Interval = 500;
@@ -32,7 +33,11 @@ internal sealed class SmallHeapTrimmer
 
         GC.ReRegisterForFinalize(this);
         var info = GC.GetGCMemoryInfo(GCKind.Any);
-        if (Environment.TickCount64 >= _next && ShouldTrim(info.TotalAvailableMemoryBytes, info.TotalCommittedBytes, info.HeapSizeBytes))
+
+        // HeapTrimmer returns the same memory within seconds, without a pause.
+        var canWait = HeapTrimmer.IsRunning && info.TotalAvailableMemoryBytes - info.TotalCommittedBytes > MinHeadroom;
+        if (Environment.TickCount64 >= _next && !canWait
+            && ShouldTrim(info.TotalAvailableMemoryBytes, info.TotalCommittedBytes, info.HeapSizeBytes))
         {
             _next = Environment.TickCount64 + Interval;
             ThreadPool.UnsafeQueueUserWorkItem(static _ => RetryingAllocator.CompactHeap(), null);

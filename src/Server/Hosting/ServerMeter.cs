@@ -30,6 +30,8 @@ internal sealed class ServerMeter(
     CertificateMonitor certificates,
     TransactionHosts? transactions = null)
 {
+    private const int DefaultHighMemoryPercent = 90;
+
     /// <summary>Adds the instruments to a meter.</summary>
     public void AddTo(Meter meter)
     {
@@ -39,6 +41,12 @@ internal sealed class ServerMeter(
         AddCertificates(meter);
         AddProcess(meter);
     }
+
+    /// <summary>The runtime reports only a percentage of the memory of the container or machine.</summary>
+    private static long MemoryLimit => GC.GetGCMemoryInfo().HighMemoryLoadThresholdBytes * 100
+        / (GC.GetConfigurationVariables().GetValueOrDefault("GCHighMemPercent") is long and > 0 and var percent
+            ? percent
+            : DefaultHighMemoryPercent);
 
     private static double AgeOf(long? since) => since is { } began ? Math.Max(0, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - began) / 1_000.0 : 0;
 
@@ -151,6 +159,11 @@ internal sealed class ServerMeter(
         meter.CreateObservableGauge("process_start_time_seconds", () => (Process.GetCurrentProcess().StartTime.ToUniversalTime() - DateTime.UnixEpoch).TotalSeconds, description: "The start time of the process in seconds since the Unix epoch");
         meter.CreateObservableGauge("jvm_memory_bytes_used", () => new Measurement<long>(GC.GetTotalMemory(forceFullCollection: false), Tag("area", "heap")), description: "The size of the managed heap");
         meter.CreateObservableGauge("jvm_memory_bytes_max", () => new Measurement<long>(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes, Tag("area", "heap")), description: "The maximum size of the managed heap");
+        meter.CreateObservableGauge(
+            "grainkeeper.memory.limit",
+            () => MemoryLimit,
+            "By",
+            "The memory of the container or machine, which limits the resident memory");
     }
 
     private static IEnumerable<Measurement<long>> Buckets(string kind, LatencyHistogram latencies)

@@ -7,6 +7,7 @@ using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Threads;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Grains.Limits;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Silo.Membership;
@@ -44,6 +45,7 @@ internal static partial class ServerProcess
                 WitnessRuntime.Apply(configuration);
             }
 
+            HeapTrimmer.LimitAllGarbage();
             while (await RunAsync(configuration, level, supervised, configure) is { } published)
             {
                 configuration = configuration with { PublishedAddress = published, Warnings = [] };
