@@ -53,6 +53,35 @@ public sealed class DashboardProtocolTests(BrowserEnsemble ensemble)
         await page.CloseAsync();
     }
 
+    [Fact]
+    public async Task Transaction_of_a_program_is_shown_with_its_branches_and_its_names_stay_text()
+    {
+        const string Name = "<img src=x>";
+        var page = await ensemble.OpenAsync(1, "trees");
+        var json = new { transactions = new[] { Row("a", null, [Row("b", "a", [])]) } };
+        await page.RouteAsync(
+            url => new Uri(url).AbsolutePath == "/api/transactions",
+            route => route.FulfillAsync(new() { Json = json }));
+        await page.GotoAsync("/#/transactions");
+        await Expect(page.Locator(".transactions th small")).ToHaveTextAsync([Name, $"branch in {Name}"]);
+        await page.Locator(".transactions a").First.ClickAsync();
+        await Expect(page.Locator(".record .state"))
+            .ToContainTextAsync([$"running: {Name}", $"running: a branch in {Name}"]);
+        await Expect(page.Locator("main img")).ToHaveCountAsync(0);
+        await page.CloseAsync();
+
+        static object Row(string id, string? caller, object[] branches) => new
+        {
+            id,
+            state = "running",
+            condition = "passing",
+            participants = new[] { Name },
+            parties = new[] { new { name = Name, locked = 1 } },
+            program = new { name = Name, tree = "root", chroot = Name, caller },
+            branches,
+        };
+    }
+
     private async Task<IPage> OpenAsync(string protocol, string state, params (string Party, string What)[] events)
     {
         var page = await ensemble.OpenAsync(1, "trees");

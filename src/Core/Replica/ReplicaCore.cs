@@ -144,7 +144,7 @@ public sealed class ReplicaCore : IZabApplication
         _features = new KeeperFeatures(state, _host, options.TtlNodes);
         _clients = new ClientRequestProcessor(self, options, state, _peer.History.RecentLog, _connections, _features, _audit, firstChannel << SessionBits);
         _reports = new ReplicaReportBuilder(options.Tree, state, _connections, options.SkipAcl);
-        Queries = new ReplicaQueries(state, _connections, options.SkipAcl);
+        Queries = new ReplicaQueries(state, _connections, _lineage, options.SkipAcl);
         _followsZooKeeper = options.Standby;
         _clients.FindRefusal = () => _standby.ClientRefusal;
         _clients.Service = Service;

@@ -58,6 +58,9 @@ internal sealed partial class NodeStore
     /// <summary>The nodes whose paths end with <see cref="RecordsPath"/>. Some may no longer be live.</summary>
     public HashSet<int> RecordParents { get; } = [];
 
+    /// <summary>The last deleted children of the <see cref="RecordParents"/>.</summary>
+    public RemovedRecords RemovedRecords => field ??= new();
+
     public ref TreeNode this[int index] => ref _nodes[index];
 
     /// <summary>The sorted children of those nodes for which they were requested.</summary>

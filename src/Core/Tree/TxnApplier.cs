@@ -260,6 +260,11 @@ internal sealed class TxnApplier(NodeStore store, QuotaTracker quotas)
             return;
         }
 
+        if (step.Strict && _store.RecordParents.Contains(parent))
+        {
+            _store.RemovedRecords.Add(_store, index, step.Header.Time);
+        }
+
         var acl = _store.AclOf(index);
         var length = _store[index].DataLength;
         if (subtree.Nodes > 0)

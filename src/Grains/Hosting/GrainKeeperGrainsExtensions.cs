@@ -68,6 +68,7 @@ public static class GrainKeeperGrainsExtensions
         });
         services.AddSingleton<ServerInspector>();
         services.AddSingleton<IEnsembleInspector, EnsembleInspector>();
+        services.AddSingleton<IProgramTransactionFinder, ProgramTransactionFinder>();
         services.AddSingleton<ITreeViewer>(s => s.GetRequiredService<TreeHosts>());
         services.AddSingleton<ITreeTransfer>(s => s.GetRequiredService<TreeHosts>());
         services.AddSingleton<ITreeEditor>(s => s.GetRequiredService<TreeHosts>());

@@ -104,7 +104,7 @@ internal sealed class ServerInspector(
         }
     }
 
-    private static async Task<T?> ScanAsync<T>(
+    internal static async Task<T?> ScanAsync<T>(
         ReplicaHost replica, Credentials caller, Func<ReplicaInspector, T?> begin)
         where T : TreeScan
     {

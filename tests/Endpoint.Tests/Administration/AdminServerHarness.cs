@@ -40,6 +40,7 @@ internal sealed class AdminServerHarness : IAsyncDisposable, IHostApplicationLif
         services.AddSingleton<ITreeViewer>(Viewer);
         services.AddSingleton<ITreeEditor>(Editor);
         services.AddSingleton<IEnsembleInspector, FakeInspector>();
+        services.AddSingleton<IProgramTransactionFinder, FakeInspector>();
         services.AddSingleton<EndpointStatistics>();
         services.AddSingleton<ClientMemoryLimiter>(s => new ClientMemoryLimiter(new ServerLimits(), s.GetRequiredService<ILogger<ClientMemoryLimiter>>()));
         services.AddSingleton(s => new FourLetterWords(

@@ -6,8 +6,11 @@ using GrainKeeper.Grains.Inspection;
 namespace GrainKeeper.Endpoint.Tests.Administration;
 
 /// <summary>An ensemble with the sessions 1 to 150, empty reports, and a server 3 that does not answer.</summary>
-internal sealed class FakeInspector : IEnsembleInspector
+internal sealed class FakeInspector : IEnsembleInspector, IProgramTransactionFinder
 {
+    public Task<ProgramTransactionList> FindAsync(Credentials caller, string? id, CancellationToken token) =>
+        Task.FromResult(new ProgramTransactionList([], IsCut: false, HasHidden: false, []));
+
     public Task<InspectionReport> AnswerAsync(string tree, Credentials caller, InspectionQuery query) =>
         Task.FromResult(new InspectionReport());
 

@@ -124,7 +124,9 @@ internal static class EnlistedTransactionReader
     internal static async Task<EnlistedTransactionHistory?> FindAsync(Terminal terminal, GrainKeeperClient client, string? id, string? transaction, bool isInHistory, CancellationToken token)
     {
         var store = new EnlistedTransactionStore(client);
-        var current = id is null ? await store.ListAsync(cancellationToken: token).FirstOrDefaultAsync(t => t.Record.Transaction == transaction, token) : await store.ReadAsync(id, token);
+        var current = id is not null ? await store.ReadAsync(id, token) : await store
+            .ListAsync(cancellationToken: token)
+            .FirstOrDefaultAsync(t => t.Record is { Caller: null } own && own.Transaction == transaction, token);
         id ??= current?.Id;
         if (id is null && (!isInHistory || await client.ExistsAsync(EnlistedTransactionStore.Root, cancellationToken: token) is null))
         {
@@ -149,6 +151,12 @@ internal static class EnlistedTransactionReader
         catch (Exception e) when (e is UnimplementedException or IOException)
         {
             await terminal.Error.WriteLineAsync($"gk: the history of {id ?? transaction} is incomplete: {e.Message}");
+        }
+
+        if (transaction is not null && Guid.TryParseExact(history.Caller, "D", out _))
+        {
+            // A worker of an earlier version has removed the caller's name from the record of a branch.
+            return await FindAsync(terminal, client, history.Caller, null, isInHistory, token);
         }
 
         return history.Id is null || (current is null && history.Lines.Count == 0) ? null : history;
@@ -181,8 +189,9 @@ internal static class EnlistedTransactionReader
             yield break;
         }
 
+        var role = transaction.Record.Caller is { } caller ? $"branch of {Plain(caller)} in" : "coordinator";
         yield return Party(
-            $"coordinator {NameOf(transaction.Record)}{(at is null ? null : $", in {at.Describe()}")}",
+            $"{role} {NameOf(transaction.Record)}{(at is null ? null : $", in {at.Describe()}")}",
             transaction.State.ToString(),
             transaction.State != EnlistedTransactionState.Open);
         foreach (var database in transaction.Record.Databases)
@@ -205,7 +214,7 @@ internal static class EnlistedTransactionReader
 /// <param name="current">The present record; null if it was removed.</param>
 internal sealed class EnlistedTransactionHistory(string? id, string? transaction, EnlistedTransaction? current)
 {
-    private readonly List<TransactionLine> _lines = [];
+    private readonly List<(long Zxid, TransactionLine Line)> _events = [];
     private EnlistedTransactionRecord? _last;
     private NodeChange? _ownerDeleted;
 
@@ -218,8 +227,17 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     /// <summary>The last known content of its record; null if the log no longer contains it.</summary>
     internal EnlistedTransactionRecord? Record => current?.Record ?? _last;
 
+    /// <summary>Whether it can still commit.</summary>
+    internal bool IsRunning => current?.State == EnlistedTransactionState.Open;
+
+    /// <summary>For a branch: the name of its caller's record. Otherwise null.</summary>
+    internal string? Caller { get; private set; } = current?.Record.Caller;
+
+    /// <summary>The events with their zxids, oldest first.</summary>
+    internal IReadOnlyList<(long Zxid, TransactionLine Line)> Events => _events;
+
     /// <summary>The events, oldest first.</summary>
-    internal IReadOnlyList<TransactionLine> Lines => _lines;
+    internal IReadOnlyList<TransactionLine> Lines => [.. _events.Select(e => e.Line)];
 
     /// <summary>The databases in which it may still hold locks.</summary>
     internal IEnumerable<string> Locked => current?.Unfinished.Select(d => EnlistedTransactionReader.Plain(d.Name)) ?? [];
@@ -234,6 +252,7 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
         (_, { Decision: EnlistedTransactionRecord.Commit }) => new TransactionOutcome.Committed(Id!),
         (_, { Decision: EnlistedTransactionRecord.Abort }) => new TransactionOutcome.Aborted(Id!, [], "by hand"),
         (null, _) when !IsComplete => null,
+        _ when Caller is not null => new TransactionOutcome.Aborted(Id!, [], "its caller has not committed this call"),
         _ => new TransactionOutcome.Aborted(Id!, [], "its program has rolled it back, or its session has ended before the decision"),
     };
 
@@ -241,7 +260,7 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     internal void Add(NodeChange change)
     {
         var record = change.Type is NodeChangeType.Created or NodeChangeType.DataChanged ? EnlistedTransactionRecord.Decode(change.Data.Span) : null;
-        if (Id is null && record is not null && record.Transaction == transaction)
+        if (Id is null && record is { Caller: null } && record.Transaction == transaction)
         {
             Id = change.Path[(change.Path.LastIndexOf('/') + 1)..];
         }
@@ -288,11 +307,16 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
 
     private void Add(NodeChange change, EnlistedTransactionRecord record)
     {
+        Caller ??= record.Caller;
         var program = EnlistedTransactionReader.NameOf(record);
         var joined = string.Join(", ", record.Databases.Where(d => _last?.Databases.Any(b => b.Id == d.Id) != true).Select(d => EnlistedTransactionReader.Plain(d.Name)));
         if (joined.Length > 0)
         {
             Add(change, program, $"{(change.Type == NodeChangeType.Created ? "begins" : "continues")} in {joined}");
+        }
+        else if (change.Type == NodeChangeType.Created)
+        {
+            Add(change, program, "begins");
         }
 
         if ((_last?.Decision, record.Decision) is (EnlistedTransactionRecord.Lost, EnlistedTransactionRecord.Commit)
@@ -303,7 +327,10 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
         else if (record.Decision is not (null or EnlistedTransactionRecord.Lost) && _last?.Decision is null)
         {
             _ownerDeleted = null;
-            Add(change, program, $"decides {EnlistedTransactionReader.Plain(record.Decision)}: all databases have prepared");
+            var decision = EnlistedTransactionReader.Plain(record.Decision);
+            Add(change, program, Caller is null
+                ? $"decides {decision}: all databases have prepared"
+                : $"its caller decides {decision}");
         }
 
         foreach (var database in record.Databases.Where(d => d.IsFinished && _last?.Databases.Any(b => b.Id == d.Id && b.IsFinished) != true))
@@ -314,5 +341,9 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
         _last = record;
     }
 
-    private void Add(NodeChange change, string party, string what) => _lines.Add(new TransactionLine(change.Time.ToUnixTimeMilliseconds(), EnlistedTransactionReader.NoServer, party, $"{what} (zxid {OutputFormat.Zxid(change.Zxid)})"));
+    private void Add(NodeChange change, string party, string what)
+    {
+        var (time, text) = (change.Time.ToUnixTimeMilliseconds(), $"{what} (zxid {OutputFormat.Zxid(change.Zxid)})");
+        _events.Add((change.Zxid, new TransactionLine(time, EnlistedTransactionReader.NoServer, party, text)));
+    }
 }

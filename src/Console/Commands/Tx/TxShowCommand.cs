@@ -1,5 +1,6 @@
 using System.CommandLine;
 using System.Globalization;
+using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Contracts.Transactions;
@@ -21,23 +22,20 @@ internal static class TxShowCommand
         var command = new Command("show", "Show a transaction's outcome, and every message, forced write, vote and decision with its time (UTC)") { id, output };
         command.SetAction(async (parsed, token) =>
         {
-            var (timeline, isReached, outcome, history) = await ReadAsync(context, parsed, parsed.GetValue(id)!, token);
+            var found = await ReadAsync(context, parsed, parsed.GetValue(id)!, token);
+            var (timeline, isReached, outcome, history, branches) = found;
             if (TxCommand.IsJson(parsed, output))
             {
-                context.Terminal.Json(Object(timeline, outcome, history));
+                context.Terminal.Json(Object(timeline, outcome, history, branches));
             }
-            else if (timeline.Lines.Count > 0 || outcome is not null)
+            else if (found.IsKnown)
             {
                 foreach (var line in outcome is null ? [$"{timeline.Id}: {(isReached ? "the coordinator no longer has the outcome" : "the outcome is unknown at present, because the coordinator cannot be reached")}"] : TxOutput.Lines(outcome))
                 {
                     context.Terminal.Line(line);
                 }
 
-                foreach (var database in outcome is TransactionOutcome.InDoubt ? [] : history?.Locked ?? [])
-                {
-                    context.Terminal.Line($"  {database} has not finished, and may hold locks: its prepared transactions are named {history!.Id}/…");
-                }
-
+                context.Terminal.Lines(Details(found));
                 context.Terminal.Table(Table(timeline), "the servers have no messages of this transaction");
             }
 
@@ -48,7 +46,7 @@ internal static class TxShowCommand
                     $"gk: some events of {string.Join(", ", timeline.Incomplete)} are missing: servers keep them in memory, and a server has restarted since");
             }
 
-            if (timeline.Lines.Count == 0 && outcome is null)
+            if (!found.IsKnown)
             {
                 await context.Terminal.Error.WriteLineAsync($"gk: no server knows transaction {timeline.Id}: it never started, or it has finished and its record was removed");
                 return ExitCode.Failed;
@@ -59,11 +57,32 @@ internal static class TxShowCommand
         return command;
     }
 
+    /// <summary>Returns the lines on unfinished databases, and on the caller or the branches.</summary>
+    private static IEnumerable<string> Details(Findings found)
+    {
+        IEnumerable<string> caller = found.History?.Caller is { } id
+            ? [$"it is a branch of {EnlistedTransactionReader.Plain(id)}"]
+            : [];
+        var branches = found.Branches.SelectMany((branch, i) => Locks(branch, branch.Outcome)
+            .Select(line => "  " + line)
+            .Prepend($"branch {i + 1}: {branch.Id} {StateOf(branch)}, in {TransactionBranches.ProgramOf(branch)}"));
+        return caller.Concat(Locks(found.History, found.Outcome)).Concat(branches).Select(line => "  " + line);
+
+        static string StateOf(EnlistedTransactionHistory branch) =>
+            branch.IsRunning ? "running" : TxOutput.NameOf(branch.Outcome);
+
+        static IEnumerable<string> Locks(EnlistedTransactionHistory? history, TransactionOutcome? outcome) =>
+            from database in outcome is TransactionOutcome.InDoubt ? [] : history?.Locked ?? []
+            select $"{database} has not finished, and may hold locks: "
+                + $"its prepared transactions are named {history!.Id}/…";
+    }
+
     /// <summary>Reads what the servers know, and the record of a transaction over a program's own connections.</summary>
-    private static async Task<(TransactionTimeline Timeline, bool IsReached, TransactionOutcome? Outcome, EnlistedTransactionHistory? Story)> ReadAsync(
+    private static async Task<Findings> ReadAsync(
         CommandContext context, ParseResult parsed, string id, CancellationToken token)
     {
         EnlistedTransactionHistory? history = null;
+        IReadOnlyList<EnlistedTransactionHistory> branches = [];
         if (Guid.TryParseExact(id.Split('/')[0], "D", out var record))
         {
             await context.WithClientAsync(
@@ -71,13 +90,19 @@ internal static class TxShowCommand
                 async client =>
                 {
                     history = await EnlistedTransactionReader.FindAsync(context.Terminal, client, record.ToString(), null, isInHistory: true, token);
+                    await FindBranchesAsync(client, record.ToString());
                     return ExitCode.Ok;
                 },
                 token,
                 await RecordLocations.SelectAsync(context, parsed, record, token));
-            if (history?.Record?.Transaction is not { } transaction || !TransactionId.TryParse(transaction, out _))
+
+            // A branch has the id of its caller's transaction, but its own outcome.
+            if (history is not { Caller: null, Record.Transaction: { } transaction }
+                || !TransactionId.TryParse(transaction, out _))
             {
-                return (new TransactionTimeline(record.ToString(), history?.Lines ?? [], new Dictionary<int, string>()), true, history?.Outcome, history);
+                var own = new TransactionTimeline(
+                    record.ToString(), TransactionBranches.Merge(history, branches), new Dictionary<int, string>());
+                return new(own, true, history?.Outcome, history, branches);
             }
 
             id = transaction;
@@ -107,11 +132,27 @@ internal static class TxShowCommand
         {
             var isUnknown = timeline!.Lines.Count == 0 && outcome is null;
             await EnlistedTransactionReader.TryAsync(
-                context, parsed, async (session, limited) => history = await EnlistedTransactionReader.FindAsync(context.Terminal, session, null, timeline.Id, isUnknown, isUnknown ? token : limited), token);
+                context,
+                parsed,
+                async (session, limited) =>
+                {
+                    history = await EnlistedTransactionReader.FindAsync(
+                        context.Terminal, session, null, timeline.Id, isUnknown, isUnknown ? token : limited);
+                    await (history is null ? Task.CompletedTask : FindBranchesAsync(session, history.Id!));
+                },
+                token);
         }
 
-        return history is null ? (timeline!, isReached, outcome, null)
-            : (new TransactionTimeline(timeline!.Id, TimelineMerger.Merge([.. timeline.Lines, .. history.Lines]), timeline.Problems), isReached, outcome ?? history.Outcome, history);
+        if (history is not null)
+        {
+            var lines = TimelineMerger.Merge([.. timeline!.Lines, .. TransactionBranches.Merge(history, branches)]);
+            timeline = new TransactionTimeline(timeline.Id, lines, timeline.Problems);
+        }
+
+        return new(timeline!, isReached, outcome ?? history?.Outcome, history, branches);
+
+        async Task FindBranchesAsync(GrainKeeperClient session, string caller) =>
+            branches = await TransactionBranches.FindAsync(context.Terminal, session, caller, history, token);
     }
 
     // The timeline is useful even without a leader.
@@ -141,13 +182,40 @@ internal static class TxShowCommand
         return table;
     }
 
-    private static object Object(TransactionTimeline timeline, TransactionOutcome? outcome, EnlistedTransactionHistory? history) => new
+    private static object Object(
+        TransactionTimeline timeline,
+        TransactionOutcome? outcome,
+        EnlistedTransactionHistory? history,
+        IReadOnlyList<EnlistedTransactionHistory> branches) => new
     {
         id = timeline.Id,
         outcome = outcome is null ? null : TxOutput.Object(outcome),
         record = history?.Id,
         locked = history?.Locked,
+        caller = history?.Caller,
+        branches = branches.Select(b => new
+        {
+            record = b.Id,
+            program = TransactionBranches.ProgramOf(b),
+            outcome = b.Outcome is { } own ? TxOutput.Object(own) : null,
+            locked = b.Locked,
+        }),
         incomplete = timeline.Incomplete,
         lines = timeline.Lines.Select(l => new { at = DateTimeOffset.FromUnixTimeMilliseconds(l.At), server = l.Server >= 0 ? l.Server : (int?)null, host = l.Host, party = l.Party, what = l.What }),
     };
+
+    /// <param name="Timeline">The events of the servers, of the program and of its branches.</param>
+    /// <param name="IsReached">Whether the coordinator has answered.</param>
+    /// <param name="Outcome">The outcome; null if it is unknown.</param>
+    /// <param name="History">The history of a program's record; null without one.</param>
+    /// <param name="Branches">The histories of its branches.</param>
+    private sealed record Findings(
+        TransactionTimeline Timeline,
+        bool IsReached,
+        TransactionOutcome? Outcome,
+        EnlistedTransactionHistory? History,
+        IReadOnlyList<EnlistedTransactionHistory> Branches)
+    {
+        public bool IsKnown => Timeline.Lines.Count > 0 || Outcome is not null || Branches.Count > 0;
+    }
 }

@@ -4,6 +4,7 @@ using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Replica.Inspection;
@@ -13,10 +14,11 @@ public sealed class ReplicaInspector
 {
     private readonly ReplicaState _state;
     private readonly ConnectedClients _connections;
+    private readonly Lineage _lineage;
     private readonly Credentials _caller;
 
-    internal ReplicaInspector(ReplicaState state, ConnectedClients connections, Credentials caller) =>
-        (_state, _connections, _caller) = (state, connections, caller);
+    internal ReplicaInspector(ReplicaState state, ConnectedClients connections, Lineage lineage, Credentials caller) =>
+        (_state, _connections, _lineage, _caller) = (state, connections, lineage, caller);
 
     /// <summary>Scans a tiny tree, so that no write waits while the code of a step is compiled. Any thread.</summary>
     public static void WarmUp()
@@ -61,6 +63,9 @@ public sealed class ReplicaInspector
     internal ProtectionScan ScanProtection(string? administrator) => new(_state, _caller, administrator);
 
     internal ChrootScan ScanChroots(byte[] top, string? record, int limit) => new(_state, _caller, top, record, limit);
+
+    internal RecordScan ScanRecords(long wall, Action<StoredRecord> found) =>
+        new(_state, _caller, _lineage, wall, found);
 }
 
 /// <summary>Describes sessions. Only the server of a session's client knows its connection and watches.</summary>

@@ -5,6 +5,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Replica.Inspection;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
@@ -22,12 +23,14 @@ public sealed class ReplicaQueries
 
     private readonly ReplicaState _state;
     private readonly ConnectedClients _connections;
+    private readonly TreeLineage _lineage;
     private readonly bool _skipAcl;
 
-    internal ReplicaQueries(ReplicaState state, ConnectedClients connections, bool skipAcl)
+    internal ReplicaQueries(ReplicaState state, ConnectedClients connections, TreeLineage lineage, bool skipAcl)
     {
         _state = state;
         _connections = connections;
+        _lineage = lineage;
         _skipAcl = skipAcl;
     }
 
@@ -40,7 +43,7 @@ public sealed class ReplicaQueries
 
     /// <summary>Returns the queries that run in steps; null while the tree is still fuzzy after a restore.</summary>
     public ReplicaInspector? Inspect(Credentials who) =>
-        _state.Tree.IsExact ? new(_state, _connections, _skipAcl ? Credentials.Server : who) : null;
+        _state.Tree.IsExact ? new(_state, _connections, _lineage.Lineage, _skipAcl ? Credentials.Server : who) : null;
 
     /// <summary>Returns the ids of all sessions, in no order.</summary>
     public long[] ListSessionIds() => Array.ConvertAll(_state.Sessions.ToArray(), s => s.Key);

@@ -1,11 +1,17 @@
+using System.Text.Json.Serialization;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Grains.Inspection;
 
 namespace GrainKeeper.Silo.Admin.Dashboard;
 
 /// <summary>Serves transactions over several participants, and the events that each of their parties has recorded.</summary>
-internal sealed class TransactionRoutes(DashboardAuthentication dashboardAuthentication, ServerFanOut round, IServerQueries queries) : IAdminRoutes
+internal sealed class TransactionRoutes(
+    DashboardAuthentication dashboardAuthentication,
+    ServerFanOut round,
+    IServerQueries queries,
+    IProgramTransactionFinder finder) : IAdminRoutes
 {
     /// <summary>The maximum number of parties that each server lists, and of transactions that are shown.</summary>
     private const int MaxListed = 200;
@@ -22,15 +28,27 @@ internal sealed class TransactionRoutes(DashboardAuthentication dashboardAuthent
 
     private async Task ListAsync(HttpContext context, Credentials caller)
     {
+        var id = NodeTarget.Query(context, "id") is [_, ..] named ? named : null;
+        var programs = await BackgroundScheduler.Reports
+            .CallAsync(() => finder.FindAsync(caller, id, context.RequestAborted)).Unwrap();
         var (answers, silent) = await round.QueryAllAsync(server => queries.ListTransactionsAsync(server, caller, MaxListed));
         var (roles, leaderless, isCut) = MergedTransactionSummaries.Of(answers.OfType<Contracts.Monitoring.ServerTransactions>().Select(a => (a.Hosted, (LoggedTransactions?)a.Logged)), MaxListed);
-        if (context.Request.Query["id"].ToString() is { Length: > 0 } id)
+        if (id is not null)
         {
             roles = [.. roles.Where(p => p.Transaction == id)];
         }
 
-        await DashboardJson.SendAsync(
-            context, new TransactionsView(TransactionView.Of(roles, MaxListed), [.. leaderless.Select(t => t.Tree)], isCut, silent), DashboardJson.Default.TransactionsView);
+        var rows = TransactionView.Of(roles, MaxListed).Concat(ProgramView.RowsOf(programs.Transactions))
+            .OrderBy(t => t.IsFinished && t.Branches?.All(b => b.IsFinished) != false)
+            .ThenByDescending(t => t.Since)
+            .ToList();
+        isCut |= programs.IsCut || rows.Count > MaxListed;
+        var view = new TransactionsView([.. rows.Take(MaxListed)], [.. leaderless.Select(t => t.Tree)], isCut, silent)
+        {
+            Unread = programs.Unread is [] ? null : programs.Unread,
+            HasHidden = programs.HasHidden ? true : null,
+        };
+        await DashboardJson.SendAsync(context, view, DashboardJson.Default.TransactionsView);
     }
 
     private async Task ShowAsync(HttpContext context, Credentials caller)
@@ -78,6 +96,16 @@ internal sealed record TransactionView(
     /// <summary>Whether it began before <see cref="Since"/>, which is then the time of a restart.</summary>
     public bool IsOlder { get; init; }
 
+    /// <summary>The record of a transaction that a program coordinates; null if the servers coordinate it.</summary>
+    public ProgramView? Program { get; init; }
+
+    /// <summary>The parts of the services that the program has called, oldest first; null without any.</summary>
+    public IReadOnlyList<TransactionView>? Branches { get; init; }
+
+    /// <summary>Whether all its own parties have finished.</summary>
+    [JsonIgnore]
+    public bool IsFinished { get; init; }
+
     public static IReadOnlyList<TransactionView> Of(IEnumerable<TransactionSummary> roles, int max) =>
     [
         .. roles.GroupBy(p => p.Transaction, StringComparer.Ordinal)
@@ -107,6 +135,7 @@ internal sealed record TransactionView(
                 .Select(p => new TransactionRoleView(p.Party, p.Server, p.State, p.LockCount, p.Locks))])
         {
             IsOlder = roles.MinBy(p => p.Since)!.IsOlder,
+            IsFinished = TransactionState.IsFinished(roles),
         };
     }
 }
@@ -116,4 +145,15 @@ internal sealed record TransactionView(
 /// <param name="Leaderless">Trees without a leader. Their parties make no progress, and there may be more parties than shown.</param>
 /// <param name="IsCut">Whether there are more transactions.</param>
 /// <param name="Silent">The servers that did not respond.</param>
-internal sealed record TransactionsView(IReadOnlyList<TransactionView> Transactions, IReadOnlyList<string> Leaderless, bool IsCut, IReadOnlyList<int> Silent);
+internal sealed record TransactionsView(
+    IReadOnlyList<TransactionView> Transactions,
+    IReadOnlyList<string> Leaderless,
+    bool IsCut,
+    IReadOnlyList<int> Silent)
+{
+    /// <summary>The trees in which this server cannot read programs' transactions now; null without any.</summary>
+    public IReadOnlyList<string>? Unread { get; init; }
+
+    /// <summary>True if ACLs hide programs' transactions from the caller; otherwise null.</summary>
+    public bool? HasHidden { get; init; }
+}

@@ -8,17 +8,17 @@ import { chart, enter, noteIn } from "./chart.js";
 
 export const title = "Transactions";
 
-const state = { id: "", list: null, known: null, timeline: null, problem: null };
+const state = { id: "", list: null, named: null, timeline: null, problem: null };
 
 export function open(parameters, draw) {
-  Object.assign(state, { id: parameters.get("id") ?? "", known: null, timeline: null, problem: null });
+  Object.assign(state, { id: parameters.get("id") ?? "", named: null, timeline: null, problem: null });
   return every(2000, async () => {
     const { id } = state;
     try {
       const named = id ? `?${new URLSearchParams({ id })}` : "";
       const [list, timeline] = await Promise.all([ask(`/api/transactions${named}`), id && ask(`/api/transaction${named}`)]);
       if (id === state.id) {
-        Object.assign(state, id ? { known: list.transactions[0] ?? null, timeline } : { list }, { problem: null });
+        Object.assign(state, id ? { named: list, timeline } : { list }, { problem: null });
       }
     } catch (problem) {
       state.problem = problem.status ? problem.message : null;
@@ -39,23 +39,69 @@ function all() {
     h("header", { class: "head" }, h("h1", null, "Transactions")),
     problem && h("p", { class: "problem" }, problem),
     silent(list?.silent),
-    list?.leaderless.length > 0 && h("p", { class: "problem" }, "There is no leader for ", list.leaderless.map((t, i) => [i > 0 && ", ", said(t)]), ": transactions there are waiting, and their state is read from a log."),
-    list && list.transactions.length === 0 && h("p", { class: "soft" }, "There are no transactions. A transaction is listed from its start until ten minutes after its end."),
+    list?.leaderless?.length > 0 && h("p", { class: "problem" }, "There is no leader for ", list.leaderless.map((t, i) => [i > 0 && ", ", said(t)]), ": transactions there are waiting, and their state is read from a log."),
+    gaps(list),
+    list?.transactions.length === 0 && !list.unread && !list.hasHidden && h("p", { class: "soft" },
+      "There are no transactions. A transaction is listed from its start until up to ten minutes after its end."),
     list?.transactions.length > 0 && h("table", { class: "transactions" },
       h("thead", null, h("tr", null, ["transaction", "state", "began", "protocol", "participants", "locked"].map(name => h("th", { scope: "col", class: name === "locked" && "number" }, name)))),
-      h("tbody", null, list.transactions.map(t => h("tr", { key: t.id },
-        h("th", { scope: "row" }, h("a", { href: `#/transactions?${new URLSearchParams({ id: t.id })}` }, h("code", null, t.id))),
-        h("td", null, h("span", { class: "state" }, signOf(t, 10), " ", t.state)),
-        h("td", { class: "when" }, t.isOlder ? "before " : "", moment(t.since)),
-        h("td", null, t.protocol ?? "–"),
-        h("td", null, t.participants.map((p, i) => [i > 0 && ", ", said(p)])),
-        h("td", { class: "number" }, count(t.parties.reduce((sum, p) => sum + p.locked, 0))))))),
+      h("tbody", null, list.transactions.map(t => [row(t), t.branches?.map(b => row(b, "branch"))]))),
     list?.isCut && h("p", { class: "soft" }, "There are more; gk tx list shows them."),
   ];
 }
 
+const link = id =>
+  h("a", { href: `#/transactions?${new URLSearchParams({ id })}` }, h("code", null, said(id)));
+
+const names = list => list.map((name, i) => [i > 0 && ", ", said(name)]);
+
+// Programs' transactions that the answer omits.
+const gaps = list => [
+  list?.unread && h("p", { class: "problem" }, "This server cannot read ", names(list.unread),
+    " now, so programs' transactions there are missing: open the dashboard of another server."),
+  list?.hasHidden && h("p", { class: "soft" }, "ACLs hide the transactions of some programs: sign in to see them."),
+];
+
+const keyOf = t => JSON.stringify([t.id, t.program?.tree, t.program?.chroot]);
+
+const row = (t, kind) => h("tr", { key: keyOf(t), class: kind },
+  h("th", { scope: "row" }, link(t.id), t.program && h("small", null, t.program.caller && "branch in ", nameOf(t))),
+  h("td", null, h("span", { class: "state" }, signOf(t, 10), " ", t.state)),
+  h("td", { class: "when" }, t.isOlder ? "before " : "", moment(t.since)),
+  h("td", null, t.protocol ?? "–"),
+  h("td", null, names(t.participants)),
+  h("td", { class: "number" }, count(t.parties.reduce((sum, p) => sum + p.locked, 0))));
+
+const nameOf = t => said(t.program.name ?? "an unknown program");
+
+const remedies = {
+  "committing": "If this lasts, start the database, and a recovery worker that knows it.",
+  "aborting": "If this lasts, start the database, and a recovery worker that knows it.",
+  "in doubt": "A promotion or restore may have lost its decision. It keeps its locks until you run gk tx resolve.",
+  "unknown": "Its record does not show the outcome, or you may not read it.",
+};
+
+// A transaction that a program coordinates, with its databases and branches.
+function recordOf(t, isNested) {
+  const { tree, chroot, transaction, caller, ended } = t.program;
+  return h("section", { key: keyOf(t), class: isNested ? "record branch" : "record" },
+    h("p", { class: "state" }, signOf(t, 12), " ", h("b", null, t.state), caller ? ": a branch in " : ": ", nameOf(t)),
+    h("p", { class: "soft" }, link(t.id), `, began ${moment(t.since)}`,
+      ended && `, removed after ${duration(Math.max(0, ended - t.since))}`,
+      !isNested && [", in tree ", said(tree), chroot && [", chroot ", said(chroot)]]),
+    !isNested && caller && h("p", null, "Its caller is ", link(caller), "."),
+    !caller && transaction && transaction !== state.id
+      && h("p", null, "Its program has received the id ", link(transaction), "."),
+    remedies[t.state] && h("p", null, remedies[t.state]),
+    h("ul", { class: "parties" }, t.parties.map(p => h("li", null,
+      h("b", null, said(p.name)), h("span", null, p.locked > 0 ? "may hold locks" : "finished")))),
+    t.branches?.map(b => recordOf(b, true)));
+}
+
 function one() {
-  const { id, known, timeline, problem } = state;
+  const { id, named, timeline, problem } = state;
+  const known = named?.transactions.find(t => !t.program);
+  const records = named?.transactions.filter(t => t.program) ?? [];
   const lines = timeline?.lines ?? [];
   const { messages, incomplete } = messagesOf(lines);
   const whole = document.getElementById("page").clientWidth;
@@ -65,7 +111,9 @@ function one() {
     silent(timeline?.silent),
     incomplete.size > 0 && h("p", { class: "problem" }, "Some events of ", said([...incomplete].join(", ")),
       " are missing: servers keep them in memory, and a server has stopped or restarted since."),
-    timeline && lines.length === 0 && !known && h("p", { class: "soft" }, "No server that responds has a record of this transaction."),
+    timeline && lines.length === 0 && named.transactions.length === 0 && [
+      h("p", { class: "soft" }, "No server that responds has a record of this transaction."), gaps(named)],
+    records.map(t => recordOf(t, false)),
     h("div", { class: "transaction" },
       known && standing(known),
       lines.length > 0 && h("div", null,
