@@ -124,9 +124,7 @@ internal static class EnlistedTransactionReader
     internal static async Task<EnlistedTransactionHistory?> FindAsync(Terminal terminal, GrainKeeperClient client, string? id, string? transaction, bool isInHistory, CancellationToken token)
     {
         var store = new EnlistedTransactionStore(client);
-        var current = id is not null ? await store.ReadAsync(id, token) : await store
-            .ListAsync(cancellationToken: token)
-            .FirstOrDefaultAsync(t => t.Record is { Caller: null } own && own.Transaction == transaction, token);
+        var current = id is null ? await store.ListAsync(cancellationToken: token).FirstOrDefaultAsync(t => t.Record.Transaction == transaction, token) : await store.ReadAsync(id, token);
         id ??= current?.Id;
         if (id is null && (!isInHistory || await client.ExistsAsync(EnlistedTransactionStore.Root, cancellationToken: token) is null))
         {
@@ -155,8 +153,9 @@ internal static class EnlistedTransactionReader
 
         if (transaction is not null && Guid.TryParseExact(history.Caller, "D", out _))
         {
-            // A worker of an earlier version has removed the caller's name from the record of a branch.
-            return await FindAsync(terminal, client, history.Caller, null, isInHistory, token);
+            // Branches have the id of their caller's transaction, and may outlast its record.
+            return await FindAsync(terminal, client, history.Caller, null, isInHistory, token)
+                ?? new(history.Caller, null, null);
         }
 
         return history.Id is null || (current is null && history.Lines.Count == 0) ? null : history;
@@ -231,6 +230,7 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     internal bool IsRunning => current?.State == EnlistedTransactionState.Open;
 
     /// <summary>For a branch: the name of its caller's record. Otherwise null.</summary>
+    /// <remarks>An earlier version drops it when it rewrites the record, so the first value stays.</remarks>
     internal string? Caller { get; private set; } = current?.Record.Caller;
 
     /// <summary>The events with their zxids, oldest first.</summary>
@@ -260,7 +260,7 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     internal void Add(NodeChange change)
     {
         var record = change.Type is NodeChangeType.Created or NodeChangeType.DataChanged ? EnlistedTransactionRecord.Decode(change.Data.Span) : null;
-        if (Id is null && record is { Caller: null } && record.Transaction == transaction)
+        if (Id is null && record is not null && record.Transaction == transaction)
         {
             Id = change.Path[(change.Path.LastIndexOf('/') + 1)..];
         }

@@ -123,8 +123,12 @@ internal static class TxResolveCommand
     {
         var (id, commits) = (arguments.Id, arguments.Decision == Decision.Commit);
         var found = await store.ReadAsync(id, token);
+        var callerId = Guid.TryParseExact(found?.Record.Caller, "D", out _) ? found!.Record.Caller : null;
+        var caller = callerId is null ? null : await store.ReadAsync(callerId, token);
         var objection = found?.State switch
         {
+            EnlistedTransactionState.InDoubt when commits && caller?.State is EnlistedTransactionState.Aborted =>
+                $"is a branch of {callerId}, which is aborted",
             null => "has no record in this tree and chroot: check 'gk tx list'",
             EnlistedTransactionState.Unknown => "has a record that this user or version cannot read",
             EnlistedTransactionState.Open when commits => "is still running, so only its program can commit it",
@@ -142,6 +146,9 @@ internal static class TxResolveCommand
         var databases = string.Join(", ", found.Unfinished.Select(d => EnlistedTransactionReader.Plain(d.Name)));
         var what = $"this decides {arguments.Decision} manually for {databases}. " + (isRunning
             ? "Its program can then no longer commit"
+            : callerId is not null
+            ? $"It is a branch of {callerId}: commit only if that transaction has committed in any database, and "
+                + "only one attempt of a repeated call. Otherwise abort, or the databases stay inconsistent permanently"
             : "Commit only if a database has its changes, and otherwise abort, or they stay inconsistent permanently");
         if (!await Confirmation.AskAsync(context.Terminal, arguments.IsSure, what, token))
         {
@@ -163,7 +170,30 @@ internal static class TxResolveCommand
         context.Terminal.Line(json
             ? ResultJson.Write(new { id, result }, System.Text.Json.JsonSerializerOptions.Default)
             : $"{id}: {result}. A program with AddGrainKeeperTransactions finishes it in {databases}");
+        await (isRunning ? Task.CompletedTask : ReportRelatedAsync(context, store, callerId ?? id, token));
         return ExitCode.Ok;
+    }
+
+    /// <summary>Names the caller and the branches of a transaction that are still in doubt.</summary>
+    private static async Task ReportRelatedAsync(
+        CommandContext context, EnlistedTransactionStore store, string caller, CancellationToken token)
+    {
+        try
+        {
+            await foreach (var other in store.ListAsync(cancellationToken: token))
+            {
+                if (other.State == EnlistedTransactionState.InDoubt && (other.Record.Caller ?? other.Id) == caller)
+                {
+                    await context.Terminal.Error.WriteLineAsync(
+                        $"gk: {other.Id} of {EnlistedTransactionReader.NameOf(other.Record)} belongs to the same "
+                        + "transaction, and keeps its locks until you resolve it too");
+                }
+            }
+        }
+        catch (GrainKeeperException e)
+        {
+            await context.Terminal.Error.WriteLineAsync($"gk: branches of {caller} may still be in doubt: {e.Message}");
+        }
     }
 
     /// <returns>The reason why no manual decision is needed or allowed; null when it is.</returns>
