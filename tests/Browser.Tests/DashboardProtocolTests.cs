@@ -58,7 +58,8 @@ public sealed class DashboardProtocolTests(BrowserEnsemble ensemble)
     {
         const string Name = "<img src=x>";
         var page = await ensemble.OpenAsync(1, "trees");
-        var json = new { transactions = new[] { Row("a", null, [Row("b", "a", [])]) } };
+        object[] transactions = [Row("a", null, [Row("b", "a", [])])];
+        var json = new { transactions, leaderless = Array.Empty<string>() };
         await page.RouteAsync(
             url => new Uri(url).AbsolutePath == "/api/transactions",
             route => route.FulfillAsync(new() { Json = json }));

@@ -153,7 +153,7 @@ tests:
             exp_annotations:
               summary: "a uses 90% of its memory"
               description: "the process needs nearly all memory"
-              remedy: "add memory"
+              remedy: "add memory; after a deletion of millions of nodes, restart the server"
               manual: "docs/use/overload.md#capacity-for-data"
       - { eval_time: 22m, alertname: GrainKeeperMemory, exp_alerts: [] }
       - eval_time: 33m
@@ -163,7 +163,7 @@ tests:
             exp_annotations:
               summary: "a uses 97% of its memory"
               description: "the process needs nearly all memory"
-              remedy: "add memory"
+              remedy: "add memory; after a deletion of millions of nodes, restart the server"
               manual: "docs/use/overload.md#capacity-for-data"
       - { eval_time: 40m, alertname: GrainKeeperMemory, exp_alerts: [] }
       - eval_time: 8m

@@ -174,7 +174,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory"
           description: "the process needs nearly all memory"
-          remedy: "add memory"
+          remedy: "add memory; after a deletion of millions of nodes, restart the server"
           manual: "docs/use/overload.md#capacity-for-data"
       - alert: GrainKeeperNoRoom
         expr: >-

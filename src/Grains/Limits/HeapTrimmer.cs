@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Runtime;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Grains.EventLoops;
 using Microsoft.Extensions.Logging.Abstractions;
 
@@ -16,6 +17,7 @@ namespace GrainKeeper.Grains.Limits;
 internal static class HeapTrimmer
 {
     private const int CheckInterval = 5_000;
+    private const int NativeInterval = 60_000;
 
     // The runtime releases an empty region of large objects after 5 full collections, and any other after 20
     // collections. With other numbers in a later runtime, memory would only be returned later.
@@ -23,7 +25,10 @@ internal static class HeapTrimmer
     private const int YoungCollections = 22;
 
     /// <summary>Up to this many live bytes, compaction is a short pause.</summary>
-    private const long MaxCompacted = 48L << 20;
+    private const long MaxCompacted = 128L << 20;
+
+    /// <summary>The runtime compacts in any full collection if half of the old generations are gaps.</summary>
+    private const int MaxPercentOfGaps = 45;
 
     private const int Pause = 50;
     private const int ReleasePause = 500;
@@ -34,6 +39,7 @@ internal static class HeapTrimmer
         () => new SideTask("The return of memory", NullLogger.Instance).Repeat(Check, CheckInterval));
 
     private static volatile bool _isRunning;
+    private static long _nextNativeTrim;
 
     /// <summary>Whether memory is being returned now.</summary>
     public static bool IsRunning => _isRunning;
@@ -49,6 +55,8 @@ internal static class HeapTrimmer
 
     private static void Check()
     {
+        TrimNativeHeap();
+
         // In other modes a full collection would stop all threads, or disturb the host.
         if (!_isRunning && GCSettings.LatencyMode is GCLatencyMode.Interactive or GCLatencyMode.SustainedLowLatency
             && Schedule.IsDue(Environment.TickCount64, Committed, MemoryCapacity.OfProcess.TreeBytes))
@@ -66,14 +74,30 @@ internal static class HeapTrimmer
         }
     }
 
-    private static void Trim()
+    /// <summary>glibc keeps freed blocks, such as the JIT compiler's, in each of its many arenas.</summary>
+    private static void TrimNativeHeap()
     {
-        var (data, mode) = (MemoryCapacity.OfProcess.TreeBytes, GCSettings.LatencyMode);
-        var (began, cost) = (Stopwatch.GetTimestamp(), TimeSpan.Zero);
+        if (!Schedule.LimitsAllGarbage || !Platform.IsLinux || Environment.TickCount64 < _nextNativeTrim)
+        {
+            return;
+        }
+
         try
         {
-            // In the default mode, the runtime would compact a fragmented heap of any size.
-            GCSettings.LatencyMode = GCLatencyMode.SustainedLowLatency;
+            _nextNativeTrim = Environment.TickCount64 + NativeInterval;
+            _ = Libc.TrimHeap(0);
+        }
+        catch (EntryPointNotFoundException)
+        {
+            _nextNativeTrim = long.MaxValue;
+        }
+    }
+
+    private static void Trim()
+    {
+        var (data, began, cost) = (MemoryCapacity.OfProcess.TreeBytes, Stopwatch.GetTimestamp(), TimeSpan.Zero);
+        try
+        {
             CollectOld();
             cost = Stopwatch.GetElapsedTime(began);
             ReleaseRegions();
@@ -85,20 +109,16 @@ internal static class HeapTrimmer
         finally
         {
             Schedule.Trimmed(Environment.TickCount64, (long)cost.TotalMilliseconds, Committed, data);
-            if (GCSettings.LatencyMode == GCLatencyMode.SustainedLowLatency)
-            {
-                GCSettings.LatencyMode = mode;
-            }
-
             _isRunning = false;
         }
     }
 
     private static void CollectOld()
     {
-        for (var i = 0; i < FullCollections && CollectFully() is { } heap; i++)
+        var isSmall = MemoryCapacity.OfProcess.EstimatedLive <= MaxCompacted;
+        for (var i = 0; i < FullCollections && (isSmall || !IsFragmented()) && CollectFully() is { } heap; i++)
         {
-            var isSmall = heap.HeapSizeBytes - heap.FragmentedBytes <= MaxCompacted;
+            isSmall = heap.HeapSizeBytes - heap.FragmentedBytes <= MaxCompacted;
             if (!isSmall && !heap.Concurrent)
             {
                 // The runtime blocks if the machine is short of memory. Do not repeat that pause.
@@ -113,6 +133,10 @@ internal static class HeapTrimmer
             }
         }
     }
+
+    private static bool IsFragmented() => GC.GetGCMemoryInfo().GenerationInfo is [_, _, var old, var large, ..]
+        && (old.FragmentationAfterBytes + large.FragmentationAfterBytes) * 100
+            > (old.SizeAfterBytes + large.SizeAfterBytes) * MaxPercentOfGaps;
 
     /// <summary>Requests a background collection, and waits for it.</summary>
     /// <returns>Its result; null if it takes too long.</returns>
@@ -162,6 +186,7 @@ internal sealed class TrimSchedule
 
     private const int ExcessDivisor = 8;
     private const int MinInterval = 60_000;
+    private const int MaxDelayOfDeletion = 120_000;
 
     /// <summary>Full collections may run for the time divided by this number.</summary>
     private const int CostDivisor = 20;
@@ -200,7 +225,7 @@ internal sealed class TrimSchedule
         // A snapshot or a deleted subtree may have held on to the memory for a while.
         _mustRepeat = _isAfterDeletion;
         (_overhead, _peakData) = (committed - data, data);
-        _nextAfterDeletion = now + (cost * CostDivisor);
-        _next = Math.Max(now + MinInterval, _nextAfterDeletion);
+        _nextAfterDeletion = now + Math.Min(MaxDelayOfDeletion, cost * CostDivisor);
+        _next = now + Math.Max(MinInterval, cost * CostDivisor);
     }
 }

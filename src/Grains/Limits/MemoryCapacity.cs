@@ -73,6 +73,18 @@ internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)
         }
     }
 
+    /// <summary>The live bytes at the last full collection, plus the growth of the trees since then.</summary>
+    public long EstimatedLive
+    {
+        get
+        {
+            lock (_gate)
+            {
+                return _last.Live + _trees - _treesThen;
+            }
+        }
+    }
+
     /// <summary>Records the number of bytes by which a tree has grown or shrunk.</summary>
     public void AddTreeBytes(long bytes)
     {

@@ -94,6 +94,11 @@ internal static unsafe partial class Libc
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
     public static partial int Execute(string program, string?[] arguments);
 
+    /// <summary>Only glibc has this function.</summary>
+    [LibraryImport(Name, EntryPoint = "malloc_trim")]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
+    public static partial int TrimHeap(nuint keptBytes);
+
     [LibraryImport(Name, EntryPoint = "_exit")]
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
     public static partial void ExitAtOnce(int status);

@@ -46,11 +46,13 @@ public sealed class TrimScheduleTests
         Assert.False(IsDue(3_600, 20, 0));
     }
 
-    [Fact]
-    public void Deletion_soon_after_a_run_waits_only_for_the_cost_of_that_run()
+    [Theory]
+    [InlineData(1, 20)]
+    [InlineData(60, 120)]
+    public void Deletion_soon_after_a_run_waits_for_its_cost_but_at_most_two_minutes(long cost, long pause)
     {
-        Trimmed(0, cost: 1, 600, 500);
-        Assert.Equal((false, true), (IsDue(19, 600, 0), IsDue(20, 600, 0)));
+        Trimmed(0, cost, 600, 500);
+        Assert.Equal((false, true), (IsDue(pause - 1, 600, 0), IsDue(pause, 600, 0)));
     }
 
     private bool IsDue(long now, long committed, long data) =>

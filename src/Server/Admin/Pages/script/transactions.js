@@ -39,7 +39,7 @@ function all() {
     h("header", { class: "head" }, h("h1", null, "Transactions")),
     problem && h("p", { class: "problem" }, problem),
     silent(list?.silent),
-    list?.leaderless?.length > 0 && h("p", { class: "problem" }, "There is no leader for ", list.leaderless.map((t, i) => [i > 0 && ", ", said(t)]), ": transactions there are waiting, and their state is read from a log."),
+    list?.leaderless.length > 0 && h("p", { class: "problem" }, "There is no leader for ", list.leaderless.map((t, i) => [i > 0 && ", ", said(t)]), ": transactions there are waiting, and their state is read from a log."),
     gaps(list),
     list?.transactions.length === 0 && !list.unread && !list.hasHidden && h("p", { class: "soft" },
       "There are no transactions. A transaction is listed from its start until up to ten minutes after its end."),
