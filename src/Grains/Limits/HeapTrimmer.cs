@@ -30,6 +30,9 @@ internal static class HeapTrimmer
     /// <summary>The runtime compacts in any full collection if half of the old generations are gaps.</summary>
     private const int MaxPercentOfGaps = 45;
 
+    /// <summary>Compacting more would take over half of the time for which followers wait for their leader.</summary>
+    private const long MaxLiveIfShort = 1L << 30;
+
     private const int Pause = 50;
     private const int ReleasePause = 500;
     private const int MaxWait = 60_000;
@@ -59,7 +62,8 @@ internal static class HeapTrimmer
 
         // In other modes a full collection would stop all threads, or disturb the host.
         if (!_isRunning && GCSettings.LatencyMode is GCLatencyMode.Interactive or GCLatencyMode.SustainedLowLatency
-            && Schedule.IsDue(Environment.TickCount64, Committed, MemoryCapacity.OfProcess.TreeBytes))
+            && Schedule.IsDue(Environment.TickCount64, Committed, MemoryCapacity.OfProcess.TreeBytes)
+            && !(IsShortOfMemory() && MemoryCapacity.OfProcess.EstimatedLive > MaxLiveIfShort))
         {
             var thread = new Thread(Trim) { IsBackground = true, Name = "GK Heap" };
             _isRunning = true;
@@ -132,6 +136,14 @@ internal static class HeapTrimmer
                 GC.Collect(2, GCCollectionMode.Forced, blocking: true, compacting: true);
             }
         }
+    }
+
+    /// <summary>Whether the runtime may compact the heap in any collection.</summary>
+    private static bool IsShortOfMemory()
+    {
+        var last = GC.GetGCMemoryInfo();
+        return last.MemoryLoadBytes >= last.HighMemoryLoadThresholdBytes
+            || Committed >= last.TotalAvailableMemoryBytes / 10 * 9;
     }
 
     private static bool IsFragmented() => GC.GetGCMemoryInfo().GenerationInfo is [_, _, var old, var large, ..]

@@ -301,7 +301,10 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
         if (_ownerDeleted is { } change)
         {
             _ownerDeleted = null;
-            Add(change, _last is null ? "program" : EnlistedTransactionReader.NameOf(_last), "can no longer commit: it has given up, or its session has ended");
+            var what = current?.State == EnlistedTransactionState.InDoubt
+                ? "its session has ended, but it may have committed in the lost history"
+                : "can no longer commit: it has given up, or its session has ended";
+            Add(change, _last is null ? "program" : EnlistedTransactionReader.NameOf(_last), what);
         }
     }
 

@@ -147,8 +147,9 @@ internal static class TxResolveCommand
         var what = $"this decides {arguments.Decision} manually for {databases}. " + (isRunning
             ? "Its program can then no longer commit"
             : callerId is not null
-            ? $"It is a branch of {callerId}: commit only if that transaction has committed in any database, and "
-                + "only one attempt of a repeated call. Otherwise abort, or the databases stay inconsistent permanently"
+            ? $"It is a branch of {callerId}: see 'gk tx show {callerId}'. Commit only if that transaction has "
+                + "committed in any database, and only one attempt of a repeated call. Otherwise abort, or the "
+                + "databases stay inconsistent permanently"
             : "Commit only if a database has its changes, and otherwise abort, or they stay inconsistent permanently");
         if (!await Confirmation.AskAsync(context.Terminal, arguments.IsSure, what, token))
         {
