@@ -78,6 +78,23 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
     }
 
     [Fact]
+    public async Task Call_within_a_call_counts_only_if_that_returns_too()
+    {
+        var failed = new Row();
+        await Assert.ThrowsAsync<IOException>(() => _transaction.CallAsync(async () =>
+        {
+            await CallAsync(_transaction, failed);
+            throw new IOException();
+        }));
+        await _transaction.CallAsync(() => CallAsync(_transaction, _row));
+
+        await _transaction.CommitOrThrowAsync();
+
+        await _service.Branches.Idle;
+        Assert.Equal(("rolled back", "committed"), (failed.State, _row.State));
+    }
+
+    [Fact]
     public async Task Branch_whose_vote_is_lost_aborts_when_the_caller_commits_its_retry()
     {
         var lost = new Row();
@@ -223,6 +240,19 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
         await Assert.ThrowsAnyAsync<Exception>(() => call);
         await _service.Branches.Idle;
         Assert.Equal("rolled back", _row.State);
+    }
+
+    [Fact]
+    public async Task Service_that_stops_finishes_its_branches_and_refuses_new_ones()
+    {
+        await CallAsync(_transaction, _row);
+
+        var stopping = _service.Branches.DrainAsync(default);
+        var error = await Assert.ThrowsAsync<JoinFailedException>(() => CallAsync(_transaction, new()));
+        await _transaction.CommitOrThrowAsync();
+
+        await stopping;
+        Assert.Equal(("committed", true), (_row.State, error.IsTransient));
     }
 
     [Fact]

@@ -15,6 +15,7 @@ using Grpc.Net.Client;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.HttpResults;
 using Microsoft.AspNetCore.Mvc;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
 using Microsoft.EntityFrameworkCore;
@@ -185,11 +186,43 @@ public sealed class HttpBranchTests(ShopDatabases shop, GrainKeeperTestServer se
         {
             await transaction.CallAsync(PostAsync);
             var error = await Assert.ThrowsAsync<HttpRequestException>(() => transaction.CallAsync(PostAsync));
-            Assert.Equal((HttpStatusCode.ServiceUnavailable, true), (error.StatusCode, error.IsTransient));
+            Assert.Equal((HttpStatusCode.Conflict, true), (error.StatusCode, error.IsTransient));
             Assert.Contains("an earlier call of the same transaction", error.Message, StringComparison.Ordinal);
         });
 
         await AssertEndAsync(isTaken: true, requests: 2);
+    }
+
+    [Theory]
+    [InlineData("the server")]
+    [InlineData("a handler of exceptions")]
+    [InlineData("the endpoint")]
+    [InlineData("the timeout of the client")]
+    public async Task Temporary_failure_of_a_service_is_repeated(string catcher)
+    {
+        var timeout = new TaskCanceledException(null, new TimeoutException());
+        await StartAsync(async http =>
+        {
+            try
+            {
+                await TakeAsync(http, _ => _requests > 1 || catcher == "the timeout of the client"
+                    ? Task.CompletedTask
+                    : throw new Npgsql.PostgresException("deadlock", "ERROR", "ERROR", "40P01"));
+            }
+            catch (IOException e) when (catcher != "the server" && e.IsTransient)
+            {
+                http.Response.StatusCode = catcher == "the endpoint" ? 200 : 500;
+                await (catcher == "the endpoint" ? TakeAsync(http) : Task.CompletedTask);
+            }
+        });
+
+        await OrderAsync(transaction => transaction.CallAsync(async () =>
+        {
+            await PostAsync();
+            _ = _requests == 1 && catcher == "the timeout of the client" ? throw timeout : 0;
+        }));
+
+        await AssertEndAsync(isTaken: true, requests: catcher == "the endpoint" ? 1 : 2);
     }
 
     [Theory]
@@ -210,6 +243,30 @@ public sealed class HttpBranchTests(ShopDatabases shop, GrainKeeperTestServer se
         Assert.Equal(status, (int)response.StatusCode);
         Assert.Contains(text, await response.Content.ReadAsStringAsync(), StringComparison.Ordinal);
         await AssertEndAsync(isTaken: false, requests: 1);
+    }
+
+    [Fact]
+    public async Task Refusal_is_rolled_back_without_a_vote_even_if_the_endpoint_does_not_send_it()
+    {
+        Results<Ok, NotFound> nested = TypedResults.NotFound();
+        object[] refusals =
+            [Results.Conflict(), nested, new BadRequestResult(), new ActionResult<int>(new ConflictResult())];
+        await StartAsync(http => http.JoinTransactionAsync(shop.Stock, async (_, connection, _) =>
+        {
+            await connection.ExecuteAsync(Insert);
+            await (_requests == 1 ? Record.ExceptionAsync(() => connection.ExecuteAsync(Insert)) : Task.CompletedTask);
+            return refusals[_requests - 1];
+        }));
+
+        await OrderAsync(async transaction =>
+        {
+            foreach (var _ in refusals)
+            {
+                await Assert.ThrowsAsync<InvalidOperationException>(() => transaction.CallAsync(PostAsync));
+            }
+        });
+
+        await AssertEndAsync(isTaken: false, refusals.Length);
     }
 
     [Fact]
@@ -287,14 +344,21 @@ public sealed class HttpBranchTests(ShopDatabases shop, GrainKeeperTestServer se
         await OrderAsync(async transaction =>
         {
             await Assert.ThrowsAsync<RpcException>(() => CallAsync(transaction, failed));
+            var refusal = await Assert.ThrowsAsync<RpcException>(async () => await Start([], failed));
+            Assert.Equal(StatusCode.InvalidArgument, refusal.StatusCode);
+            await Assert.ThrowsAsync<NotSupportedException>(() => transaction.CallAsync(
+                () => _http.PostAsync("/", new StringContent(string.Empty, null, "application/grpc"))));
             Assert.Equal($"{_order}", await CallAsync(transaction, _order));
         });
 
         await AssertEndAsync(isTaken: true, requests: 0);
         Assert.Equal((false, false), await shop.FindAsync(failed));
 
-        Task<string> CallAsync(TransactionBuilder transaction, int id) => Invoke("CallGrpcAsync", transaction,
-            (Metadata headers) => channel.CreateCallInvoker().AsyncUnaryCall(_take, null, new(headers), $"{id}"));
+        Task<string> CallAsync(TransactionBuilder transaction, int id) =>
+            Invoke("CallGrpcAsync", transaction, (Metadata headers) => Start(headers, id));
+
+        AsyncUnaryCall<string> Start(Metadata headers, int id) =>
+            channel.CreateCallInvoker().AsyncUnaryCall(_take, null, new(headers), $"{id}");
 
         Task<string> Invoke(string method, params object[] arguments) =>
             (Task<string>)example.GetMethod(method)!.MakeGenericMethod(typeof(string)).Invoke(null, arguments)!;
@@ -336,7 +400,7 @@ public sealed class HttpBranchTests(ShopDatabases shop, GrainKeeperTestServer se
     }
 
     private async Task StartAsync(
-        RequestDelegate endpoint, Action<IHttpClientBuilder>? configure = null, GrpcStock? grpc = null)
+        Func<HttpContext, Task> endpoint, Action<IHttpClientBuilder>? configure = null, GrpcStock? grpc = null)
     {
         var builder = WebApplication.CreateEmptyBuilder(new());
         builder.WebHost.UseKestrelCore().ConfigureKestrel(o => o.Listen(

@@ -1,6 +1,7 @@
 using System.Data.Common;
 using System.Text;
 using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Mvc.Infrastructure;
 using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Client.Transactions;
@@ -14,8 +15,8 @@ public static class HttpBranches
     /// keeps its connection until then, also after the request.
     /// </summary>
     /// <remarks>
-    /// Before it throws, it answers a missing or wrong header with status 400, a transaction that has ended with 409,
-    /// and a temporary failure with 503. Other exceptions leave the response to the program.
+    /// If the work returns a result with another status, it is rolled back. A missing or wrong header is answered with
+    /// status 400, an ended transaction or wait for a lock with 409, and the timeout with 503.
     /// </remarks>
     /// <param name="http">The request. Its response must not have started.</param>
     /// <param name="database">A data source of Npgsql or MySqlConnector.</param>
@@ -24,14 +25,18 @@ public static class HttpBranches
     /// the caller's transaction ends, and after the timeout.
     /// </param>
     /// <param name="options">The options; null for the defaults.</param>
-    /// <exception cref="JoinFailedException">The header is wrong, its transaction has ended, or a wait has.</exception>
+    /// <exception cref="BadHttpRequestException">
+    /// The request has got such an answer, and the inner exception is a <see cref="JoinFailedException"/>. Or the inner
+    /// exception is a temporary failure, such as a deadlock: then the status is 503, unless the program catches it.
+    /// </exception>
     /// <exception cref="CommitAbortedException">The database could not prepare the work.</exception>
     public static Task<T> JoinTransactionAsync<T>(
         this HttpContext http,
         DbDataSource database,
         Func<TransactionBuilder, DbConnection, CancellationToken, Task<T>> work,
         BranchOptions? options = null) =>
-        JoinAsync(http, (own, token) => own.JoinAsync(token, database, work, options, http.RequestAborted));
+        JoinAsync(http, (own, token) => own.JoinAsync(
+            token, database, (branch, at, end) => CheckAsync(work(branch, at, end)), options, http.RequestAborted));
 
     /// <summary>Joins the caller's transaction with work that has no result.</summary>
     public static Task JoinTransactionAsync(
@@ -48,7 +53,8 @@ public static class HttpBranches
         Func<TransactionBuilder, TContext, CancellationToken, Task<T>> work,
         BranchOptions? options = null)
         where TContext : class, IAsyncDisposable =>
-        JoinAsync(http, (own, token) => own.JoinAsync(token, database, work, options, http.RequestAborted));
+        JoinAsync(http, (own, token) => own.JoinAsync(
+            token, database, (branch, at, end) => CheckAsync(work(branch, at, end)), options, http.RequestAborted));
 
     /// <summary>Joins the caller's transaction with a new context of EF Core, and work that has no result.</summary>
     public static Task JoinTransactionAsync<TContext>(
@@ -64,7 +70,8 @@ public static class HttpBranches
         this HttpContext http,
         Func<TransactionBuilder, CancellationToken, Task<T>> work,
         BranchOptions? options = null) =>
-        JoinAsync(http, (own, token) => own.JoinAsync(token, work, options, http.RequestAborted));
+        JoinAsync(http, (own, token) => own.JoinAsync(
+            token, (branch, end) => CheckAsync(work(branch, end)), options, http.RequestAborted));
 
     /// <summary>Joins the caller's transaction without a database, with work that has no result.</summary>
     public static Task JoinTransactionAsync(
@@ -90,10 +97,21 @@ public static class HttpBranches
             var token = http.Request.Headers[TransactionHeaders.Token];
             branch = await join((client.Unwrap() ?? client).Transactions, token).ConfigureAwait(false);
         }
-        catch (Exception e) when (!http.Response.HasStarted && (e is JoinFailedException || EnlistedRun.CanPass(e)))
+        catch (Refusal<T> refusal)
         {
-            await AnswerAsync(http, e as JoinFailedException ?? new(JoinFailure.Temporary)).ConfigureAwait(false);
-            throw;
+            // Earlier branches of the request must not commit either, if the result is never sent.
+            _ = http.Response.HasStarted || http.Response.Headers.Remove(TransactionHeaders.Vote);
+            return refusal.Result;
+        }
+        catch (Exception e) when (!http.Response.HasStarted && FindJoinFailure(e) is { } failure)
+        {
+            await AnswerAsync(http, failure).ConfigureAwait(false);
+            throw new BadHttpRequestException(e.Message, http.Response.StatusCode, e);
+        }
+        catch (Exception e) when (!http.Response.HasStarted && EnlistedRun.CanPass(e))
+        {
+            http.Response.OnStarting(MarkAsTemporaryAsync, http.Response);
+            throw new BadHttpRequestException(e.Message, StatusCodes.Status503ServiceUnavailable, e);
         }
 
         try
@@ -108,6 +126,27 @@ public static class HttpBranches
             throw;
         }
     }
+
+    /// <summary>
+    /// Fails the work if it refuses. Its transaction may be unable to prepare, and its result may never be sent,
+    /// because a lambda with only an <see cref="HttpContext"/> is a <see cref="RequestDelegate"/>.
+    /// </summary>
+    private static async Task<T> CheckAsync<T>(Task<T> work) =>
+        await work.ConfigureAwait(false) is var result && IsRefusal(result) ? throw new Refusal<T>(result) : result;
+
+    // A service passes on the lock wait of its own call, which repeated requests would only prolong.
+    private static JoinFailedException? FindJoinFailure(Exception error) =>
+        error is HttpRequestException { InnerException: JoinFailedException { Reason: JoinFailure.LockWait } inner }
+            ? inner
+            : error as JoinFailedException;
+
+    private static bool IsRefusal(object? result) => result switch
+    {
+        INestedHttpResult nested => IsRefusal(nested.Result),
+        IConvertToActionResult convertible => IsRefusal(convertible.Convert()),
+        _ => result is IStatusCodeHttpResult { StatusCode: < 200 or > 299 }
+            or IStatusCodeActionResult { StatusCode: < 200 or > 299 },
+    };
 
     private static void RequireNotStarted(HttpResponse response)
     {
@@ -150,11 +189,25 @@ public static class HttpBranches
         }
     }
 
-    /// <summary>Writes the response, because the server would answer any exception with a bare status 500.</summary>
+    /// <summary>A handler of exceptions may answer with status 500, after which the caller would not repeat.</summary>
+    private static Task MarkAsTemporaryAsync(object state)
+    {
+        if (state is HttpResponse { StatusCode: StatusCodes.Status500InternalServerError } response)
+        {
+            response.Headers[TransactionHeaders.Failure] = nameof(JoinFailure.Temporary);
+        }
+
+        return Task.CompletedTask;
+    }
+
+    /// <summary>Writes the response, because that of an exception would not tell the caller the reason.</summary>
     private static async Task AnswerAsync(HttpContext http, JoinFailedException failure)
     {
         var (response, body) = (http.Response, Encoding.UTF8.GetBytes(failure.Message));
-        response.StatusCode = failure.Reason == JoinFailure.Ended ? StatusCodes.Status409Conflict
+
+        // Resilience handlers do not repeat a conflict. Only a new transaction is sure to free a lost attempt's rows.
+        response.StatusCode = failure.Reason is JoinFailure.Ended or JoinFailure.LockWait
+            ? StatusCodes.Status409Conflict
             : failure.IsTransient ? StatusCodes.Status503ServiceUnavailable
             : StatusCodes.Status400BadRequest;
         response.Headers[TransactionHeaders.Failure] = failure.Reason.ToString();
@@ -167,5 +220,10 @@ public static class HttpBranches
 
         await response.Body.WriteAsync(body).ConfigureAwait(false);
         await response.CompleteAsync().ConfigureAwait(false);
+    }
+
+    private sealed class Refusal<T>(T result) : Exception("the work has returned a status outside of 2xx")
+    {
+        public T Result => result;
     }
 }

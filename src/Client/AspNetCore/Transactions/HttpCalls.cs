@@ -6,6 +6,9 @@ namespace GrainKeeper.Client.Transactions;
 /// <summary>Calls services over HTTP in a transaction.</summary>
 public static class HttpCalls
 {
+    // The exception of .NET's resilience handlers, on which this package does not depend.
+    private const string ResilienceTimeout = "Polly.Timeout.TimeoutRejectedException";
+
     /// <summary>
     /// Runs requests whose services join the transaction. A service's changes commit with the transaction if its
     /// response has a status 2xx, and <paramref name="call"/> returns. Otherwise they have no effect, and the
@@ -57,8 +60,9 @@ public static class HttpCalls
     }
 
     // The status 500 is missing, because it also stands for the exceptions by which a service refuses.
-    private static bool IsOutage(Exception error) => error
-        is HttpRequestException { HttpRequestError: HttpRequestError.ConnectionError or HttpRequestError.ResponseEnded }
+    private static bool IsOutage(Exception error) => error.GetType().FullName == ResilienceTimeout || error
+        is TaskCanceledException { InnerException: TimeoutException }
+        or HttpRequestException { HttpRequestError: HttpRequestError.ConnectionError or HttpRequestError.ResponseEnded }
         or HttpRequestException { InnerException: IOException }
         or HttpRequestException
         {

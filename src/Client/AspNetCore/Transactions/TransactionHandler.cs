@@ -5,6 +5,8 @@ namespace GrainKeeper.Client.Transactions;
 /// <summary>Adds the token of the current call to requests, and passes the votes of their responses to it.</summary>
 internal sealed class TransactionHandler : DelegatingHandler
 {
+    private const string Grpc = "application/grpc";
+
     /// <summary>The call that the asynchronous flow is making.</summary>
     public static AsyncLocal<ServiceCall?> Current { get; } = new();
 
@@ -27,6 +29,12 @@ internal sealed class TransactionHandler : DelegatingHandler
     private async Task<HttpResponseMessage> SendAsync(
         ServiceCall call, HttpRequestMessage request, CancellationToken token)
     {
+        if (request.Content?.Headers.ContentType?.MediaType?.StartsWith(Grpc, StringComparison.Ordinal) == true)
+        {
+            throw new NotSupportedException(
+                "failed calls of gRPC have the status 200 too, so their votes would count: use CallServiceAsync");
+        }
+
         // Inner handlers may make requests of their own, such as for an access token.
         Current.Value = null;
         request.Headers.Remove(TransactionHeaders.Token);
@@ -38,7 +46,8 @@ internal sealed class TransactionHandler : DelegatingHandler
             {
                 var votes = call.Accept(Read(response, TransactionHeaders.Vote) ?? throw new InvalidOperationException(
                     $"{NameOf(request)} has answered without a vote, so its changes are no part of the transaction: "
-                    + $"call JoinTransactionAsync there, and let proxies pass the header {TransactionHeaders.Vote}"));
+                    + "call JoinTransactionAsync there, send the result that it returns, and let proxies pass the "
+                    + $"header {TransactionHeaders.Vote}"));
                 response.Content = new VotingContent(response.Content, () => call.Withdraw(votes));
             }
             else if (Read(response, TransactionHeaders.Failure) is { } name)
@@ -88,6 +97,10 @@ internal sealed class TransactionHandler : DelegatingHandler
                 throw;
             }
         }
+
+        protected override void SerializeToStream(
+            Stream stream, TransportContext? context, CancellationToken cancellationToken) =>
+            SerializeToStreamAsync(stream, context, cancellationToken).GetAwaiter().GetResult();
 
         protected override bool TryComputeLength(out long length)
         {

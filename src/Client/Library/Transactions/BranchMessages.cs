@@ -5,24 +5,26 @@ using GrainKeeper.Core.AtomicCommit;
 
 namespace GrainKeeper.Client.Transactions;
 
-/// <summary>What a request tells a service about its transaction, as <c>RECORD/TRANSACTION</c>.</summary>
+/// <summary>What a request tells a service about its transaction, as <c>RECORD/TRANSACTION[/wait]</c>.</summary>
 /// <param name="Record">The name of the outermost caller's record.</param>
 /// <param name="Transaction">Its <see cref="TransactionBuilder.Id"/>.</param>
-internal sealed record CallToken(string Record, string Transaction)
+/// <param name="IsAwaited">Whether the caller waits until the branch has deleted its record.</param>
+internal sealed record CallToken(string Record, string Transaction, bool IsAwaited)
 {
+    private const string Wait = "wait";
     private const int MaxLength = 256;
 
     /// <summary>Returns null if the text has another form.</summary>
     public static CallToken? TryParse(string? text) =>
-        text is { Length: <= MaxLength } && text.Split('/') is [var record, var transaction]
-        && IsRecordName(record) && TransactionId.TryParse(transaction, out _)
-            ? new(record, transaction)
+        text is { Length: <= MaxLength } && text.Split('/') is [var record, var transaction, .. var flags]
+        && flags is [] or [Wait] && IsRecordName(record) && TransactionId.TryParse(transaction, out _)
+            ? new(record, transaction, flags is [Wait])
             : null;
 
     /// <summary>Whether a text is a UUID in the only form that names of records have.</summary>
     public static bool IsRecordName(string text) => Guid.TryParseExact(text, "D", out var id) && id.ToString() == text;
 
-    public override string ToString() => $"{Record}/{Transaction}";
+    public override string ToString() => IsAwaited ? $"{Record}/{Transaction}/{Wait}" : $"{Record}/{Transaction}";
 }
 
 /// <summary>States that a branch is prepared, as <c>RECORD.BASE64URL</c>. Commas separate several votes.</summary>

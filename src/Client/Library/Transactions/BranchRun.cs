@@ -37,6 +37,11 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
     public Task<PreparedBranch<T>> JoinAsync<T>(
         Func<TransactionBuilder, CancellationToken, Task<T>> work, CancellationToken token)
     {
+        if (_client.Branches.IsDraining)
+        {
+            return Task.FromException<PreparedBranch<T>>(new JoinFailedException(JoinFailure.Timeout));
+        }
+
         var prepared = new TaskCompletionSource<PreparedBranch<T>>(TaskCreationOptions.RunContinuationsAsynchronously);
         Finishing = _client.Branches.TrackAsync(() => RunAsync(work, prepared, token));
         return prepared.Task;

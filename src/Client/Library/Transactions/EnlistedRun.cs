@@ -55,9 +55,10 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
     /// <summary>Follows each attempt. Its exceptions are ignored, because they would hide the outcome.</summary>
     internal virtual Task EndAsync(bool hasCommitted) => _wasClosed ? connection.CloseAsync() : Task.CompletedTask;
 
-    // The work may have run another transaction. A lost lock stays lost.
+    // The work may have run another transaction. A lost lock stays lost. A timeout may be a cancellation.
     internal static bool CanPass(Exception error) =>
-        !IsFinal(error) && (error.IsTransient || CauseOf(error)?.IsTemporary() == true);
+        !IsFinal(error) && (error.IsTransient || CauseOf(error)?.IsTemporary() == true
+            || error.Data.Contains(ExceptionOutcomes.Transient));
 
     internal static DbException? CauseOf(Exception error) =>
         DatabaseErrors.CauseOf(error is CommitAbortedException ? error.InnerException : error);

@@ -32,6 +32,9 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
     /// <param name="cancellationToken">Cancels the attempt.</param>
     public delegate Task RecordChange(EnlistedTransactionStore store, string id, CancellationToken cancellationToken);
 
+    /// <summary>The deletions that may wait.</summary>
+    public DeferredDeletions Deletions { get; } = new(client);
+
     /// <summary>Whether too many records wait for a change.</summary>
     public bool IsFull
     {
@@ -124,6 +127,7 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
                 FinishLimit.TotalSeconds);
         }
 
+        _ = Deletions.FlushAsync();
         await ProgramContext.CancelAsync(_disposing).OnPool();
     }
 

@@ -94,8 +94,8 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     /// <summary>Runs when all connections are prepared. Returns the reason for an abort, or null.</summary>
     public Func<CancellationToken, Task<string?>>? CheckPrepared { get; set; }
 
-    /// <summary>In a branch: the record that decides it. Otherwise null.</summary>
-    public string? Caller { get; set; }
+    /// <summary>In a branch: the transaction that decides it. Otherwise null.</summary>
+    public CallToken? Caller { get; set; }
 
     /// <summary>
     /// In a branch: receives its vote and those of its calls when it is prepared, and ends when the branch should
@@ -171,7 +171,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
             ObjectDisposedException.ThrowIf(_disposing.IsCancellationRequested, typeof(TransactionBuilder));
             if (_creating is null)
             {
-                _record = Describe(_record) with { Transaction = transaction, Caller = Caller };
+                _record = Describe(_record) with { Transaction = transaction, Caller = Caller?.Record };
                 _trace = TransactionTrace.Start("Execute");
                 _creating = CreateAsync();
             }
@@ -826,6 +826,14 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
 
     private async Task DeleteInGroupAsync(string id)
     {
+        // A caller with WaitForParticipants, and the next transactions of enlisted grains, wait for the deletion.
+        if (Caller is { IsAwaited: false }
+            || (Caller is null && Calls is not null && !_resources.Exists(r => r is IOrderingResource)))
+        {
+            client.TransactionCleaner.Deletions.Add(id);
+            return;
+        }
+
         await JoinGroup().OnPool();
         await client.TransactionCleaner.RunAsync(id, DeleteAsync).OnPool();
     }
@@ -904,9 +912,14 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
             };
         }
 
-        if (error == ErrorCode.NoNode && FindEndedBranch(operations[result.FailedAt].NodePath) is { } ended)
+        if (error is ErrorCode.NoNode or ErrorCode.NoAuth
+            && FindEndedBranch(operations[result.FailedAt].NodePath) is { } ended)
         {
-            return ended;
+            const string Denied = "the caller may not change its record: grant the identities of all services all "
+                + $"permissions on {EnlistedTransactionStore.Root} and in their DefaultAcl";
+            return error == ErrorCode.NoNode
+                ? ended
+                : new TransactionNo(ended.Participant, Denied) { Cause = NoVoteCause.Refusal };
         }
 
         var vote = new TransactionNo("tree." + client.Tree, result.FailedAt == 0

@@ -14,18 +14,28 @@ internal sealed class OutgoingCalls(GrainKeeperClient client)
 {
     private readonly Lock _lock = new();
     private readonly List<BranchVote> _counted = [];
+    private readonly AsyncLocal<ServiceCall?> _current = new();
     private bool _isClosed;
 
-    /// <summary>Runs a call, and counts its votes if it returns.</summary>
+    /// <summary>Runs a call, and counts its votes if it returns, and the calls that contain it do too.</summary>
     public async Task<T> RunAsync<T>(CallToken token, Func<ServiceCall, Task<T>> send, CancellationToken cancellation)
     {
-        var call = new ServiceCall(this, token);
+        var outer = _current.Value is { HasEnded: false } running ? running : null;
+        var call = _current.Value = new ServiceCall(this, token);
         try
         {
             var result = await send(call).OnPool();
             var votes = call.End();
             await VerifyAsync(votes, token.Record, cancellation).OnPool();
-            Count(votes, token);
+            if (outer is null)
+            {
+                Count(votes, token);
+            }
+            else
+            {
+                outer.Add(votes);
+            }
+
             return result;
         }
         catch
@@ -171,12 +181,19 @@ internal sealed class ServiceCall(OutgoingCalls calls, CallToken token)
     public BranchVote[] Accept(string text)
     {
         var votes = BranchVote.Parse(text, token.Record);
+        Add(votes);
+        return votes;
+    }
+
+    /// <summary>Adds votes, or drops them and throws.</summary>
+    public void Add(IReadOnlyList<BranchVote> votes)
+    {
         lock (_lock)
         {
-            if (!_hasEnded && _votes.Count + votes.Length <= BranchVote.MaxBranches)
+            if (!_hasEnded && _votes.Count + votes.Count <= BranchVote.MaxBranches)
             {
                 _votes.AddRange(votes);
-                return votes;
+                return;
             }
         }
 

@@ -9,6 +9,10 @@ internal sealed class RunningBranches : IDisposable
     private readonly CancellationTokenSource _stopping = new();
     private TaskCompletionSource? _idle;
     private int _count;
+    private int _drains;
+
+    /// <summary>Whether a host waits for the branches. Its web server may still accept requests.</summary>
+    public bool IsDraining => Volatile.Read(ref _drains) > 0;
 
     /// <summary>Cancelled when branches must no longer wait for their callers.</summary>
     public CancellationToken Stopping => _stopping.Token;
@@ -49,7 +53,12 @@ internal sealed class RunningBranches : IDisposable
     }
 
     /// <summary>Lets the branches follow their callers, until the shutdown timeout of a host ends.</summary>
-    public async Task DrainAsync(CancellationToken shutdown) => await Idle.WaitAsync(shutdown).EndedOnPool();
+    public async Task DrainAsync(CancellationToken shutdown)
+    {
+        Interlocked.Increment(ref _drains);
+        await Idle.WaitAsync(shutdown).EndedOnPool();
+        Interlocked.Decrement(ref _drains);
+    }
 
     /// <summary>Makes all branches abort, unless their callers have committed them.</summary>
     public void Dispose() => _ = ProgramContext.CancelAsync(_stopping);

@@ -10,7 +10,10 @@ using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Transactions;
 
-/// <summary>Builds a transaction: add its participants, then commit it. Not thread-safe. A transaction with enlisted connections must be disposed of; others need not.</summary>
+/// <summary>
+/// Builds a transaction: add its participants, then commit it. Not thread-safe. A transaction with enlisted connections
+/// or calls to services must be disposed of; others need not.
+/// </summary>
 public sealed class TransactionBuilder : IAsyncDisposable
 {
     // Leaves space for the identities, which the servers add.
@@ -278,7 +281,8 @@ public sealed class TransactionBuilder : IAsyncDisposable
 
         var coordinator = _required.Paths.Count == 0 ? Coordinate() : throw LockWithBranches();
         var calls = coordinator.BeginCall();
-        var caller = Caller ?? new((await coordinator.GetReferenceAsync(token).ConfigureAwait(true)).Id, Id);
+        var caller = Caller ?? new(
+            (await coordinator.GetReferenceAsync(token).ConfigureAwait(true)).Id, Id, _settings.WaitForParticipants);
         return await calls.RunAsync(caller, send, token).OnPool();
     }
 
@@ -314,7 +318,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
         if (Volatile.Read(ref _enlisted) is null)
         {
             var created = _client.Coordinate(Ticket, _settings, _required);
-            created.Caller = Caller?.Record;
+            created.Caller = Caller;
             Interlocked.CompareExchange(ref _enlisted, created, null);
         }
 
