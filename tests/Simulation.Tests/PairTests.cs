@@ -38,6 +38,31 @@ public sealed class PairTests(ITestOutputHelper output)
 
     [Fact]
     [Trait("Tier", "Full")]
+    public void Transactions_across_services_stay_atomic_despite_faults_and_a_promotion()
+    {
+        var runs = new List<(PairSimulation Run, Exception? Failure)>();
+
+        // Every fifth seed has services, and these have a disaster.
+        Runner.RunSeeds(
+            0,
+            TestDepth.Of(gate: 1, whole: 100),
+            Environment.ProcessorCount,
+            i => PairSimulation.Run(17 + (40 * i), Features.Pair | Features.Programs),
+            Add);
+
+        Assert.All(runs, done => Assert.Null(done.Failure));
+        Assert.True(runs.Sum(done => done.Run.BranchCommits) > 10 * runs.Count, "branches have committed");
+        Assert.Contains(runs, done => done.Run.Used.HasFlag(Features.Promotion));
+
+        bool Add((PairSimulation Run, Exception? Failure) done)
+        {
+            runs.Add(done);
+            return done.Failure is null;
+        }
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
     public void Migrated_ensemble_keeps_its_nodes_despite_foreign_disks()
     {
         const Features both = Features.Migration | Features.ForeignDisk;

@@ -33,6 +33,9 @@ internal sealed class PairDialer : IServerDialer
 
     public ConnectString Servers => ConnectString.Parse(string.Join(',', _servers.Select((_, i) => $"server:{i + 1}")));
 
+    /// <summary>A process that was suspended reads old frames late, so their times prove no contact.</summary>
+    public bool WasSuspended { get; set; }
+
     public async Task<IServerConnection> DialAsync(ServerEndpoint endpoint, CancellationToken cancellationToken)
     {
         var opened = await _network.DialAsync(endpoint, cancellationToken);
@@ -47,7 +50,8 @@ internal sealed class PairDialer : IServerDialer
 
     private void CheckExpiry(long session, string server)
     {
-        if (!_closes.Any(c => c.Session == session) && _lastReceivedAt.TryGetValue(session, out var last))
+        if (!WasSuspended && !_closes.Any(c => c.Session == session)
+            && _lastReceivedAt.TryGetValue(session, out var last))
         {
             // The client would catch an exception that is thrown here.
             _world.Loop.After(0, () => PairSession.CheckExpiry(_world, session, server, last));

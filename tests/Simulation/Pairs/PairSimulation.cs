@@ -48,6 +48,7 @@ public sealed class PairSimulation
     private readonly List<PairSession> _sessions = [];
     private IReadOnlyDictionary<string, byte[]> _migrated = new Dictionary<string, byte[]>();
     private PairPrograms? _programs;
+    private PairServices? _services;
     private long _tickets;
     private long _connections;
 
@@ -188,6 +189,9 @@ public sealed class PairSimulation
     /// <summary>The number of commits that programs have coordinated and seen.</summary>
     public int ProgramCommits => _programs?.Committed ?? 0;
 
+    /// <summary>The number of branches that called services have committed.</summary>
+    public int BranchCommits => _services?.Committed ?? 0;
+
     /// <summary>How often clients have had a lock.</summary>
     public int Locks => _lockers.Sum(l => l.Acquired);
 
@@ -207,6 +211,7 @@ public sealed class PairSimulation
         {
             run.Run();
             run._programs?.Check();
+            run._services?.Check();
             return (run, null);
         }
         catch (Exception e)
@@ -221,6 +226,7 @@ public sealed class PairSimulation
         finally
         {
             run._programs?.Dispose();
+            run._services?.Dispose();
         }
     }
 
@@ -449,11 +455,13 @@ public sealed class PairSimulation
         }
 
         _programs = Has(Features.Programs) ? new PairPrograms(this, Random.Fork(), _seed % 4 == 3) : null;
+        _services = Has(Features.Programs) && _seed % 5 == 2 ? new PairServices(this, Random.Fork()) : null;
         _sessions.AddRange([.. _clients, .. _watchers, .. _lockers]);
         _sessions.AddRange(Has(Features.Reconfiguration) ? [_reconfigurer] : []);
         _sessions.AddRange(Has(Features.Reconfiguration | Features.Pair) ? [] : [TreeAdministrator]);
         _sessions.ForEach(s => s.Start());
         _programs?.Start();
+        _services?.Start();
         Transfers.Work();
         CalmUntil = Loop.Now + EventLoop.Second;
     }
@@ -654,6 +662,7 @@ public sealed class PairSimulation
 
         _sessions.ForEach(c => c.IsWorking = false);
         _programs?.IsWorking = false;
+        _services?.IsWorking = false;
         Transfers.IsWorking = false;
         RunUntil(Loop.Now + (7 * EventLoop.Second));
         while (WhatIsMissing() is { } missing)
@@ -687,7 +696,7 @@ public sealed class PairSimulation
             }
         }
 
-        return Transfers.FindUnfinished() ?? _programs?.FindUnfinished()
+        return Transfers.FindUnfinished() ?? _programs?.FindUnfinished() ?? _services?.FindUnfinished()
             ?? (_modelled.Exists(m => m.HasSession()) ? "an abandoned session has not expired" : null);
     }
 

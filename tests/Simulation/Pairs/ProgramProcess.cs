@@ -43,10 +43,17 @@ internal sealed class ProgramProcess
     /// <summary>Starts work on its thread pool, where all continuations of the work run too.</summary>
     public void Run(Func<Task> work) => _threads.Pool.Post(() => _ = work());
 
+    /// <summary>Stops all threads for a time.</summary>
+    public void Suspend(long time)
+    {
+        _network.WasSuspended = true;
+        Array.ForEach([_threads.Session, _threads.Pool, _threads.Callbacks], t => t.Stall(time));
+    }
+
     /// <summary>Stops all threads forever, and closes the connections, but not the sessions.</summary>
     public void Die()
     {
-        Array.ForEach([_threads.Session, _threads.Pool, _threads.Callbacks], t => t.Stall(long.MaxValue / 2));
+        Suspend(long.MaxValue / 2);
         _network.CloseAll();
         _loop.After(0, () => Died?.Invoke());
     }
