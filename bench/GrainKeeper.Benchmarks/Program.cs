@@ -53,6 +53,12 @@ internal static class Program
             return await RatiosCommand.Create().Parse(ratios).InvokeAsync();
         }
 
+        if (args is ["checkout", var servers, var postgres, var database, .. var called])
+        {
+            await CheckoutServices.ServeAsync(servers, postgres, database, called);
+            return 0;
+        }
+
         if (args is ["serve", .. var server])
         {
             return await TxServer.Create().Parse(server).InvokeAsync();

@@ -2,7 +2,7 @@
 from dataclasses import dataclass
 
 TREES, DATABASES, GRAINS = 'Transactions over trees', 'Transactions over own connections', 'Transactions over grains'
-CLUSTER = 'Transactions over a separate cluster'
+CLUSTER, SERVICES = 'Transactions over a separate cluster', 'Transactions across services'
 
 
 @dataclass(frozen=True)
@@ -34,4 +34,10 @@ RATIOS = {ratio.name: ratio for ratio in (
           'hot-grains-16', 'hot-orleans-16', 0.8, GRAINS),
     Ratio('tx-outbox', "two grains and a row in one commit ÷ Orleans' commit and then an insert, 16 clients",
           'outbox-16', 'dual-16', 0.6, CLUSTER),
+    Ratio('tx-services-1', 'three services ÷ their databases enlisted in one process, 1 client',
+          'services-1', 'enlisted-1', 0.7, SERVICES),
+    Ratio('tx-services-16', 'the same with 16 clients', 'services-16', 'enlisted-16', 0.7, SERVICES),
+    Ratio('tx-services-local-1', 'three services ÷ the same with plain local commits, 1 client',
+          'services-1', 'unsafe-1', None, SERVICES),
+    Ratio('tx-services-local-16', 'the same with 16 clients', 'services-16', 'unsafe-16', None, SERVICES),
 )}

@@ -10,7 +10,7 @@ from .block import Block, Recorder
 from .ensemble import Ensemble
 from .postgres import Postgres
 from .process import StepFailed, run
-from .ratios import CLUSTER, DATABASES, GRAINS, RATIOS, TREES
+from .ratios import CLUSTER, DATABASES, GRAINS, RATIOS, SERVICES, TREES
 from .rows import OURS, ROWS
 from .summary import is_met, median
 
@@ -58,7 +58,7 @@ class RatiosBlock(Block):
 
     def measure(self, setting, results, wanted):
         recorders = [Recorder(results, setting, OURS, number, wanted) for number in range(setting.rounds_of(5))]
-        for group in (TREES, DATABASES, GRAINS, CLUSTER):
+        for group in (TREES, DATABASES, GRAINS, CLUSTER, SERVICES):
             ratios = [r for r in RATIOS.values() if r.note == group and recorders[-1].needs(r.name)]
             try:
                 if ratios and isinstance(results, TurnResults):

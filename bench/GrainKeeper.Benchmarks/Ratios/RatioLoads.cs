@@ -17,7 +17,7 @@ namespace GrainKeeper.Benchmarks.Ratios;
 internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsyncDisposable
 {
     public const string Kinds = "set, 2pc, 3pc, paxos; with --postgres bare, own, scope, local, guarded, outbox, dual, "
-        + "hot-outbox; "
+        + "hot-outbox, services, enlisted, unsafe; "
         + "on servers that were started with 'serve' new-grains, old-grains, orleans, eight-grains, eight-orleans, "
         + "hot-grains, hot-orleans";
 
@@ -30,6 +30,7 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
     private readonly List<OutboxTransfers> _clusters = [];
     private DatabasesBenchmark? _databases;
     private LocalCommits? _local;
+    private CheckoutServices? _checkout;
     private bool _isBalanced;
 
     public async Task<Operation> CreateAsync(string kind, int clients, CancellationToken token) => kind switch
@@ -47,6 +48,8 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
             await StartClusterAsync(new(servers, postgres, isAtomic: kind == "outbox"), clients, token),
         "hot-outbox" when postgres is not null =>
             await StartClusterAsync(new(servers, postgres, isAtomic: true) { IsHot = true }, clients, token),
+        "services" or "enlisted" or "unsafe" when postgres is not null =>
+            await (_checkout ??= new(servers, postgres)).CreateAsync(kind),
         "new-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.NewPrefix, clients),
         "old-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.OldPrefix, clients),
         "orleans" => await _transfers.ByOrleansAsync(clients, token),
@@ -63,6 +66,7 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
         await _transactions.DisposeAsync();
         await _transfers.DisposeAsync();
         await Task.WhenAll(_clusters.Select(c => c.DisposeAsync().AsTask()));
+        await (_checkout?.DisposeAsync() ?? ValueTask.CompletedTask);
         await (_local?.DisposeAsync() ?? ValueTask.CompletedTask);
         await (_databases?.DisposeAsync() ?? ValueTask.CompletedTask);
     }

@@ -1,0 +1,137 @@
+using System.Data.Common;
+using System.Diagnostics;
+using GrainKeeper.Client;
+using GrainKeeper.Client.Hosting;
+using GrainKeeper.Client.Transactions;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging;
+using Npgsql;
+
+namespace GrainKeeper.Benchmarks.Ratios;
+
+/// <summary>
+/// Three web services, each a process with its own database. Clients send orders to the first, which changes a row in
+/// each database: by calls in a transaction, on its own three connections, or by calls with local commits.
+/// </summary>
+internal sealed class CheckoutServices(ConnectString servers, string postgres) : IAsyncDisposable
+{
+    private static readonly string[] Databases = ["gk_orders", "gk_stock", "gk_payment"];
+    private readonly HttpClient _http = new(new SocketsHttpHandler { UseProxy = false });
+    private readonly List<Process> _processes = [];
+    private string? _orders;
+
+    /// <summary>Runs a service until its input is closed. Its first line of output is its address.</summary>
+    public static async Task ServeAsync(string servers, string postgres, string database, string[] called)
+    {
+        var sources = Databases.ToDictionary(name => name, name => SourceOf(postgres, name));
+        var own = sources[database];
+        var builder = WebApplication.CreateSlimBuilder(["--urls", "http://127.0.0.1:0"]);
+        builder.Logging.ClearProviders();
+        builder.AddGrainKeeperClient(configure: client => client.Servers = servers);
+        builder.Services.AddGrainKeeperTransactions(o => o.Recover(own));
+        builder.Services.AddHttpClient("called").AddGrainKeeperTransactionHandler()
+            .ConfigurePrimaryHttpMessageHandler(() => new SocketsHttpHandler { UseProxy = false });
+        await using var app = builder.Build();
+        var keeper = app.Services.GetRequiredService<IGrainKeeperClient>();
+        var http = app.Services.GetRequiredService<IHttpClientFactory>().CreateClient("called");
+        app.MapPost("/branch/{row}", (HttpContext request, int row) =>
+            request.JoinTransactionAsync(own, (_, connection, _) => ChangeAsync(connection, row)));
+        app.MapPost("/services/{row}", (int row) => OrderAsync(row, transaction =>
+            Task.WhenAll(called.Select(url => transaction.CallAsync(() => PostAsync(http, $"{url}/branch/{row}"))))));
+        app.MapPost("/enlisted/{row}", async (int row) =>
+        {
+            await using var stock = sources[Databases[1]].CreateConnection();
+            await using var payment = sources[Databases[2]].CreateConnection();
+            await OrderAsync(row, async transaction =>
+            {
+                await transaction.EnlistAsync(stock);
+                await transaction.EnlistAsync(payment);
+                await Task.WhenAll(ChangeAsync(stock, row), ChangeAsync(payment, row));
+            });
+        });
+        app.MapPost("/unsafe/{row}", async (int row) =>
+        {
+            await using var connection = await own.OpenConnectionAsync();
+            await using var transaction = await connection.BeginTransactionAsync();
+            await ChangeAsync(connection, row);
+            await Task.WhenAll(called.Select(url => PostAsync(http, $"{url}/unsafe/{row}")));
+            await transaction.CommitAsync();
+        });
+        await app.StartAsync();
+        Console.WriteLine(app.Urls.Single());
+        await Console.In.ReadToEndAsync();
+        await app.StopAsync();
+
+        async Task OrderAsync(int row, Func<TransactionBuilder, Task> others)
+        {
+            await using var connection = own.CreateConnection();
+            await using var transaction = await keeper.Transactions.BeginAsync();
+            await transaction.EnlistAsync(connection);
+            await ChangeAsync(connection, row);
+            await others(transaction);
+            await transaction.CommitOrThrowAsync();
+        }
+    }
+
+    public async Task<Func<int, CancellationToken, Task>> CreateAsync(string kind)
+    {
+        _orders ??= await StartAsync(
+            Databases[0], await StartAsync(Databases[1]), await StartAsync(Databases[2]));
+
+        // A service commits a moment after its caller, so the client's next order takes another row.
+        var sent = 0;
+        return (client, _) => PostAsync(_http, $"{_orders}/{kind}/{Interlocked.Increment(ref sent) % 1_000}");
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        _http.Dispose();
+        foreach (var process in _processes)
+        {
+            process.StandardInput.Close();
+            await process.WaitForExitAsync();
+            process.Dispose();
+        }
+    }
+
+    private static NpgsqlDataSource SourceOf(string postgres, string database) =>
+        NpgsqlDataSource.Create($"{postgres};Database={database};Maximum Pool Size=40");
+
+    private static async Task PostAsync(HttpClient http, string url)
+    {
+        using var response = await http.PostAsync(url, null);
+        response.EnsureSuccessStatusCode();
+    }
+
+    private static async Task ChangeAsync(DbConnection connection, int row)
+    {
+        await using var command = (NpgsqlCommand)connection.CreateCommand();
+        command.CommandText = "update bench set n = n + 1 where id = $1";
+        command.Parameters.AddWithValue(row);
+        await command.ExecuteNonQueryAsync();
+    }
+
+    private async Task<string> StartAsync(string database, params string[] called)
+    {
+        await using (var server = NpgsqlDataSource.Create(postgres))
+        await using (var own = SourceOf(postgres, database))
+        {
+            await server.CreateCommand($"drop database if exists {database}").ExecuteNonQueryAsync();
+            await server.CreateCommand($"create database {database}").ExecuteNonQueryAsync();
+            await own.CreateCommand("create table bench (id int primary key, n bigint); "
+                + "insert into bench select generate_series(0, 999), 0").ExecuteNonQueryAsync();
+        }
+
+        var program = typeof(Program).Assembly.Location;
+        var start = new ProcessStartInfo("dotnet", [program, "checkout", $"{servers}", postgres, database, .. called])
+        {
+            RedirectStandardInput = true,
+            RedirectStandardOutput = true,
+        };
+        _processes.Add(Process.Start(start)!);
+        return await _processes[^1].StandardOutput.ReadLineAsync()
+            ?? throw new InvalidOperationException($"the service of {database} has not started");
+    }
+}
