@@ -21,7 +21,8 @@ internal static class VerifyCommand
             var name = parsed.GetValue(file)!;
             if (name != "-" && !File.Exists(name))
             {
-                throw new UsageException($"the file {name} does not exist: name a file written by 'gk backup'");
+                var problem = Directory.Exists(name) ? $"{name} is a directory" : $"the file {name} does not exist";
+                throw new UsageException($"{problem}: name a file written by 'gk backup'");
             }
 
             try

@@ -71,8 +71,11 @@ internal static class ExportCommand
         {
             IsOnScreen = target.IsTerminal,
         };
+
+        // A progress bar on the same terminal would mix with the lines.
+        var terminal = target.IsTerminal ? context.Terminal with { ErrorIsScreen = false } : context.Terminal;
         var end = await ConsoleProgressBar.ShowAsync(
-            context.Terminal, $"export of {from}", bar => exporter.RunAsync(context.Tree(parsed), bar, token));
+            terminal, $"export of {from}", bar => exporter.RunAsync(context.Tree(parsed), bar, token));
         await context.Terminal.WarnAsync(exporter.Warnings);
         var notKept = Exporter.NotKept(end.Ephemerals, exporter.HasOmittedRecords, await HasQuotasAsync());
         await target.CompleteAsync(token);

@@ -23,7 +23,9 @@ internal sealed class ExportReader(BoundedLineReader lines)
     internal async Task<ExportHeader> BeginAsync(CancellationToken token)
     {
         var first = await lines.ReadAsync(token) ?? throw new FormatException("the file is empty: give a file written by 'gk export'");
-        using var document = Parse(first);
+
+        // .NET sends an escape sequence to a terminal before any output, which 'kubectl exec -t' passes on.
+        using var document = Parse(first[0] == '\e' ? first[Math.Max(0, first.AsSpan().IndexOf((byte)'{'))..] : first);
         if (KindOf(document) != ExportFormat.Header)
         {
             throw new FormatException("the file does not start with the first line of an export: give a file written by 'gk export'");

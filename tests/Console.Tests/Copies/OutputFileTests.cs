@@ -96,6 +96,18 @@ public sealed class OutputFileTests(SharedSilo silo) : IClassFixture<SharedSilo>
         Assert.StartsWith("gk: a terminal would damage the backup", error, StringComparison.Ordinal);
     }
 
+    [Fact]
+    public async Task Export_through_a_terminal_can_be_imported()
+    {
+        string[] server = ["--server", _servers, "--cluster", TestSilo.Cluster];
+        await GkAsync(["create", "/a", "one\ntwo"]);
+        var (_, lines, remark) = await Gk.RunAsync([.. server, "export", "/a", "-"], interactive: true);
+        var received = "\e[?1h\e=" + (lines + remark).ReplaceLineEndings("\r\n");
+
+        Assert.Equal(0, (await Gk.RunAsync([.. server, "import", "-", "--to", "/b"], received)).Code);
+        Assert.Equal(await GkAsync(["get", "/a"]), await GkAsync(["get", "/b"]));
+    }
+
     private Task<(int Code, string Output, string Error)> GkAsync(string[] args) =>
         SharedSilo.RunAsync(_servers, ["--auth", TestSilo.Administrator, "--timeout", "60", .. args]);
 }

@@ -75,10 +75,11 @@ public sealed class VerifyTests
         Assert.StartsWith($"gk: -: {text}", error, StringComparison.Ordinal);
     }
 
-    [Fact]
-    public async Task Missing_file_is_a_usage_error() => Assert.Equal(
-        (2, string.Empty, "gk: the file missing.gk does not exist: name a file written by 'gk backup'\n"),
-        await Gk.RunAsync(["verify", "missing.gk"]));
+    [Theory]
+    [InlineData("missing.gk", "the file missing.gk does not exist")]
+    [InlineData(".", ". is a directory")]
+    public async Task Name_without_a_file_is_a_usage_error(string name, string problem) => Assert.Equal(
+        (2, string.Empty, $"gk: {problem}: name a file written by 'gk backup'\n"), await Gk.RunAsync(["verify", name]));
 
     private static string Seal(string content)
     {
