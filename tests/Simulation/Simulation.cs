@@ -215,6 +215,15 @@ public sealed class Simulation
         var sessions = _world.Clients.ConvertAll(c => c.Session);
         var drops = _world.Clients.Sum(c => c.Drops);
         RunUntil(_loop.Now + (idleTicks * _profile.TickTime * EventLoop.Millisecond));
+
+        // An idle leader with inherited roles logs age marks, so one may be on its way.
+        var limit = _loop.Now + EventLoop.Second;
+        while (_loop.Now < limit && _world.Servers.Exists(
+            s => s.PartyHost?.Unanswered > 0 || s.Replica?.Status.LastCommitted != _judges.Broadcast.LastCommitted))
+        {
+            RunUntil(_loop.Now + (10 * EventLoop.Millisecond));
+        }
+
         if (WhatIsMissing() is { } missing)
         {
             throw new PropertyViolatedException("nothing changes without faults", missing);
