@@ -68,7 +68,7 @@ internal sealed partial class TrustFileContent
             _ when certificate is not null => null,
             null when !Data().IsMatch(Encoding.UTF8.GetString(part.Raw.Span)) => null,
             null or CertificateFilePart.Der => ("begins data that is no certificate or revocation list", Fetch),
-            CertificateFilePart.Certificate when part.Content is not null => (
+            CertificateFilePart.Certificate when part is { Content: not null, IsFramed: false } => (
                 "begins a certificate that is not used, because it lacks its last line or a line break before it",
                 "Repair or remove it"),
             CertificateFilePart.Certificate or RevocationList.Label => ($"begins a damaged {part.Label}", Fetch),
@@ -80,9 +80,10 @@ internal sealed partial class TrustFileContent
         };
     }
 
-    /// <summary>Matches an HTML or JSON response, binary data, and a block without its first line.</summary>
+    /// <summary>Matches an HTTP response, binary data, a block without its first line, and a block in Base64.</summary>
     [GeneratedRegex(
-        @"\A[\s\uFEFF]*[<{]|[\x00-\x08\x0E-\x19\x1C-\x1F]|-----(BEGIN|END) |^MI[A-Za-z0-9+/]{60}",
+        @"\A[\s\uFEFF]*[<{]|(?i:<(!doctype|html|\?xml))|^HTTP/\d|^\[?\{|[\x00-\x08\x0E-\x19\x1C-\x1F]"
+            + "|-----(BEGIN|END) |^MI[A-Za-z0-9+/]{60}|LS0tLS1CRUdJTi",
         RegexOptions.Multiline)]
     private static partial Regex Data();
 }

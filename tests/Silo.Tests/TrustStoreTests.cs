@@ -108,6 +108,11 @@ public sealed class TrustStoreTests : IDisposable
             (_authority.List()[25..], line + NoData),
             (Encoding.Unicode.GetBytes(Encoding.ASCII.GetString(_authority.List())), line + NoData),
             (Bytes("<html><h1>502 Bad Gateway</h1></html>"), line + NoData),
+            (Bytes("# The list:\n<!DOCTYPE html>"), line + NoData),
+            (Bytes("# The list:\n{\"errors\":[]}"), line + NoData),
+            (Bytes("HTTP/1.1 503 Service Unavailable\r\n"), line + NoData),
+            (Bytes(Convert.ToBase64String(_authority.List())), line + NoData),
+            ([.. Encoding.UTF8.Preamble, .. other.Pem[..28], .. other.Pem[93..]], line + "begins a damaged CERT"),
             (Bytes("{\"errors\":[]}"), line + NoData),
             (_authority.Run("crl2pkcs7 -in list -certfile ca.crt " + Der), line + NoData),
             (_authority.Run("crl2pkcs7 -in list"), line + "begins a block of type PKCS7"),
@@ -121,6 +126,10 @@ public sealed class TrustStoreTests : IDisposable
             Assert.StartsWith(warning, Assert.Single(Warnings()));
             Assert.Single(Load().Authorities);
         }
+
+        var wide = Encoding.Unicode.GetBytes(Encoding.ASCII.GetString(_authority.Pem));
+        Write([.. Encoding.Unicode.Preamble], wide, Bytes("<html></html>"));
+        Assert.StartsWith(line + NoData, Assert.Single(Warnings()));
     }
 
     [Fact]
@@ -183,7 +192,7 @@ public sealed class TrustStoreTests : IDisposable
     }
 
     [Fact]
-    public void List_of_an_intermediate_authority_is_kept_until_its_root_is_removed()
+    public void List_of_an_intermediate_authority_is_kept_while_its_root_is_trusted()
     {
         Create();
         var middle = new OpenSslAuthority(_file.Directory, "middle", above: _authority);
@@ -197,8 +206,15 @@ public sealed class TrustStoreTests : IDisposable
         Assert.StartsWith($"{Trust} has lost the revocation list of CN=middle", Assert.Single(server.Problems()));
         Assert.Equal("CN=leaked is revoked", server.Trust.Validate(leaked, sent));
 
-        Write(Authority("ca").Pem);
-        Assert.Empty(server.Problems());
+        foreach (var other in new[] { "ca", "b" })
+        {
+            Write(Authority(other).Pem);
+            Assert.Empty(server.Problems());
+        }
+
+        Write(_authority.Pem);
+        Assert.Equal(2, server.Problems().Count(p => p.StartsWith($"{Trust} has lost", StringComparison.Ordinal)));
+        Assert.Equal("CN=leaked is revoked", server.Trust.Validate(leaked, sent));
     }
 
     [Fact]
@@ -264,7 +280,7 @@ public sealed class TrustStoreTests : IDisposable
         _authority.Issue("leaked", isRevoked: true).Dispose();
         byte[] newer = [.. pem, .. _authority.List()], same = [.. _authority.List(Der), .. pem, .. older];
 
-        Assert.Empty(Compare(newer, same, newer));
+        Assert.Empty(Compare(newer, same, [.. File.ReadAllBytes(_authority.PathOf("valid.crt")), .. newer]));
         Assert.Equal(["different-lists server 3"], Compare(newer, same, [.. pem, .. older]));
         Assert.Equal(["different-lists server 1, 3"], Compare(pem, newer, pem));
         Assert.Equal(["different-authorities server 2"], Compare(pem, [.. pem, .. namesake], pem));

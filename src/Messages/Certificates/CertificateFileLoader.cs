@@ -74,10 +74,16 @@ public static partial class CertificateFileLoader
         string? pem;
         try
         {
-            if (isTrustStore && !IsKeyStore(content)
-                && CertificateFilePart.Split(content).Select(p => p.ReadCertificate()).OfType<X509Certificate2>()
-                    .ToArray() is [_, ..] authorities)
+            var parts = isTrustStore && !IsKeyStore(content) ? CertificateFilePart.Split(content) : [];
+            if (parts.Select(p => p.ReadCertificate()).OfType<X509Certificate2>().ToList() is [_, ..] authorities)
             {
+                if (authorities.Count < parts.Count(p => p.Label is CertificateFilePart.Certificate))
+                {
+                    // Throws for a well-formed block without a certificate, so a reload keeps the previous authorities.
+                    using var reader = new StreamReader(new MemoryStream(content, writable: false));
+                    certificates.ImportFromPem(reader.ReadToEnd());
+                }
+
                 return ([.. authorities], null);
             }
 

@@ -34,11 +34,16 @@ internal sealed record CertificateFilePart(string? Label, ReadOnlyMemory<byte> R
 
         // Editors on Windows may save a file in UTF-16. A part that is appended later has its own encoding.
         using var reader = new StreamReader(new MemoryStream(file, writable: false));
-        return [.. Scan(Encoding.UTF8.GetBytes(reader.ReadToEnd())), .. Scan(file).Where(p => p.Content is not null)];
+        var appended = Scan(file).FindAll(part => part.Content is not null);
+        var tail = file[(Array.LastIndexOf(file, (byte)0) + 1)..];
+        return
+        [
+            .. Scan(Encoding.UTF8.GetBytes(reader.ReadToEnd())),
+            .. appended is [] && Ascii.IsValid(tail) ? Scan(tail) : appended,
+        ];
     }
 
     /// <summary>Returns the certificate that this part consists of, or null.</summary>
-    /// <exception cref="CryptographicException">A well-formed PEM block of a certificate contains none.</exception>
     public X509Certificate2? ReadCertificate()
     {
         try
@@ -47,7 +52,7 @@ internal sealed record CertificateFilePart(string? Label, ReadOnlyMemory<byte> R
                 ? X509CertificateLoader.LoadCertificate(content)
                 : null;
         }
-        catch (CryptographicException) when (Label is Der)
+        catch (CryptographicException)
         {
             return null;
         }

@@ -74,7 +74,7 @@ internal sealed partial class CertificateMonitor(
         {
             var loaded = certificates.Open(files);
             var used = loaded.Current;
-            used.Trust.ReviewRefusals();
+            used.Trust.ReviewOutages();
             var report = CertificateExpiry.Examine(files, used);
             (expiries, failure) = (report.Expiries, loaded.Problem);
             problems.AddRange([.. report.Problems, .. report.IgnoredLists]);

@@ -94,7 +94,12 @@ internal sealed class RevocationListCache(TimeProvider time, TimeSpan timeout)
             }
 
             // HTTP does not prevent the replay of an older list.
-            entry.List = entry.List?.IssuedAt > list.IssuedAt ? entry.List : list;
+            if (entry.List?.IssuedAt > list.IssuedAt)
+            {
+                return "the list is older than the one that was downloaded before";
+            }
+
+            entry.List = list;
             return null;
         }
         catch (Exception e)

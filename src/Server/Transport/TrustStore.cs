@@ -22,17 +22,20 @@ internal sealed class TrustStore
     /// <summary>The most authorities, and the most issuers of lists, that <c>gk check</c> compares.</summary>
     private const int MaxCompared = 1_000;
 
-    private const int MaxRefusals = 5;
+    private const int MaxOutages = 5;
 
-    /// <summary>How long a refusal is reported if its list stays unavailable, and no handshake needs it.</summary>
-    private static readonly TimeSpan RefusalLifetime = TimeSpan.FromHours(2);
+    /// <summary>How long an unavailable list is reported after a connection has last needed it.</summary>
+    private static readonly TimeSpan OutageLifetime = TimeSpan.FromHours(2);
 
     private readonly string? _file;
     private readonly TrustFileContent? _content;
     private readonly bool _checksRevocation;
 
-    // The last certificate of each authority and addresses that was refused for the lack of a list.
-    private ConcurrentDictionary<string, Refusal> _refusals = [];
+    // The last certificate of each authority and addresses whose list was unavailable.
+    private ConcurrentDictionary<string, Outage> _outages = [];
+
+    // The lists of removed authorities. They apply again if the authority returns without them.
+    private List<RevocationList> _dormantLists = [];
 
     /// <summary>Loads a file. Without one, no certificate is trusted.</summary>
     /// <exception cref="CryptographicException">The file is invalid.</exception>
@@ -89,14 +92,14 @@ internal sealed class TrustStore
     }
 
     /// <summary>Whether a list names a certificate. False if that is unknown. May wait for a download.</summary>
-    public bool IsRevoked(Link link) => FindRevocation(link).IsRevoked;
+    public bool IsRevoked(Link link) => FindAndRecord(link).IsRevoked;
 
     /// <summary>Takes over the state of the store that this one replaces. Call it before this one is used.</summary>
     public void Succeed(TrustStore used)
     {
-        _refusals = used.AuthoritiesId == AuthoritiesId ? used._refusals : _refusals;
-        List<RevocationList> kept = [];
-        foreach (var list in used.KeptLists.Concat(used.Lists))
+        _outages = used.AuthoritiesId == AuthoritiesId ? used._outages : _outages;
+        List<RevocationList> kept = [], dormant = [];
+        foreach (var list in used.KeptLists.Concat(used._dormantLists).Concat(used.Lists))
         {
             // A list without a known signer has had no effect.
             if ((used.Authorities.FirstOrDefault(list.IsSignedBy)?.RawData ?? list.Signer) is not { } raw)
@@ -104,16 +107,25 @@ internal sealed class TrustStore
                 continue;
             }
 
-            // A list leaves with its authority. Of some intermediate authorities, only a client's chain shows the root.
             using var signer = X509CertificateLoader.LoadCertificate(raw);
-            if (!Lists.Concat(kept).Any(next => next.Replaces(list, Downloads.Now) && next.IsSignedBy(signer))
-                && (Authorities.Any(list.IsSignedBy) || Trusts(signer) || !used.Trusts(signer)))
+            if (Lists.Concat(kept).Concat(dormant).Any(l => l.Replaces(list, Downloads.Now) && l.IsSignedBy(signer)))
+            {
+                continue;
+            }
+
+            // Of some intermediate authorities, only a client's chain shows the root, so their removal is unknown.
+            if (Authorities.Any(list.IsSignedBy) || Trusts(signer)
+                || !(used.Trusts(signer) || used._dormantLists.Contains(list)))
             {
                 kept.Add(list);
             }
+            else if (!(list.ExpiresAt < Downloads.Now.UtcDateTime))
+            {
+                dormant.Add(list);
+            }
         }
 
-        KeptLists = kept;
+        (KeptLists, _dormantLists) = (kept, dormant);
     }
 
     /// <summary>Describes the parts of the file that do not have their full effect.</summary>
@@ -144,21 +156,21 @@ internal sealed class TrustStore
         return parts.Select(part => new Problem(ProblemKind.Certificate, part.What, part.Remedy));
     }
 
-    /// <summary>Describes the kept lists, and the lists whose lack has refused a certificate.</summary>
+    /// <summary>Describes the kept lists, and the unavailable ones that connections have needed.</summary>
     public IEnumerable<Problem> FindRunningProblems() => KeptLists.Select(DescribeKept).Concat(
-        _refusals.Values.Select(refusal => refusal.Problem).Order(StringComparer.Ordinal).Select(problem => new Problem(
+        _outages.Values.Select(outage => outage.Problem).Order(StringComparer.Ordinal).Select(problem => new Problem(
             ProblemKind.Certificate,
             problem,
             $"Make that list available, or append the authority's current list to {_file}")));
 
-    /// <summary>Forgets the refusals whose list is available again, and old ones. May wait for downloads.</summary>
-    public void ReviewRefusals()
+    /// <summary>Forgets the outages whose list is available again, and old ones. May wait for downloads.</summary>
+    public void ReviewOutages()
     {
-        foreach (var entry in _refusals)
+        foreach (var (key, outage) in _outages)
         {
-            if (Downloads.Now - entry.Value.At > RefusalLifetime || FindRevocation(entry.Value.Link).Doubt is null)
+            if (Downloads.Now - outage.NeededAt > OutageLifetime || FindRevocation(outage.Link).Failure is null)
             {
-                _refusals.TryRemove(entry);
+                _outages.TryRemove(KeyValuePair.Create(key, outage));
             }
         }
     }
@@ -166,7 +178,12 @@ internal sealed class TrustStore
     /// <param name="key">The configuration key of the file.</param>
     public TrustSummary Summarize(string key)
     {
-        var authorities = Authorities.Select(
+        // A key store that is also the trust store adds the server's own certificate, which changes nothing.
+        X509Certificate2Collection issuers = [.. Authorities.Where(a => a.Extensions
+            .OfType<X509BasicConstraintsExtension>().Any(constraints => constraints.CertificateAuthority))];
+        var others = Authorities.Except<X509Certificate2>(issuers, ReferenceEqualityComparer.Instance)
+            .Where(c => CertificateValidator.Validate(c, null, issuers) is not null);
+        var authorities = issuers.Concat(others).Select(
             a => $"{CertificateValidator.NameOf(a)} (SHA-256 {a.GetCertHashString(HashAlgorithmName.SHA256)[..16]})");
         var lists = Lists.GroupBy(list => list.Issuer).OrderBy(same => same.Key, StringComparer.Ordinal).Select(same =>
         {
@@ -194,56 +211,78 @@ internal sealed class TrustStore
     private string? Check(Link link)
     {
         var name = CertificateValidator.NameOf(link.Issued);
-        var (isRevoked, doubt) = FindRevocation(link);
-        if (doubt is null)
+        return FindAndRecord(link) switch
         {
-            return isRevoked ? $"{name} is revoked" : null;
+            { IsRevoked: true } => $"{name} is revoked",
+            { IsKnown: false, Failure: var failure } => $"it is unknown whether {name} is revoked: {failure}",
+            _ => null,
+        };
+    }
+
+    private Verdict FindAndRecord(Link link)
+    {
+        var verdict = FindRevocation(link);
+        if (verdict.Failure is null)
+        {
+            return verdict;
         }
 
         var addresses = link.Issued.Extensions[RevocationList.AddressExtension]?.RawData ?? [];
         var key = link.Issuer.Thumbprint + Convert.ToHexString(SHA256.HashData(addresses));
-        if (_refusals.Count < MaxRefusals || _refusals.ContainsKey(key))
+        if (_outages.Count < MaxOutages || _outages.ContainsKey(key))
         {
-            var problem = $"the server refuses certificates of {CertificateValidator.NameOf(link.Issuer)}, because "
-                + $"their revocation list is unavailable: {CertificateValidator.OneLine(doubt).TrimEnd('.')}";
-            _refusals[key] = new(link, problem, Downloads.Now);
+            var problem = $"the server {(verdict.IsKnown ? "may admit revoked" : "refuses")} certificates of "
+                + $"{CertificateValidator.NameOf(link.Issuer)}, because their revocation list is unavailable: "
+                + CertificateValidator.OneLine(verdict.Failure).TrimEnd('.');
+            _outages[key] = new(link, problem, Downloads.Now);
         }
 
-        return $"it is unknown whether {name} is revoked: {doubt}";
+        return verdict;
     }
 
-    /// <returns>Whether a list names the certificate, or else why that is unknown.</returns>
-    private (bool IsRevoked, string? Doubt) FindRevocation(Link link)
+    private Verdict FindRevocation(Link link)
     {
         var (certificate, issuer) = link;
         var lists = Lists.Where(l => l.IsSignedBy(issuer)).ToList();
-        var doubt = lists.Count > 0 ? "the trust store has no current list for it" : null;
         var kept = KeptLists.Where(l => l.IsSignedBy(issuer));
         if (lists.Concat(kept).Any(l => l.Contains(certificate)))
         {
-            return (true, null);
+            return new(IsRevoked: true, IsKnown: true, Failure: null);
         }
 
         try
         {
             // A kept list prevents no download, because the published one may be newer.
             bool Covers(RevocationList list) => list.Covers(certificate, Downloads.Now);
-            foreach (var address in RevocationList.AddressesIn(certificate).TakeWhile(_ => !lists.Exists(Covers)))
+            var failure = lists is [] || lists.Exists(Covers) ? null : "the trust store has no current list for it";
+
+            // The last failure is reported, so the supported addresses come last.
+            var addresses = RevocationList.AddressesIn(certificate)
+                .OrderBy(address => address.StartsWith("http", StringComparison.OrdinalIgnoreCase));
+            foreach (var address in addresses.TakeWhile(_ => failure is not null || lists is []))
             {
-                var (list, failure) = Downloads.Get(address, issuer);
+                var (list, error) = Downloads.Get(address, issuer);
                 lists.AddRange(list is null ? [] : [list]);
-                doubt = $"{address}: {failure ?? "the list has expired, or is for other certificates"}";
+                error ??= list is not null && Covers(list)
+                    ? null
+                    : "the list has expired, or is for other certificates";
+                failure = error is null ? null : $"{address}: {error}";
             }
 
-            return lists.Exists(l => l.Contains(certificate))
-                ? (true, null)
-                : (false, lists.Concat(kept).Any(Covers) ? null : doubt);
+            var isRevoked = lists.Exists(l => l.Contains(certificate));
+            var isKnown = isRevoked || failure is null || lists.Concat(kept).Any(Covers);
+            return new(isRevoked, isKnown, isKnown && !addresses.Any() ? null : failure);
         }
         catch (CryptographicException e)
         {
-            return (false, e.Message);
+            return new(IsRevoked: false, IsKnown: false, e.Message);
         }
     }
 
-    private sealed record Refusal(Link Link, string Problem, DateTimeOffset At);
+    /// <param name="IsRevoked">Whether a list names the certificate.</param>
+    /// <param name="IsKnown">Whether a valid list decides that, or the authority has none.</param>
+    /// <param name="Failure">Why the newest list is unavailable; null if it is available.</param>
+    private readonly record struct Verdict(bool IsRevoked, bool IsKnown, string? Failure);
+
+    private sealed record Outage(Link Link, string Problem, DateTimeOffset NeededAt);
 }

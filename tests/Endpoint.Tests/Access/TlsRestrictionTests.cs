@@ -156,14 +156,24 @@ public sealed class TlsRestrictionTests : IDisposable
         var empty = _authority.Revoke(_clock.GetUtcNow());
         Assert.Null(After(empty));
         Assert.Null(After("an outage"));
-        Assert.Equal("CN=client is revoked", After(_authority.Revoke(_clock.GetUtcNow(), client)));
+        Assert.StartsWith("the server may admit revoked certificates of CN=auth", Outage(), StringComparison.Ordinal);
+        var newest = _authority.Revoke(_clock.GetUtcNow(), client);
+        Assert.Equal(("CN=client is revoked", null), (After(newest), Outage()));
         Assert.Equal("CN=client is revoked", After(empty));
+        Assert.EndsWith("is older than the one that was downloaded before", Outage(), StringComparison.Ordinal);
+        published = newest;
         Assert.Equal((null, 6), (trust.Validate(other, null), requests));
         Assert.Empty(trust.Downloads.FindOverdue());
         _clock.Advance(TimeSpan.FromHours(20));
         Assert.Equal((url, 7), (Assert.Single(trust.Downloads.FindOverdue()).Address, requests));
         _clock.Advance(TimeSpan.FromHours(4));
         Assert.Contains("the list has expired", trust.Validate(other, null), StringComparison.Ordinal);
+
+        string? Outage()
+        {
+            trust.ReviewOutages();
+            return trust.FindRunningProblems().SingleOrDefault()?.Text;
+        }
 
         string? After(string list)
         {
