@@ -2,6 +2,7 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
 using Orleans.Configuration;
+using Orleans.Storage;
 using Orleans.Transactions;
 using Orleans.Transactions.Abstractions;
 
@@ -77,6 +78,50 @@ public sealed class ProgressTests(GrainKeeperFixture keeper)
     }
 
     [Fact]
+    public async Task Waiting_read_commits_although_the_copier_of_the_program_refuses_null()
+    {
+        await using var bank = await StartAsync(s => s.Services.AddSingleton<ITransactionDataCopier<Coins>, Copier>());
+        var purse = bank.NewPurse();
+        await using var first = await bank.AddAsync(30, [purse]);
+        await bank.PrepareAsync(first, purse);
+        await using var second = await bank.Keeper.Transactions.BeginAsync();
+
+        var seen = await second.EnlistAsync(bank.Grains, async () =>
+        {
+            var read = purse.ReadCoins();
+            await purse.Activate();
+            await first.DisposeAsync();
+            return await read;
+        });
+        await second.CommitOrThrowAsync();
+
+        Assert.Equal(0, seen.Value);
+    }
+
+    [Fact]
+    public async Task Reader_of_a_state_that_is_full_of_finished_readers_removes_them_and_commits()
+    {
+        await using var bank = await StartAsync(_ => { });
+        var (purse, stored) = (bank.NewPurse(), new TransactionalStateRecord<Coins>());
+        for (var i = 0; i < 1_000; i++)
+        {
+            stored.Metadata.CommitRecords[Guid.NewGuid()] =
+                new() { Timestamp = DateTime.UnixEpoch, WriteParticipants = [] };
+        }
+
+        await bank.Silo.GetRequiredService<IGrainStorage>().WriteStateAsync(
+            PurseGrain.State, purse.GetGrainId(), new GrainState<TransactionalStateRecord<Coins>>(stored));
+        await using var reader = await bank.Keeper.Transactions.BeginAsync();
+
+        await reader.EnlistAsync(bank.Grains, purse.Read);
+        await reader.CommitOrThrowAsync();
+
+        Assert.InRange(bank.Storage.CommitRecordsOf(purse), 1, 1_000);
+        await Eventually.Is(
+            async () => await purse.Read() == 0 && bank.Storage.CommitRecordsOf(purse) == 0, "no stored reader");
+    }
+
+    [Fact]
     public async Task Any_reads_and_updates_in_a_fixed_order_commit_beside_those_of_Orleans()
     {
         await using var bank = await StartAsync(_ => { });
@@ -117,6 +162,11 @@ public sealed class ProgressTests(GrainKeeperFixture keeper)
         {
             Configure = silo => configure(silo.UseGrainKeeperTransactions()),
         }.StartAsync();
+
+    private sealed class Copier : ITransactionDataCopier<Coins>
+    {
+        public Coins DeepCopy(Coins original) => new() { Value = original.Value };
+    }
 
     private sealed class Database(Task commit) : ITransactionResource
     {

@@ -18,6 +18,9 @@ public interface IPurse : IGrainWithStringKey
     Task<int> Read();
 
     [Transaction(TransactionOption.Join)]
+    Task<Coins> ReadCoins();
+
+    [Transaction(TransactionOption.Join)]
     [UseExclusiveLock]
     Task<int> ReadExclusively();
 
@@ -71,6 +74,8 @@ public sealed class PurseGrain([TransactionalState(PurseGrain.State)] ITransacti
         c => (c.Value += amount) >= -1_000 ? c.Value : throw new OverflowException("the credit is used up"));
 
     public Task<int> Read() => coins.PerformRead(c => c.Value);
+
+    public Task<Coins> ReadCoins() => coins.PerformRead(c => c);
 
     public Task<int> ReadExclusively() => Read();
 

@@ -6,7 +6,7 @@ namespace GrainKeeper.Core.AtomicCommit.Grains;
 /// </summary>
 internal sealed class UnappliedTransactions
 {
-    /// <summary>The number of transactions at which a further reader votes No.</summary>
+    /// <summary>The number of transactions at which a further reader waits before it prepares.</summary>
     public const int Limit = 1_000;
 
     private readonly Dictionary<string, Entry> _entries = [];

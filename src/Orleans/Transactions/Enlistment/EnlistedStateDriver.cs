@@ -75,14 +75,12 @@ internal sealed class EnlistedStateDriver(
                     + "'gk tx list', check that its databases run, and that a worker recovers them");
             }
 
-            var changed = _changed ??= new(TaskCreationOptions.RunContinuationsAsynchronously);
             _checking = _checking.IsCompleted ? CheckUnappliedAsync(branch, isExclusive) : _checking;
 
             // Older callers do not report that they have finished, but delete their records within milliseconds.
             var pause = TimeSpan.FromMilliseconds(2 + ((Now - began) / 4));
             var needsRecord = _core.Unapplied.FindConflict(isExclusive) is not null;
-            await changed.Task.WaitAsync(needsRecord && pause < Tick ? pause : Tick).ConfigureAwait(
-                ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
+            await WaitForChangeAsync(needsRecord && pause < Tick ? pause : Tick);
         }
     }
 
@@ -229,6 +227,13 @@ internal sealed class EnlistedStateDriver(
 
     private void Wake() => Interlocked.Exchange(ref _changed, null)?.SetResult();
 
+    private async Task WaitForChangeAsync(TimeSpan limit)
+    {
+        var changed = _changed ??= new(TaskCreationOptions.RunContinuationsAsynchronously);
+        await changed.Task.WaitAsync(limit).ConfigureAwait(
+            ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
+    }
+
     private async Task AbortAsync(Guid id)
     {
         OnVote(id, TransactionalStatus.BrokenLock);
@@ -241,12 +246,13 @@ internal sealed class EnlistedStateDriver(
     // Orleans writes the timestamp of each read before it answers, and that write also stores the reader.
     private async Task PrepareReadAsync(Guid id, DateTime time, AccessCounter access, string record)
     {
-        // A failed check is repeated, and reported by the access that waits for it.
-        _core.Unapplied.TakeDue(Now).ForEach(earlier => RemoveIfFinishedAsync(earlier).Ignore());
-        if (_core.Unapplied.IsFull)
+        for (var until = Now + Timeout.TotalMilliseconds; IsFullAfterChecks(); await WaitForChangeAsync(Tick))
         {
-            throw No(id, $"has {UnappliedTransactions.Limit} unfinished readers: try again. If they stay in "
-                + "'gk tx list', check that their databases run, and that a worker recovers them");
+            if (Now >= until)
+            {
+                throw No(id, $"has {UnappliedTransactions.Limit} unfinished readers: try again. If they stay in "
+                    + "'gk tx list', check that their databases run, and that a worker recovers them");
+            }
         }
 
         if (!_core.PrepareRead(id, record, Now))
@@ -263,6 +269,13 @@ internal sealed class EnlistedStateDriver(
             RequireYes(id, vote);
             throw No(id, "has not stored this reader: try again");
         }
+    }
+
+    private bool IsFullAfterChecks()
+    {
+        // A failed check is repeated, and reported by the access that waits for it.
+        _core.Unapplied.TakeDue(Now).ForEach(earlier => RemoveIfFinishedAsync(earlier).Ignore());
+        return _core.Unapplied.IsFull;
     }
 
     private async Task<bool> RemoveIfFinishedAsync(string recordId)

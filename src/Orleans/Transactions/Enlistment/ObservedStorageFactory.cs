@@ -53,10 +53,13 @@ internal sealed class ObservedStorageFactory(
         TransactionalStateMetaData metadata, List<UnappliedTransaction> unapplied)
     {
         var commits = metadata.CommitRecords.Where(c => !IsUnapplied(c)).ToDictionary();
+
+        // Orleans' serializers write a repeated object as a short reference.
+        var shared = new CommitRecord { Timestamp = SharedMark, WriteParticipants = [] };
         foreach (var (id, isShared) in unapplied)
         {
-            var time = isShared ? SharedMark : metadata.TimeStamp;
-            commits[Guid.Parse(id)] = new() { Timestamp = time, WriteParticipants = [] };
+            commits[Guid.Parse(id)] =
+                isShared ? shared : new() { Timestamp = metadata.TimeStamp, WriteParticipants = [] };
         }
 
         return new() { TimeStamp = metadata.TimeStamp, CommitRecords = commits };

@@ -75,6 +75,10 @@ internal sealed class StateTurns<TState>(IGrainContext grain, string name)
                 Uncount(info, isUpdate);
                 continue;
             }
+            catch (Exception) when (isPostponed)
+            {
+                // The program's copier may refuse the default value that a postponed function returns.
+            }
             finally
             {
                 if (hasRun)
