@@ -1,4 +1,5 @@
 using GrainKeeper.Client;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
 using Orleans.Configuration;
@@ -96,6 +97,24 @@ public sealed class ProgressTests(GrainKeeperFixture keeper)
         await second.CommitOrThrowAsync();
 
         Assert.Equal(0, seen.Value);
+    }
+
+    [Fact]
+    public async Task Waiting_read_aborts_when_its_grain_deactivates_so_that_the_earlier_update_can_finish()
+    {
+        await using var bank = await StartAsync(_ => { });
+        var purse = bank.NewPurse();
+        await using var first = await bank.AddAsync(30, [purse]);
+        await bank.PrepareAsync(first, purse);
+        await using var second = await bank.Keeper.Transactions.BeginAsync();
+
+        var abort = await Assert.ThrowsAnyAsync<OrleansTransactionAbortedException>(
+            () => second.EnlistAsync(bank.Grains, () => purse.ReadAndLeave()));
+
+        Assert.Contains("is deactivating", abort.Message, StringComparison.Ordinal);
+        Assert.Equal((true, true), (abort.IsTransient, abort.IsNotApplied));
+        await first.DisposeAsync();
+        await bank.SettlesAsync(purse, 0);
     }
 
     [Fact]

@@ -21,6 +21,9 @@ public interface IPurse : IGrainWithStringKey
     Task<Coins> ReadCoins();
 
     [Transaction(TransactionOption.Join)]
+    Task ReadAndLeave();
+
+    [Transaction(TransactionOption.Join)]
     [UseExclusiveLock]
     Task<int> ReadExclusively();
 
@@ -76,6 +79,8 @@ public sealed class PurseGrain([TransactionalState(PurseGrain.State)] ITransacti
     public Task<int> Read() => coins.PerformRead(c => c.Value);
 
     public Task<Coins> ReadCoins() => coins.PerformRead(c => c);
+
+    public Task ReadAndLeave() => Task.WhenAll(Read(), Leave());
 
     public Task<int> ReadExclusively() => Read();
 

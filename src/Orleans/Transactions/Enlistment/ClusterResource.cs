@@ -20,6 +20,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     private volatile KeyValuePair<ParticipantId, AccessCounter>[] _participants = [];
     private volatile Exception? _failure;
     private WrittenStates? _written;
+    private WrittenState[] _readers = [];
     private CallingGrain? _caller;
     private int _running;
     private int _size;
@@ -101,7 +102,8 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         await grains.Agent.Resolve(stamped).ConfigureAwait(false);
         var votes = Task.WhenAll(_participants.Select(p => PrepareAsync(p.Key, p.Value, stamped)));
         var states = await votes.WaitAsync(cancellationToken).ConfigureAwait(false);
-        _written = new WrittenStates(stamped.TransactionId, stamped.TimeStamp, [.. states.OfType<WrittenState>()]);
+        _readers = [.. states.Where(s => s.Sequence == IEnlistedGrain.RememberedReader)];
+        _written = new WrittenStates(stamped.TransactionId, stamped.TimeStamp, [.. states.Where(s => s.Sequence > 0)]);
         return _written.ToString();
     }
 
@@ -110,10 +112,9 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
 
     public async Task CommitAsync(string branch, bool isApplied, CancellationToken cancellationToken)
     {
-        // A state that misses this call reads the record.
-        foreach (var (state, _) in _participants.Where(p => isApplied && p.Value.Writes == 0))
+        foreach (var reader in isApplied ? _readers : [])
         {
-            ReleaseAsync(state).Ignore();
+            ReleaseAsync(reader).Ignore();
         }
 
         if (await _written!.CommitAsync(Find, isApplied).WaitAsync(cancellationToken).ConfigureAwait(false) is { } why)
@@ -123,7 +124,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     }
 
     public Task RollbackAsync(string? branch, CancellationToken cancellationToken) =>
-        Task.WhenAll(_participants.Select(p => ReleaseAsync(p.Key))).WaitAsync(RollbackTimeout, cancellationToken);
+        Task.WhenAll(_participants.Select(p => AbortAsync(p.Key))).WaitAsync(RollbackTimeout, cancellationToken);
 
     public bool IsConflict(Exception failure) => (_failure ?? failure) is OrleansCascadingAbortException
         or OrleansBrokenTransactionLockException or OrleansTransactionLockUpgradeException;
@@ -189,14 +190,14 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         }
     }
 
-    private async Task<WrittenState?> PrepareAsync(ParticipantId state, AccessCounter access, TransactionInfo info)
+    private async Task<WrittenState> PrepareAsync(ParticipantId state, AccessCounter access, TransactionInfo info)
     {
         try
         {
             var sequence = await Find(state.Reference.GrainId)
                 .PrepareAsync(state.Name, info.TransactionId, info.TimeStamp, access, _record, Name)
                 .ConfigureAwait(false);
-            return access.Writes > 0 ? new WrittenState(state.Reference.GrainId, state.Name, sequence) : null;
+            return new WrittenState(state.Reference.GrainId, state.Name, sequence);
         }
         catch (GrainExtensionNotInstalledException e)
         {
@@ -212,12 +213,15 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         }
     }
 
-    private async Task ReleaseAsync(ParticipantId state)
+    private async Task ReleaseAsync(WrittenState reader) =>
+        await Find(reader.Grain).Release(reader.Name, _info!.TransactionId).ConfigureAwait(false);
+
+    private async Task AbortAsync(ParticipantId state)
     {
         var (grain, id) = (state.Reference, _info!.TransactionId);
         try
         {
-            await Find(grain.GrainId).ReleaseAsync(state.Name, id).ConfigureAwait(false);
+            await Find(grain.GrainId).AbortAsync(state.Name, id).ConfigureAwait(false);
         }
         catch (GrainExtensionNotInstalledException)
         {

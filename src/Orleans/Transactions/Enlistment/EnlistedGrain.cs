@@ -7,7 +7,10 @@ namespace GrainKeeper.Orleans.Enlistment;
 [Alias("GrainKeeper.EnlistedGrain")]
 internal interface IEnlistedGrain : IGrainExtension
 {
-    /// <summary>Returns the sequence number of the prepared version, or 0 for a reader. Throws to vote No.</summary>
+    /// <summary>The vote of a reader that needs <see cref="Release"/>. Silos up to 0.8.0 lack it, and vote 0.</summary>
+    const long RememberedReader = -1;
+
+    /// <summary>Returns the sequence number of the prepared version, or a reader's vote. Throws to vote No.</summary>
     [AlwaysInterleave, Alias("Prepare")]
     Task<long> PrepareAsync(string state, Guid id, DateTime time, AccessCounter access, string record, string service);
 
@@ -16,12 +19,13 @@ internal interface IEnlistedGrain : IGrainExtension
     [AlwaysInterleave, Alias("Commit")]
     Task<string?> CommitAsync(string state, Guid id, DateTime time, long sequence, bool isApplied);
 
-    /// <summary>
-    /// Ends a transaction that has aborted, or that has only read the state and is applied. Releases its lock, cancels
-    /// its prepared version, and lets the next transactions continue.
-    /// </summary>
+    /// <summary>Releases the lock, and cancels a prepared version.</summary>
     [AlwaysInterleave, Alias("Abort")]
-    Task ReleaseAsync(string state, Guid id);
+    Task AbortAsync(string state, Guid id);
+
+    /// <summary>Reports that a reader is applied. A state that misses this call reads the record.</summary>
+    [AlwaysInterleave, OneWay, Alias("Release")]
+    Task Release(string state, Guid id);
 }
 
 /// <summary>The transactional states of an activation, by name. Only its start changes them.</summary>
@@ -45,7 +49,9 @@ internal sealed class CallingGrain(IGrainContext context, StateDrivers states) :
     public Task<string?> CommitAsync(string state, Guid id, DateTime time, long sequence, bool isApplied) =>
         _turns.StartNew(() => _grain.CommitAsync(state, id, time, sequence, isApplied)).Unwrap();
 
-    public Task ReleaseAsync(string state, Guid id) => _turns.StartNew(() => _grain.ReleaseAsync(state, id)).Unwrap();
+    public Task AbortAsync(string state, Guid id) => _turns.StartNew(() => _grain.AbortAsync(state, id)).Unwrap();
+
+    public Task Release(string state, Guid id) => _turns.StartNew(() => _grain.Release(state, id)).Unwrap();
 }
 
 /// <summary>The extension of an activation that passes calls to its transactional states.</summary>
@@ -58,7 +64,13 @@ internal sealed class EnlistedGrain(GrainId grain, StateDrivers states) : IEnlis
     public Task<string?> CommitAsync(string state, Guid id, DateTime time, long sequence, bool isApplied) =>
         Find(state).CommitAsync(id, time, sequence, isApplied);
 
-    public Task ReleaseAsync(string state, Guid id) => Find(state).ReleaseAsync(id);
+    public Task AbortAsync(string state, Guid id) => Find(state).OnAbortedAsync(id);
+
+    public Task Release(string state, Guid id)
+    {
+        Find(state).Release(id);
+        return Task.CompletedTask;
+    }
 
     private EnlistedStateDriver Find(string state) => states.GetValueOrDefault(state)
         ?? throw new NotSupportedException($"{grain} has no [TransactionalState] with the name '{state}'");

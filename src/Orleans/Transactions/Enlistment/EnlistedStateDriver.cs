@@ -40,6 +40,9 @@ internal sealed class EnlistedStateDriver(
 
     private ITransactionalResourceExtension Resource => grain.GetGrainExtension<ITransactionalResourceExtension>();
 
+    // Orleans has no public notice of a deactivation that still waits for running calls.
+    private bool IsDeactivating => $"{grain.GetType().GetProperty("State")?.GetValue(grain)}" == "Deactivating";
+
     private TimeSpan Timeout => silo.Options.Value.PrepareTimeout;
 
     /// <summary>Returns the record in the name of a transaction's manager; null if Orleans decides it.</summary>
@@ -65,6 +68,13 @@ internal sealed class EnlistedStateDriver(
             if (branch.Stage != GrainBranchStage.Locked)
             {
                 throw new OrleansBrokenTransactionLockException(id.ToString(), "while it waited for an earlier one");
+            }
+
+            if (IsDeactivating)
+            {
+                // The activation waits for this call, and no longer receives those of the predecessor.
+                await AbortAsync(id);
+                throw No(id, $"is deactivating before transaction {earlier} has finished: try again");
             }
 
             if (Now - began >= limit)
@@ -98,7 +108,7 @@ internal sealed class EnlistedStateDriver(
         if (access.Writes == 0)
         {
             await PrepareReadAsync(id, time, access, record);
-            return 0;
+            return IEnlistedGrain.RememberedReader;
         }
 
         var branch = _core.Prepare(id, record, time, Now) ?? throw No(id, "was already asked to prepare");
@@ -142,11 +152,18 @@ internal sealed class EnlistedStateDriver(
             : $"the storage of {grain.GrainId} lacks it. If another service has the same ServiceId, keep the record";
     }
 
-    /// <inheritdoc cref="IEnlistedGrain.ReleaseAsync"/>
-    public Task ReleaseAsync(Guid id)
+    /// <inheritdoc cref="IEnlistedGrain.AbortAsync"/>
+    public Task OnAbortedAsync(Guid id)
     {
         _core.Unapplied.Remove(id);
         return AbortAsync(id);
+    }
+
+    /// <inheritdoc cref="IEnlistedGrain.Release"/>
+    public void Release(Guid id)
+    {
+        _core.Unapplied.Remove(id);
+        Wake();
     }
 
     /// <summary>Receives Orleans' vote. Thread-safe, because other call filters may leave the scheduler.</summary>
@@ -264,8 +281,7 @@ internal sealed class EnlistedStateDriver(
         var vote = await WaitForVoteAsync(Resource.CommitReadOnly(name, id, access, time));
         if (vote != TransactionalStatus.Ok || !_core.Unapplied.IsStored(id))
         {
-            _core.Unapplied.Remove(id);
-            Wake();
+            Release(id);
             RequireYes(id, vote);
             throw No(id, "has not stored this reader: try again");
         }

@@ -54,9 +54,10 @@ internal sealed class ObservedStorageFactory(
     {
         var commits = metadata.CommitRecords.Where(c => !IsUnapplied(c)).ToDictionary();
 
-        // Orleans' serializers write a repeated object as a short reference.
+        // Orleans' serializers write a repeated object as a short reference. It must follow its target, even in a
+        // storage that sorts the keys of JSON.
         var shared = new CommitRecord { Timestamp = SharedMark, WriteParticipants = [] };
-        foreach (var (id, isShared) in unapplied)
+        foreach (var (id, isShared) in unapplied.OrderBy(t => t.RecordId, StringComparer.Ordinal))
         {
             commits[Guid.Parse(id)] =
                 isShared ? shared : new() { Timestamp = metadata.TimeStamp, WriteParticipants = [] };
