@@ -86,6 +86,17 @@ public sealed class ThreePhaseCommitTests
     }
 
     [Fact]
+    public void Restarted_coordinator_does_not_abort_while_a_silent_participant_may_have_pre_committed()
+    {
+        var c = RestartedCoordinator(A, B);
+        c.Receive("a", PreparedAfterRestart);
+
+        Assert.Equal(["a ← Inquiry", "b ← Inquiry"], c.Wait());
+
+        Assert.Equal(["force commit"], c.Receive("b", PreCommittedAfterRestart).Take(1));
+    }
+
+    [Fact]
     public void Participant_ignores_old_PreCommit_after_reporting_to_a_restarted_coordinator()
     {
         var p = Voted();

@@ -66,6 +66,18 @@ public sealed class DigestMd5Tests
     }
 
     [Fact]
+    public void Key_that_hides_unknown_users_authenticates_none()
+    {
+        var secret = Hash([.. new byte[MD5.HashSizeInBytes], .. ":n0nce:5737086498985134"u8]);
+        var request = Hash("AUTHENTICATE:zookeeper/zk-sasl-md5"u8);
+        var proof = Hash(Encoding.ASCII.GetBytes($"{secret}:n0nce:00000001:5737086498985134:auth:{request}"));
+
+        var answer = Respond(OfPureSasl[..^proof.Length].Replace("bob", "eve", StringComparison.Ordinal) + proof);
+
+        Assert.Equal((null, null, "there is no user eve"), (answer.Token, answer.Name, answer.Failure));
+    }
+
+    [Fact]
     public void Second_response_and_response_over_4096_bytes_are_rejected()
     {
         var exchange = new DigestMd5Exchange(Users, Nonce);

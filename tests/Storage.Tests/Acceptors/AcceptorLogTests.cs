@@ -270,6 +270,24 @@ public sealed class AcceptorLogTests
         static IEnumerable<string> Describe(IEnumerable<StoredTransactionRole> roles) => roles.Select(role => $"{role.Key}: {role.Records.Count}").Order(StringComparer.Ordinal);
     }
 
+    [Fact]
+    public async Task Promise_that_a_killed_process_has_not_flushed_is_durable_once_it_was_read()
+    {
+        var files = new SimFileSystem();
+        await using (var killed = Open(files))
+        {
+            // The first call writes the frame, and the second would flush it.
+            files.InjectFault(new SimFault(2));
+            Assert.False(await killed.WriteAsync(1, Entry(1, 1)));
+        }
+
+        files.KillProcess();
+        await using var log = Open(files);
+
+        Assert.Single(Stored(log));
+        Assert.All(Enumerable.Range(0, 20), seed => Assert.Single(Stored(files.LosePower(new Random(seed)))));
+    }
+
     private static AcceptorLog Open(SimFileSystem files, Action<Exception>? fail = null) => AcceptorLog.Open(files, Directory, "cluster", new ServerId(3), fail ?? (_ => { }), rewriteAbove: 2_000);
 
     private static StoredTransactionRole[] Stored(AcceptorLog log) =>
