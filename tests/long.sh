@@ -83,6 +83,7 @@ long_samples() {
   step samples/Orders/run 30
   step tests/Bank/try
   step samples/Outbox/run
+  step samples/Checkout/run
   built tests/ClusterBank
   step tests/ClusterBank/try
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
