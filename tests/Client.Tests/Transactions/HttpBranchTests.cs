@@ -250,7 +250,10 @@ public sealed class HttpBranchTests(ShopDatabases shop, GrainKeeperTestServer se
     {
         Results<Ok, NotFound> nested = TypedResults.NotFound();
         object[] refusals =
-            [Results.Conflict(), nested, new BadRequestResult(), new ActionResult<int>(new ConflictResult())];
+        [
+            Results.Conflict(), nested, new BadRequestResult(), new ActionResult<int>(new ConflictResult()),
+            Results.Forbid(), Results.Challenge(), Results.Redirect("/login"), Results.RedirectToRoute("login"),
+        ];
         await StartAsync(http => http.JoinTransactionAsync(shop.Stock, async (_, connection, _) =>
         {
             await connection.ExecuteAsync(Insert);

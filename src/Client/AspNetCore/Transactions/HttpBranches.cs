@@ -1,6 +1,7 @@
 using System.Data.Common;
 using System.Text;
 using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.HttpResults;
 using Microsoft.AspNetCore.Mvc.Infrastructure;
 using Microsoft.Extensions.DependencyInjection;
 
@@ -144,6 +145,7 @@ public static class HttpBranches
     {
         INestedHttpResult nested => IsRefusal(nested.Result),
         IConvertToActionResult convertible => IsRefusal(convertible.Convert()),
+        ForbidHttpResult or ChallengeHttpResult or RedirectHttpResult or RedirectToRouteHttpResult => true,
         _ => result is IStatusCodeHttpResult { StatusCode: < 200 or > 299 }
             or IStatusCodeActionResult { StatusCode: < 200 or > 299 },
     };
