@@ -9,6 +9,11 @@ public sealed class DocumentationTests
 {
     private static readonly string Text = Repository.Read("docs/use/lab.md");
 
+    /// <summary>The paths of all scenarios below <c>docs</c>, without their extension.</summary>
+    public static TheoryData<string> Diagrams => new(
+        from file in Directory.GetFiles(Path.Combine(Repository.Root, "docs"), "*.lab", SearchOption.AllDirectories)
+        select Repository.Relative(Path.ChangeExtension(file, null)));
+
     [Fact]
     public void Documentation_lists_all_built_in_scenarios_in_order()
     {
@@ -26,12 +31,14 @@ public sealed class DocumentationTests
     }
 
     [Theory]
-    [InlineData("docs/inside/write")]
-    [InlineData("docs/images/commit")]
+    [MemberData(nameof(Diagrams))]
     public void Documented_diagram_matches_current_output(string path)
     {
         var scenario = ScenarioParser.Parse(Path.GetFileName(path), Repository.Read($"{path}.lab"));
-        var drawn = SvgTraceRenderer.Render(ScenarioRunner.Run(scenario, 1));
+        var trace = ScenarioRunner.Run(scenario, 1);
+        Assert.NotEmpty(trace.Checks);
+        Assert.True(trace.Holds, $"it no longer shows what its caption states: gk lab run {path}.lab");
+        var drawn = SvgTraceRenderer.Render(trace);
         Assert.True(drawn == Repository.Read($"{path}.svg"), $"draw it again: gk lab run {path}.lab --svg {path}.svg");
     }
 }
