@@ -42,6 +42,7 @@
   - { name: Transaction participants, href: transaction-participants.md }
   - { name: Enlisted grains, href: enlisted-grains.md }
   - { name: Detached entities, href: detached-entities.md }
+  - { name: JSON without JsonOptions, href: json.md }
 - name: Tests
   expanded: true
   items:
