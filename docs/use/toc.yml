@@ -9,25 +9,30 @@
 - name: Write programs
   expanded: true
   items:
+  - { name: Set up a project, href: setup.md }
   - { name: Client, href: client.md }
   - { name: Recipes, href: recipes.md }
   - { name: Guard a database, href: guard.md }
   - { name: .NET services, href: services.md }
   - { name: Watches, href: watches.md }
   - { name: Consistency, href: consistency.md }
-  - { name: Transactions, href: transactions.md }
-  - { name: Grains, href: transactions-grains.md }
-  - { name: Grains of your own cluster, href: transactions-cluster.md }
-  - { name: PostgreSQL, href: transactions-postgres.md }
-  - { name: Your own connections, href: transactions-programs.md }
-  - { name: Across services, href: transactions-services.md }
-  - { name: MySQL and MariaDB, href: transactions-mysql.md }
-  - { name: Transactions in doubt, href: transactions-in-doubt.md }
   - { name: Costs, href: costs.md }
   - { name: Test your program, href: test-your-program.md }
   - { name: Hosting, href: hosting.md }
   - { name: Orleans providers, href: orleans.md }
   - { name: Laboratory, href: lab.md }
+- name: Commit atomically
+  expanded: true
+  items:
+  - { name: Choose a way to commit, href: transactions-choose.md }
+  - { name: Transactions, href: transactions.md }
+  - { name: Your own connections, href: transactions-programs.md }
+  - { name: MySQL and MariaDB, href: transactions-mysql.md }
+  - { name: Grains of your own cluster, href: transactions-cluster.md }
+  - { name: Across services, href: transactions-services.md }
+  - { name: PostgreSQL on the servers, href: transactions-postgres.md }
+  - { name: Grains on the servers, href: transactions-grains.md }
+  - { name: Transactions in doubt, href: transactions-in-doubt.md }
 - name: Operate servers
   expanded: true
   items:

@@ -7,7 +7,7 @@ namespace GrainKeeper.Documentation.Tests;
 
 /// <summary>Runs the C# examples of the documentation. The build of this project checks that they compile (<c>tests/Snippets.targets</c>).</summary>
 [Trait("Tier", "Full")]
-public sealed class SnippetTests : IAsyncLifetime, IDisposable
+public sealed class SnippetTests : IClassFixture<ExampleDatabases>, IAsyncLifetime, IDisposable
 {
     private const string Prints = "// prints ";
 
@@ -61,6 +61,7 @@ public sealed class SnippetTests : IAsyncLifetime, IDisposable
     public async Task Example_runs_to_its_end_and_prints_what_its_comments_state(string page, int line)
     {
         var program = Programs[(page, line)];
+        await CreateTreesAsync(page);
         var output = new StringWriter();
         Console.SetOut(output);
         using var hosts = program.GetCustomAttribute<SnippetAttribute>()!.RunsUntilStopped ? new StartedHostStopper() : null;
@@ -104,6 +105,17 @@ public sealed class SnippetTests : IAsyncLifetime, IDisposable
 
     private static IEnumerable<string> LinesOf(string page, int line) =>
         Repository.Read(page).Split('\n').Skip(line - 1).TakeWhile(l => l != "```");
+
+    /// <summary>Creates the trees that the commands of a page create.</summary>
+    private async Task CreateTreesAsync(string page)
+    {
+        foreach (var rest in Repository.Read(page).Split("gk trees create ").Skip(1))
+        {
+            await using var root = await _server.ConnectAsync(
+                options => options with { Credentials = [GrainKeeperTestHost.Administrator] });
+            await new Client.TreeDirectory(root).CreateAsync(rest.Split('\n')[0]);
+        }
+    }
 
     /// <summary>Stops each host of this process as soon as it has started. .NET publishes a diagnostic event for each host that a program builds.</summary>
     private sealed class StartedHostStopper : IObserver<DiagnosticListener>, IObserver<KeyValuePair<string, object?>>, IDisposable

@@ -9,6 +9,12 @@ public sealed class SnippetAttribute(string page, int line) : Attribute
     /// <summary>The servers to which the examples connect instead of <c>localhost:21801</c>.</summary>
     public static string Servers { get; set; } = "localhost:21801";
 
+    /// <summary>The text that replaces <c>Host=localhost</c> in the examples' connection strings.</summary>
+    public static string Postgres { get; set; } = "Host=localhost";
+
+    /// <summary>The text that replaces <c>Server=localhost</c> in the examples' connection strings.</summary>
+    public static string MySql { get; set; } = "Server=localhost";
+
     /// <summary>The page.</summary>
     public string Page => page;
 
