@@ -55,7 +55,8 @@ internal static class ClientKeys
                 (o, v) => o with { MaxOutstandingRequests = (int)v }) with { Below = ServerConfiguration.Defaults.Replica.MaxOutstandingRequests, Above = NumberKey.Nearest, Consequence = "the number of requests in progress is always limited" },
             KeyFactories.Replica.Number(
                 "requestThrottleLimit", "requests", nameof(ReplicaOptions.ThrottleAbove),
-                "while more writes wait at the leader, those older than `throttledOpWaitTime` fail with THROTTLEDOP, without effect; 0 = disabled",
+                "if more writes than this wait at the leader, those older than `throttledOpWaitTime` fail with "
+                    + "THROTTLEDOP, and have no effect; 0 = disabled",
                 (o, v) => o with { ThrottleAbove = (int)v }) with { IsLenient = true },
             KeyFactories.Replica.Number("throttledOpWaitTime", "ms", nameof(ReplicaOptions.ThrottleAfter), "see `requestThrottleLimit`",
                 (o, v) => o with { ThrottleAfter = (int)v }) with { IsLenient = true },

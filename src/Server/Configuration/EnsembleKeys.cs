@@ -27,7 +27,8 @@ internal static class EnsembleKeys
 
     public static readonly TextKey Id = new("id", "id of a server line", "this server's id; also `--id N` or the file `myid` in `dataDir`") { Default = "`myid`" };
 
-    private static readonly EnumKey<MemberRole> PeerType = new("peerType", null, "only compared with the server line's role, which applies");
+    private static readonly EnumKey<MemberRole> PeerType =
+        new("peerType", null, "should match the role in the server line, which takes precedence");
 
     public static readonly TextKey DynamicFile = new("dynamicConfigFile", "path", "additional file with server lines") { Form = ValueSyntax.Path };
 
@@ -46,7 +47,8 @@ internal static class EnsembleKeys
                 (o, on) => o with { Reconfiguration = on }),
             new NumberKey(
                 "standby.lease", "ms", MinLease, StandbyRecord.MaxLease, null,
-                "time after which the servers stop serving without a majority of the [standby](standby.md)'s. Applies to the next `gk standby follow`. Ensemble-wide",
+                "the servers stop serving after this time without contact with a majority of the "
+                    + "[standby](standby.md)'s servers. Applies to the next `gk standby follow`. Ensemble-wide",
                 (c, v) => c with { StandbyLease = (int)v }) { Absent = 0 },
             KeyFactories.Replica.Switch(
                 "standby.required", o => o.RequiresPair,

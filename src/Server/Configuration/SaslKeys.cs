@@ -29,7 +29,8 @@ internal static class SaslKeys
     private static readonly BooleanKey RemovesHost = new("kerberos.removeHostFromPrincipal", false, "ACLs treat `kafka/broker1@REALM` as `kafka@REALM`") { IsLenient = true };
 
     private static readonly BooleanKey RemovesRealm = new(
-        "kerberos.removeRealmFromPrincipal", false, "ACLs treat `kafka@REALM` as `kafka`. Both only in the server's own realm") { IsLenient = true };
+        "kerberos.removeRealmFromPrincipal", false,
+        "ACLs treat `kafka@REALM` as `kafka`. Both keys apply only to the server's own realm") { IsLenient = true };
 
     private static readonly TextKey SuperUser = new("superUser", "name", "SASL name that bypasses all ACLs") { Form = ValueSyntax.Literal };
 

@@ -32,7 +32,8 @@ internal static class TimingKeys
 
     private static readonly NumberKey ThriftyDelay = KeyFactories.Zab.Number(
         "thriftyDelay", "ms", nameof(ZabOptions.ThriftyDelay),
-        "delay, for batching, of small writes to servers without clients that the quorum does not need",
+        "how long the leader may batch small writes for a server that has no clients and is not needed for the "
+            + "quorum",
         (o, v) => o with { ThriftyDelay = (int)v });
 
     private static readonly NumberKey MinSessionTimeout = new("minSessionTimeout", "ms", 1, int.MaxValue, null, "minimum session timeout")

@@ -68,7 +68,8 @@ internal static class TransactionKeys
                 (o, v) => o with { MaxLockWait = (int)v }),
             KeyFactories.Transactions.Number(
                 "transactions.maxParties", "roles", nameof(TransactionOptions.MaxParties),
-                "coordinators, participants and acceptors, including remembered ones, that a tree's leader or a server's acceptor hosts. More are rejected",
+                "how many coordinators, participants and acceptors a tree's leader or a server's acceptor may "
+                    + "host, including those of finished transactions that it remembers. More are rejected",
                 (o, v) => o with { MaxParties = (int)v }),
             KeyFactories.Replica.Number(
                 "transactions.maxRecords", "roles", nameof(ReplicaOptions.MaxCommits),
