@@ -33,7 +33,8 @@ public sealed class DifferentialTests(ServerPair servers, ITestOutputHelper outp
             }
             catch (Exception e) when (e is DifferenceException or SocketException)
             {
-                reports.Add($"seed {number}, replayed by GRAINKEEPER_SEED={number} dotnet test tests/Differential.Tests -c Release\n{e.Message}");
+                reports.Add($"seed {number}, replayed by GRAINKEEPER_SEED={number} "
+                    + $"dotnet test tests/Differential.Tests -c Release --filter DifferentialTests\n{e.Message}");
             }
 
             frames += run.Frames;
