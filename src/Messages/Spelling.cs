@@ -4,13 +4,14 @@ namespace GrainKeeper.Contracts;
 internal static class Spelling
 {
     /// <summary>Returns the known word that is nearest to a given one; null if none is similar.</summary>
+    /// <remarks>Over half of the given letters must be right. Otherwise all short words would be similar.</remarks>
     public static string? FindSimilar(string given, IEnumerable<string> known, Func<string, string> normalize) =>
         known.MinBy(word => Distance(normalize(word), given)) is { } near
-        && Distance(normalize(near), given) <= Math.Max(2, near.Length / 4)
+        && Distance(normalize(near), given) <= Math.Min(Math.Max(2, near.Length / 4), (given.Length - 1) / 2)
             ? near
             : null;
 
-    // Levenshtein distance.
+    // Levenshtein distance, in which a swap of two adjacent letters is one edit.
     private static int Distance(string a, string b)
     {
         if (Math.Abs(a.Length - b.Length) > 20)
@@ -18,19 +19,24 @@ internal static class Spelling
             return int.MaxValue;
         }
 
-        var row = Enumerable.Range(0, b.Length + 1).ToArray();
+        var above = Enumerable.Range(0, b.Length + 1).ToArray();
+        var twoAbove = above;
         for (var i = 1; i <= a.Length; i++)
         {
-            var diagonal = row[0];
+            var row = new int[b.Length + 1];
             row[0] = i;
             for (var j = 1; j <= b.Length; j++)
             {
-                var above = row[j];
-                row[j] = Math.Min(Math.Min(row[j] + 1, row[j - 1] + 1), diagonal + (a[i - 1] == b[j - 1] ? 0 : 1));
-                diagonal = above;
+                row[j] = Math.Min(Math.Min(above[j], row[j - 1]) + 1, above[j - 1] + (a[i - 1] == b[j - 1] ? 0 : 1));
+                if (i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1])
+                {
+                    row[j] = Math.Min(row[j], twoAbove[j - 2] + 1);
+                }
             }
+
+            (twoAbove, above) = (above, row);
         }
 
-        return row[b.Length];
+        return above[b.Length];
     }
 }

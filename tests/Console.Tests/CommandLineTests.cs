@@ -1,5 +1,8 @@
+using System.CommandLine;
 using System.Text.Json;
 using GrainKeeper.Client;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Console.Commands;
 
 namespace GrainKeeper.Console.Tests;
 
@@ -38,6 +41,7 @@ public sealed class CommandLineTests(SharedSilo silo) : IClassFixture<SharedSilo
     [InlineData("set /a x -v one", "--version-is one: give -2147483648 to 2147483647")]
     [InlineData("move-leader first", "server first: give 0 to 65535")]
     [InlineData("lab run zab-write --seed x", "--seed x: give a whole number")]
+    [InlineData("trees list --deep", "unknown option --deep: 'gk trees list --help' lists the options")]
     [InlineData("ls --deep /", "unknown option --deep: 'gk ls --help' lists the options")]
     public async Task Invalid_option_is_named_with_its_range_and_form(string line, string message) =>
         Assert.Equal((2, string.Empty, $"gk: {message}\ngk: 'gk --help' lists commands and options\n"), await GkAsync(line.Split(' ')));
@@ -45,12 +49,36 @@ public sealed class CommandLineTests(SharedSilo silo) : IClassFixture<SharedSilo
     [Theory]
     [InlineData("stauts -a", "unknown command 'stauts': did you mean 'gk status'?")]
     [InlineData("trees lsit", "unknown command 'lsit': did you mean 'gk trees list'?")]
+    [InlineData("gte /a", "unknown command 'gte': did you mean 'gk get'?")]
+    [InlineData("rm /a", "unknown command 'rm': did you mean 'gk delete'?")]
+    [InlineData("cat /a", "unknown command 'cat': did you mean 'gk get'?")]
+    [InlineData("trees ls", "unknown command 'ls': did you mean 'gk trees list'?")]
+    [InlineData("mv /a /b", "unknown command 'mv'")]
+    [InlineData("ssh", "unknown command 'ssh'")]
     [InlineData("frobnicate", "unknown command 'frobnicate'")]
     [InlineData("lab", "'gk lab' needs one of these commands: list, show, run")]
     public async Task Wrong_or_missing_command_is_answered_with_the_possible_ones(string line, string message) =>
         Assert.Equal(
             (2, string.Empty, $"gk: {message}\ngk: 'gk --help' lists commands and options\n"),
             await GkAsync(line.Split(' ')));
+
+    [Theory]
+    [InlineData("ls /", "localhost:3888 (refused)", true)]
+    [InlineData("ls /", "node /a does not exist", false)]
+    [InlineData("ls / --server localhost:3888", "localhost:3888 (refused)", false)]
+    public async Task Error_of_the_default_server_names_the_address_of_dev(string line, string message, bool explains)
+    {
+        await using var error = new StringWriter { NewLine = "\n" };
+        var context = new CommandContext(new Terminal(() => Stream.Null, Stream.Null, error, Interactive: false));
+        var fails = new Command("ls") { new Argument<string>("path") };
+        fails.SetAction(int (_) => throw new ConnectionLossException(message));
+
+        var code = await GkConsole.RunAsync(GkConsole.Root(context, [fails]), line.Split(' '), context, default);
+
+        var hint = "gk: localhost:3888 is the default: name your servers with --server or GK_SERVER. "
+            + "For 'grainkeeper dev' or 'demo', use --server localhost:21801\n";
+        Assert.Equal((1, $"gk: {message}\n{(explains ? hint : null)}"), (code, error.ToString()));
+    }
 
     [Fact]
     public async Task Invalid_tree_name_gives_an_error_without_a_parameter_name()

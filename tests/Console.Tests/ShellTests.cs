@@ -38,6 +38,25 @@ public sealed class ShellTests(SharedSilo silo) : IClassFixture<SharedSilo>, IAs
         Assert.Contains("numChildren = 1", lines);
     }
 
+    [Theory]
+    [InlineData("rm /a", "unknown command 'rm': did you mean 'delete'?")]
+    [InlineData("cp /a /b", "unknown command 'cp'")]
+    [InlineData("lab", "'lab' needs one of these commands: list, show, run")]
+    [InlineData("ls --deep /", "unknown option --deep: 'ls --help' lists the options")]
+    public async Task Shell_suggests_commands_as_they_are_typed_in_it(string line, string message) => Assert.Equal(
+        (2, string.Empty, $"gk: {message}\ngk: 'help' lists commands and options\n"), await ShellAsync(line));
+
+    [Theory]
+    [InlineData("locks", "no lock is held below /shop")]
+    [InlineData("locks /", "no lock is held")]
+    [InlineData("listquota", "no quotas below /shop")]
+    [InlineData("sessions --filter nothing", "no session matches the filter")]
+    public async Task Empty_result_says_where_the_command_has_searched(string line, string result)
+    {
+        var (code, output, _) = await ShellAsync($"create /shop\ncd /shop\n{line}");
+        Assert.Equal((0, $"/shop\n{result}\n"), (code, output));
+    }
+
     [Fact]
     public async Task Shell_prints_events_of_watched_nodes_until_unwatch()
     {

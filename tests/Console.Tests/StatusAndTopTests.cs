@@ -41,6 +41,22 @@ public sealed class StatusAndTopTests
         Assert.Equal("tree root: no leader, 2 of 2 servers serve", Markup.Remove(StatusText.Headline("root", [reports[0], reports[2]])));
     }
 
+    [Theory]
+    [InlineData(ServerRole.Looking, ServerPhase.Election, "looking", "looking")]
+    [InlineData(ServerRole.Stopped, ServerPhase.Election, "loading", "stopped")]
+    [InlineData(ServerRole.Following, ServerPhase.Synchronization, "catching up", "following")]
+    [InlineData(ServerRole.Leading, ServerPhase.Broadcast, "leading", "leading")]
+    public void Status_table_names_the_state_and_JSON_keeps_the_role(
+        ServerRole role, ServerPhase phase, string state, string roleInJson)
+    {
+        var report = Report(1, role);
+        var rows = ServerRow.Of(
+            new EnsembleReport(1, ["root"], [report with { Status = report.Status! with { Phase = phase } }]));
+        Assert.Matches($@" 1 +{state} +0x", string.Concat(Render(StatusText.Servers(rows, 80), 80)));
+        var json = JsonNode.Parse(ResultJson.Write(rows, OutputFormat.Json))![0]!;
+        Assert.Equal((roleInJson, null), ((string?)json["role"], json["state"]));
+    }
+
     [Fact]
     public void Status_and_top_explain_why_no_server_can_lead_without_the_present_leader()
     {

@@ -2,7 +2,7 @@ using GrainKeeper.Process.Tests.Harness;
 
 namespace GrainKeeper.Process.Tests;
 
-/// <summary>Tests the errors that the server program reports for options with invalid values.</summary>
+/// <summary>Tests the server program's help, and its errors for options with invalid values.</summary>
 [Trait("Tier", "Full")]
 public sealed class CommandLineTests
 {
@@ -16,5 +16,17 @@ public sealed class CommandLineTests
         using var program = ServerProgram.Start(line.Split(' '));
         Assert.Equal(2, await program.WaitForExitAsync(TimeSpan.FromSeconds(90)));
         Assert.Equal([error, "Run with --help for the valid commands and options."], program.Output.Split('\n', StringSplitOptions.RemoveEmptyEntries));
+    }
+
+    [Fact]
+    public async Task Help_calls_the_program_grainkeeper_and_has_short_summaries()
+    {
+        var all = await ChildProcess.RunAsync(ServerProgram.Executable, ["--help"]);
+        var one = await ChildProcess.RunAsync(ServerProgram.Executable, ["accept-loss", "--help"]);
+
+        Assert.Contains("\n  grainkeeper [command] [options]\n", all, StringComparison.Ordinal);
+        Assert.Contains("\n  grainkeeper accept-loss <DIR> [options]\n", one, StringComparison.Ordinal);
+        Assert.All(all.Split('\n'), l => Assert.InRange(l.Count(char.IsLetter), 0, 130));
+        Assert.Contains("is lost permanently", one, StringComparison.Ordinal);
     }
 }

@@ -1,5 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
+using GrainKeeper.Client;
 using GrainKeeper.Process.Tests.Harness;
 using Xunit.Abstractions;
 
@@ -38,6 +39,57 @@ public sealed class DemoTests(ITestOutputHelper output) : IDisposable
     }
 
     [Fact]
+    public async Task Demo_runs_piped_commands_reports_a_crashed_server_and_outlives_its_input()
+    {
+        using var demo = ServerProgram.Start(
+            ["demo", "--base-port", $"{_port}"], environment: [("TMPDIR", _temporary.Path)]);
+        await demo.WriteLineAsync($"tx paxos crash\r\nstatus\n{new string('x', 2_000)}\nquit");
+        demo.EndInput();
+
+        await demo.WaitForLineAsync(l => l.StartsWith("error: a line has over 1000", StringComparison.Ordinal), Limit);
+        var (_, end) = await demo.WaitForLineAsync(l => l.StartsWith("  5   ", StringComparison.Ordinal), Limit);
+        Assert.Contains("demo> tx paxos crash", demo.Lines);
+        Assert.Matches(
+            @"\n  Server 3 is down\. Use 'start 3' to restart it\.\ndemo> status\n.*\n"
+                + @"(  [1245] +((leading|following) +){3}http.*\n|  3 +down\n){5}$",
+            string.Concat(demo.Lines.Take(end).Where(l => l is not ['e', ..]).Select(l => l + "\n")));
+        await WriteAsync();
+        Assert.Equal(0, await demo.StopAsync(Signals.Interrupt, Limit));
+        Assert.Empty(Servers());
+    }
+
+    [Fact]
+    [Trait("Depth", "Long")]
+    public async Task Demo_serves_as_a_background_job_and_reads_its_terminal_only_in_the_foreground()
+    {
+        using var shell = ServerProgram.Start(
+            "script",
+            ["-qec", "bash --norc -i", "/dev/null"],
+            environment: [("TMPDIR", _temporary.Path), ("TERM", "dumb"), ("HISTFILE", "/dev/null")]);
+        var next = 0;
+        await TypeAsync($"'{ServerProgram.Executable}' demo --base-port {_port} &", "'fg' shows the prompt");
+        await TypeAsync("echo $((6 * 7)) answers", "42 answers");
+        await WriteAsync();
+
+        await TypeAsync("fg", "--base-port");
+        await TypeAsync("status", "tree orders");
+        await TypeAsync("\u001a", "Stopped");
+        await TypeAsync("bg", "--base-port");
+        await TypeAsync("echo $((6 * 8)) answers", "48 answers");
+        await WriteAsync();
+
+        await TypeAsync("fg; echo code $?", "--base-port");
+        await TypeAsync("quit", "code 0");
+        Assert.Empty(Servers());
+
+        async Task TypeAsync(string line, string answer)
+        {
+            await shell.WriteLineAsync(line);
+            (_, next) = await shell.WaitForLineAsync(l => l.Contains(answer, StringComparison.Ordinal), Limit, next);
+        }
+    }
+
+    [Fact]
     public async Task Servers_of_a_killed_demo_stop_by_themselves()
     {
         using var demo = Start();
@@ -67,6 +119,16 @@ public sealed class DemoTests(ITestOutputHelper output) : IDisposable
 
     private static string BlockOfReadme(string language) =>
         Repository.Read("README.md").Split($"```{language}\n")[1].Split("```")[0];
+
+    private async Task WriteAsync()
+    {
+        await using var client = await GrainKeeperClient.ConnectAsync(new GrainKeeperClientOptions
+        {
+            Servers = ConnectString.Parse($"127.0.0.1:{_port + 1}"),
+            ConnectTimeout = TimeSpan.FromMinutes(1),
+        });
+        await client.SetDataAsync("/note-1", "changed"u8.ToArray());
+    }
 
     // A server that read its variables would refuse this one.
     private ChildProcess Start() => ServerProgram.Start(

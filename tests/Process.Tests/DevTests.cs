@@ -1,5 +1,7 @@
 using System.Diagnostics;
 using System.Globalization;
+using System.Net;
+using System.Net.Sockets;
 using System.Text;
 using System.Text.RegularExpressions;
 using GrainKeeper.Client;
@@ -31,6 +33,38 @@ public sealed partial class DevTests(ITestOutputHelper output)
         {
             Directory.Delete(data, recursive: true);
         }
+    }
+
+    [Theory]
+    [InlineData("admin.enableServer=true", true, null)]
+    [InlineData("admin.enableServer=false", false, null)]
+    [InlineData("admin.serverPort={0}", true, "http://127.0.0.1:{0}")]
+    public async Task Dev_prints_only_open_addresses_and_commands_that_a_shell_accepts(
+        string setting, bool isPortInUse, string? dashboard)
+    {
+        using var temporary = new TemporaryDirectory();
+        var (data, port) = (Path.Combine(temporary.Path, "Ann's $HOME (1)"), LoopbackPorts.TakeRange(10));
+        using var other = new TcpListener(IPAddress.Loopback, port + (isPortInUse ? 3 : 9));
+        other.Start();
+        (setting, dashboard) = (setting.Replace("{0}", $"{port + 5}"), dashboard?.Replace("{0}", $"{port + 5}"));
+
+        using var dev = ServerProgram.Start([
+            "dev", "--servers", "1", "--data", data, "--base-port", $"{port}",
+            "--set", setting, "--set", "clusterId=a;b",
+        ]);
+        var (hint, _) = await dev.WaitForLineAsync(l => l.Contains("GK_AUTH="), TimeSpan.FromMinutes(2));
+
+        var ports = $"  server 1: .NET clients 127.0.0.1:{port + 1}, ZooKeeper clients 127.0.0.1:{port + 2}, "
+            + $"silo port {port}";
+        Assert.Equal(
+            dashboard is null ? [ports] : [$"{ports}, {dashboard}", $"Dashboard: {dashboard}"],
+            dev.Lines.Where(l => l.Contains(".NET clients") || l.Contains("http://")));
+        var password = (await File.ReadAllTextAsync(Path.Combine(data, "administrator"))).Trim();
+        var pasted = """gk() { echo "$GK_AUTH" "$@"; }; """ + hint.Split("administrator: ")[1];
+        Assert.Equal(
+            $"digest:super:{password} --server 127.0.0.1:{port + 1} --cluster a;b trees create NAME",
+            await ChildProcess.RunAsync("bash", ["-c", pasted]));
+        Assert.Equal(0, await dev.StopAsync(Signals.Interrupt, TimeSpan.FromSeconds(90)));
     }
 
     private async Task FirstRunAsync(string[] command, int port)

@@ -54,7 +54,7 @@ internal static class QuotaCommands
             async (client, chroot, limited) =>
             {
                 var quotas = await new QuotaStore(client).ListAsync(chroot + context.PathOf(parsed, path).TrimEnd('/'), limited);
-                Show(context, quotas, chroot, OutputFormat.IsJson(parsed, output));
+                Show(context, quotas, chroot, OutputFormat.IsJson(parsed, output), context.ScopeOf(parsed, path));
             },
             token));
         return command;
@@ -109,7 +109,8 @@ internal static class QuotaCommands
             ? top
             : throw new UsageException("/ cannot have a quota: name a node below it");
 
-    private static void Show(CommandContext context, IReadOnlyList<Quota> quotas, string chroot, bool json)
+    private static void Show(
+        CommandContext context, IReadOnlyList<Quota> quotas, string chroot, bool json, string scope = "")
     {
         if (json)
         {
@@ -135,7 +136,7 @@ internal static class QuotaCommands
                 Text(Limited(quota.Limits.BytesHard)));
         }
 
-        context.Terminal.Table(table, "no quotas");
+        context.Terminal.Table(table, $"no quotas{scope}");
 
         string PathOf(Quota quota) => quota.Path.Length == chroot.Length ? "/" : quota.Path[chroot.Length..];
     }

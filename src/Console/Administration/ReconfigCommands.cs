@@ -394,7 +394,7 @@ internal static class ServerReadiness
         null => "does not answer yet",
         { Role: ServerRole.Stopped } => "is loading its data",
         { Phase: ServerPhase.Broadcast } => Serves,
-        { Phase: ServerPhase.Synchronization } => "is synchronizing with the leader",
-        _ => "is looking for the leader",
+        { Role: ServerRole.Looking } => "is looking for the leader",
+        _ => "is catching up with the leader",
     };
 }

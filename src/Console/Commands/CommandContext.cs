@@ -23,6 +23,8 @@ internal sealed class CommandContext
 
     private static readonly TimeSpan _pollInterval = TimeSpan.FromMilliseconds(250);
 
+    private static readonly string _defaultServer = $"localhost:{ConnectString.DefaultPort}";
+
     private readonly Option<string?> _server;
     private readonly Option<string> _tree;
     private readonly Option<string> _cluster;
@@ -123,6 +125,10 @@ internal sealed class CommandContext
     internal string NewPathOf(ParseResult parsed, Argument<string> path) =>
         PathOf(parsed, path) is var node && Shell is not null && node.Length > 1 && parsed.GetValue(path)!.EndsWith('/') ? node + "/" : node;
 
+    /// <summary>Returns " below PATH" for an empty result, or nothing if the command has searched all nodes.</summary>
+    internal string ScopeOf(ParseResult parsed, Argument<string> path) =>
+        PathOf(parsed, path) is not "/" and var node ? $" below {TerminalText.Escape(node)}" : string.Empty;
+
     internal string Resolve(string path) => Shell?.Resolve(path) ?? path;
 
     /// <summary>
@@ -151,10 +157,7 @@ internal sealed class CommandContext
     internal GrainKeeperClientOptions ClientOptions(ParseResult parsed)
     {
         var tls = _tls.Read(o => Value(parsed, o), o => Value(parsed, o));
-        var servers = Value(parsed, _server)
-            ?? TlsOptions.Variable(ServerVariable)
-            ?? (tls is null ? TlsOptions.Variable("GK_PLAINTEXT_SERVER") : null)
-            ?? $"localhost:{ConnectString.DefaultPort}";
+        var servers = NamedServers(parsed) ?? _defaultServer;
         try
         {
             var timeout = TimeoutOf(parsed);
@@ -177,6 +180,20 @@ internal sealed class CommandContext
         catch (FormatException e)
         {
             throw new UsageException(e.Message);
+        }
+    }
+
+    /// <summary>
+    /// After an error of the default server, says how to name another. gk never tries the ports of <c>dev</c> itself:
+    /// a script would change that ensemble while its own server is down.
+    /// </summary>
+    internal async Task ExplainDefaultServerAsync(ParseResult parsed, Exception error)
+    {
+        if (error.Message.Contains(_defaultServer, StringComparison.Ordinal) && NamedServers(parsed) is null)
+        {
+            await Terminal.Error.WriteLineAsync(
+                $"gk: {_defaultServer} is the default: name your servers with --server or {ServerVariable}. "
+                + "For 'grainkeeper dev' or 'demo', use --server localhost:21801");
         }
     }
 
@@ -319,6 +336,12 @@ internal sealed class CommandContext
             throw new TimeoutException($"no answer within {timeout.TotalSeconds:0} s, the operation may or may not have been executed: check 'gk status', or increase --timeout");
         }
     }
+
+    private string? NamedServers(ParseResult parsed) => Value(parsed, _server)
+        ?? TlsOptions.Variable(ServerVariable)
+        ?? (_tls.Read(o => Value(parsed, o), o => Value(parsed, o)) is null
+            ? TlsOptions.Variable("GK_PLAINTEXT_SERVER")
+            : null);
 
     private bool NamesAnotherSession(ParseResult parsed) => _tls.All.Concat([_server, _tree, _cluster, _auth, _maxFrame]).Any(o => IsGiven(parsed, o));
 

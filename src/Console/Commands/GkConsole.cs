@@ -16,7 +16,6 @@ using GrainKeeper.Console.Recovery;
 using GrainKeeper.Console.Shell;
 using GrainKeeper.Console.Standby;
 using GrainKeeper.Console.Transfer;
-using GrainKeeper.Contracts;
 
 namespace GrainKeeper.Console.Commands;
 
@@ -36,7 +35,7 @@ internal static class GkConsole
             : throw new UsageException("no command is given: 'gk --help' lists the commands; without one gk starts a shell, which needs a terminal"));
         return args is [var directive, ..] && directive.StartsWith(SuggestDirective, StringComparison.Ordinal)
             ? Task.FromResult(Suggest(root, args, terminal))
-            : RunAsync(root, args, terminal, token);
+            : RunAsync(root, args, context, token);
     }
 
     /// <summary>Creates the root command, with all options that may precede a command.</summary>
@@ -91,44 +90,52 @@ internal static class GkConsole
         CertsCommand.Make(context), StandbyCommands.Make(context), LabCommand.Make(context),
     ];
 
-    internal static async Task<int> RunAsync(RootCommand root, IReadOnlyList<string> args, Terminal terminal, CancellationToken token)
+    internal static async Task<int> RunAsync(
+        RootCommand root, IReadOnlyList<string> args, CommandContext context, CancellationToken token)
     {
+        var (terminal, program) = (context.Terminal, context.Shell is null ? "gk " : string.Empty);
+
         // Arguments are data: an argument that begins with @ must not be read as a response file.
         var parsed = root.Parse(args, new ParserConfiguration { ResponseFileTokenReplacer = null });
         if (parsed.Errors.Count > 0)
         {
+            var start = program
+                + string.Concat(parsed.Tokens.Where(t => t.Type == TokenType.Command).Select(t => $"{t} "));
+
             // System.CommandLine treats an unknown option as an argument, and would report one argument too many.
             IEnumerable<string> messages = parsed.UnmatchedTokens.Count > 0 && parsed.Tokens.FirstOrDefault(t => t is { Type: TokenType.Argument, Value: ['-', '-', _, ..] }) is { } unknown
-                ? [$"unknown option {unknown.Value}: 'gk {parsed.CommandResult.Command.Name} --help' lists the options"]
-                : DescribeWrongCommand(parsed) is { } wrong ? [wrong]
+                ? [$"unknown option {unknown.Value}: '{start}--help' lists the options"]
+                : DescribeWrongCommand(parsed, start) is { } wrong ? [wrong]
                 : parsed.Errors.Select(e => e.Message);
             foreach (var message in messages)
             {
                 await terminal.Error.WriteLineAsync($"gk: {message}");
             }
 
-            await terminal.Error.WriteLineAsync("gk: 'gk --help' lists commands and options");
+            await terminal.Error.WriteLineAsync(
+                $"gk: '{(context.Shell is null ? "gk --help" : "help")}' lists commands and options");
             return ExitCode.Usage;
         }
 
-        return await InvokeAsync(parsed, terminal, token);
+        return await InvokeAsync(parsed, context, token);
     }
 
     /// <summary>Returns null unless a command is unknown or missing.</summary>
-    private static string? DescribeWrongCommand(ParseResult parsed)
+    /// <param name="parsed">The command line.</param>
+    /// <param name="start">The words before that command, each followed by a space.</param>
+    private static string? DescribeWrongCommand(ParseResult parsed, string start)
     {
         var command = parsed.CommandResult.Command;
         var names = command.Subcommands.Where(c => !c.Hidden).Select(c => c.Name).ToList();
-        var start = "gk" + string.Concat(parsed.Tokens.Where(t => t.Type == TokenType.Command).Select(t => $" {t}"));
         return parsed.UnmatchedTokens switch
         {
             _ when names.Count == 0 => null,
             [[not '-', ..] word, ..] =>
-                Spelling.FindSimilar(word, names.OrderBy(n => Math.Abs(n.Length - word.Length)), n => n) is { } near
-                    ? $"unknown command '{word}': did you mean '{start} {near}'?"
+                CommandSuggestion.Find(word, names) is { } near
+                    ? $"unknown command '{word}': did you mean '{start}{near}'?"
                     : $"unknown command '{word}'",
             [] when command is { Action: null } and not RootCommand =>
-                $"'{start}' needs one of these commands: {string.Join(", ", names)}",
+                $"'{start.TrimEnd()}' needs one of these commands: {string.Join(", ", names)}",
             _ => null,
         };
     }
@@ -146,8 +153,9 @@ internal static class GkConsole
         return ExitCode.Ok;
     }
 
-    private static async Task<int> InvokeAsync(ParseResult parsed, Terminal terminal, CancellationToken token)
+    private static async Task<int> InvokeAsync(ParseResult parsed, CommandContext context, CancellationToken token)
     {
+        var terminal = context.Terminal;
         try
         {
             if (OutputFormat.IsMisplaced(parsed))
@@ -175,11 +183,13 @@ internal static class GkConsole
         catch (GrainKeeperException e)
         {
             await terminal.Error.WriteLineAsync($"gk: {e.Message}{Remedy(e, parsed)}");
+            await context.ExplainDefaultServerAsync(parsed, e);
             return ExitCode.Failed;
         }
         catch (Exception e) when (e is TimeoutException or IOException or UnauthorizedAccessException)
         {
             await terminal.Error.WriteLineAsync($"gk: {e.Message}");
+            await context.ExplainDefaultServerAsync(parsed, e);
             return ExitCode.Failed;
         }
         catch (OperationCanceledException)

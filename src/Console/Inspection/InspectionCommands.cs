@@ -55,7 +55,7 @@ internal static class InspectionCommands
                 path, most,
             },
             parsed => new(InspectionTopic.Locks, FullPath(context, parsed, path), parsed.GetValue(most)),
-            text => text.Locks());
+            (parsed, text) => text.Locks(context.ScopeOf(parsed, path)));
     }
 
     private static Command Usage(CommandContext context)
@@ -70,7 +70,7 @@ internal static class InspectionCommands
             {
                 ByNodes = parsed.GetValue(by) == "nodes",
             },
-            text => text.Usage());
+            (_, text) => text.Usage());
     }
 
     private static Command Sessions(CommandContext context)
@@ -82,7 +82,7 @@ internal static class InspectionCommands
             context,
             new("show", "Show a session with its locks, ephemeral nodes and watches") { id, most },
             parsed => new(InspectionTopic.Session, Limit: parsed.GetValue(most), Sessions: [IdOf(parsed, id)]),
-            text => text.Session()));
+            (_, text) => text.Session()));
         command.Add(End(context));
         return command;
     }
@@ -98,7 +98,7 @@ internal static class InspectionCommands
             context,
             new(name, description) { filter, most },
             parsed => new(InspectionTopic.Sessions, Limit: parsed.GetValue(most), Filter: parsed.GetValue(filter)),
-            text => text.Sessions());
+            (parsed, text) => text.Sessions(isFiltered: parsed.GetValue(filter) is not null));
     }
 
     private static Command End(CommandContext context)
@@ -167,7 +167,7 @@ internal static class InspectionCommands
         CommandContext context,
         Command command,
         Func<ParseResult, InspectionQuery> queryOf,
-        Func<InspectionText, IEnumerable<string>> format)
+        Func<ParseResult, InspectionText, IEnumerable<string>> format)
     {
         var output = OutputFormat.Make();
         command.Add(output);
@@ -177,7 +177,8 @@ internal static class InspectionCommands
             var standby = await context.SelectActiveAsync(parsed, token);
             var report = (await ClientOf(context, parsed).AskAsync(query, token))
                 .WarnIf(standby is not null, "only a standby answers, which does not know the clients");
-            return await PrintAsync(context.Terminal, report, OutputFormat.IsJson(parsed, output), format);
+            return await PrintAsync(
+                context.Terminal, report, OutputFormat.IsJson(parsed, output), text => format(parsed, text));
         });
         return command;
     }

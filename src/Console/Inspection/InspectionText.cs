@@ -34,11 +34,11 @@ internal sealed class InspectionText(InspectionReport report, int width)
         var seconds => $"{seconds / 86_400} d",
     };
 
-    internal IEnumerable<string> Locks()
+    internal IEnumerable<string> Locks(string scope = "")
     {
         if (report.Locks is not [_, ..] locks)
         {
-            return ["no lock is held"];
+            return [$"no lock is held{scope}"];
         }
 
         var shown = Array.ConvertAll(locks, l => l.Entries
@@ -99,7 +99,8 @@ internal sealed class InspectionText(InspectionReport report, int width)
             .Add("events", 0, true, r => Number(r.Events));
     }
 
-    internal IEnumerable<string> Sessions() => report.Sessions is not [_, ..] sessions ? ["no session was found"]
+    internal IEnumerable<string> Sessions(bool isFiltered) => report.Sessions is not [_, ..] sessions
+        ? [isFiltered ? "no session matches the filter" : "no session was found"]
         : new ResponsiveTable<SessionDetails>()
             .Add("session", 0, false, s => Id(s.Id))
             .AddClient(s => s.Client)

@@ -44,13 +44,16 @@ internal sealed record ServerRow(
     /// <summary>The size at which the server is full.</summary>
     public long? DataCapacity { get; init; }
 
-    /// <summary>The role as markup.</summary>
-    internal string StyledRole => Role switch
+    /// <summary>The state in tables, which combines role and phase. JSON omits it.</summary>
+    internal string State { get; private init; } = ServerStateName.Down;
+
+    /// <summary>The state as markup.</summary>
+    internal string StyledRole => State switch
     {
-        "leading" => $"[bold green]{Role}[/]",
-        "down" or "damaged" => $"[red]{Role}[/]",
-        "looking" => $"[yellow]{Role}[/]",
-        _ => Role,
+        "leading" => $"[bold green]{State}[/]",
+        ServerStateName.Down or "damaged" => $"[red]{State}[/]",
+        "looking" or "loading" or "catching up" => $"[yellow]{State}[/]",
+        _ => State,
     };
 
     internal static IReadOnlyList<ServerRow> Of(EnsembleReport report)
@@ -104,6 +107,7 @@ internal sealed record ServerRow(
             status?.KeeperFeaturesObstacle,
             LeadershipProblemOf(report))
         {
+            State = ServerStateName.Of(status),
             Version = status?.Version,
             DataSize = status is { DataCapacity: > 0 } ? status.DataSize : null,
             DataCapacity = status is { DataCapacity: > 0 } ? status.DataCapacity : null,
@@ -168,7 +172,7 @@ internal static class StatusText
 {
     private static readonly ResponsiveTable<ServerRow> _table = new ResponsiveTable<ServerRow>()
         .Add("server", 0, false, r => r.Server.ToString(CultureInfo.InvariantCulture))
-        .Add("role", 0, false, Role)
+        .Add("role", 0, false, r => r.StyledRole)
         .Add("zxid", 0, false, r => r.Zxid ?? "-")
         .Add("lag", 0, true, r => r.Lag is > 0 ? $"[yellow]{ServerRow.Text(r.Lag)}[/]" : ServerRow.Text(r.Lag))
         .Add("nodes", 3, true, r => ServerRow.Text(r.Nodes))
@@ -197,6 +201,4 @@ internal static class StatusText
         ? $"[{(size > 0.9 * capacity ? "red" : "default")}]"
             + $"{InspectionText.Size(size)} of {InspectionText.Size(capacity)}[/]"
         : "-";
-
-    private static string Role(ServerRow row) => row.Phase is null or "broadcast" ? row.StyledRole : $"{row.StyledRole} [yellow]({row.Phase})[/]";
 }

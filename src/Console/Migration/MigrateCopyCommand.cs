@@ -3,6 +3,7 @@ using System.Globalization;
 using System.Text;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Transfer;
+using GrainKeeper.Contracts;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.State;
@@ -57,7 +58,10 @@ internal static class MigrateCopyCommand
             }
             else
             {
-                context.Terminal.Line($"{report.Nodes} nodes in {parsed.GetValue(to)}; {copy.Ephemerals} ephemeral nodes omitted. Containers and nodes with a time to live are permanent in the copy. Next, run 'grainkeeper import --from {parsed.GetValue(to)}' for every new server.");
+                context.Terminal.Line(
+                    $"{report.Nodes} nodes in {parsed.GetValue(to)}; {copy.Ephemerals} ephemeral nodes omitted. "
+                    + "Containers and nodes with a time to live are permanent in the copy. Next, for every new server, "
+                    + $"run: grainkeeper import --from {ShellWord.Quote(parsed.GetValue(to)!)}");
             }
 
             return ExitCode.Ok;

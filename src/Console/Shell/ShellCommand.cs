@@ -105,8 +105,8 @@ internal sealed class ShellLoop(CommandContext context, ShellSession session, Ro
         {
             [] => ExitCode.Ok,
             ["exit"] or ["quit"] => null,
-            ["help", .. var about] => await GkConsole.RunAsync(root, [.. about, "--help"], context.Terminal, token),
-            _ => await GkConsole.RunAsync(root, words, context.Terminal, token),
+            ["help", .. var about] => await GkConsole.RunAsync(root, [.. about, "--help"], context, token),
+            _ => await GkConsole.RunAsync(root, words, context, token),
         };
     }
 

@@ -33,6 +33,14 @@ internal static unsafe partial class Libc
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
     public static partial int IsTerminal(SafeFileHandle file);
 
+    [LibraryImport(Name, EntryPoint = "tcgetpgrp")]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
+    public static partial int GetForegroundGroup(int terminal);
+
+    [LibraryImport(Name, EntryPoint = "getpgrp")]
+    [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
+    public static partial int GetProcessGroup();
+
     [LibraryImport(Name, EntryPoint = "fdatasync", SetLastError = true)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
     public static partial int FlushData(SafeFileHandle file);

@@ -244,7 +244,10 @@ internal static class EnsembleDiagnostics
 
         foreach (var server in servers.Where(s => s.Current is { Damage: null } && !s.Serves))
         {
-            findings.Add(new Finding(HealthLevel.Passing, $"Server {server.Id} does not serve yet: it is {server.Name}.", "No action is needed: it synchronizes with the leader."));
+            findings.Add(new Finding(
+                HealthLevel.Passing,
+                $"Server {server.Id} does not serve yet: it is {ServerStateName.Of(server.Current)}.",
+                "No action is needed: it synchronizes with the leader."));
         }
 
         foreach (var server in servers.Where(s => s.Serves && LagOf(s.Current, leader.Current) > maxLag))
@@ -350,7 +353,7 @@ internal sealed record ObservedServer(ServerId Id, ServerStatus? Status, long Ag
     /// <summary>Whether clients can read and write on this server.</summary>
     public bool Serves => Current is { Role: not (ServerRole.Looking or ServerRole.Stopped), Phase: ServerPhase.Broadcast };
 
-    /// <summary>The state in one word.</summary>
+    /// <summary>The state in the JSON of the dashboard. See <see cref="ServerStateName"/>.</summary>
     public string Name => this switch
     {
         { DisconnectedFor: not null } => "away",

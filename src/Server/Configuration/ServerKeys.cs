@@ -1,4 +1,5 @@
 using System.Globalization;
+using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Silo.Membership;
@@ -115,9 +116,10 @@ internal static class ServerKeys
 
             if (found is not null)
             {
-                var apart = logs == data ? string.Empty : $" --log-dir {logs}";
+                var apart = logs == data ? string.Empty : $" --log-dir {ShellWord.Quote(logs)}";
                 var take = found.CanBeImported
-                    ? $"import it with: import --from {data}{apart} --data NEW --id N, and set dataDir=NEW (docs/use/import.md)"
+                    ? $"import it with: import --from {ShellWord.Quote(data)}{apart} --data NEW --id N, "
+                        + "and set dataDir=NEW (docs/use/import.md)"
                     : "copy its nodes with a client";
                 values.Error(
                     directory == data ? DataDir : DataLogDir, $"{found.Place} contains data of {found.Product}, which a server cannot read: clients would see an empty tree",

@@ -1,4 +1,5 @@
 using System.Globalization;
+using GrainKeeper.Contracts;
 
 namespace GrainKeeper.Silo.Configuration;
 
@@ -60,7 +61,10 @@ internal sealed class ValueReader(SettingSet settings, List<ConfigurationProblem
         var file = File.ResolveLinkTarget(path, returnFinalTarget: true)?.FullName ?? path;
         if ((File.GetUnixFileMode(file) & (UnixFileMode.GroupWrite | UnixFileMode.OtherRead | UnixFileMode.OtherWrite)) != 0)
         {
-            Warn(setting, "the file can be read by other users of this machine", $"run: chmod 600 {path}");
+            Warn(
+                setting,
+                "the file can be read by other users of this machine",
+                $"run: chmod 600 {ShellWord.Quote(path)}");
         }
     }
 

@@ -1,5 +1,6 @@
 using System.Collections;
 using System.CommandLine;
+using System.CommandLine.Help;
 using System.CommandLine.Parsing;
 using System.Globalization;
 using GrainKeeper.Core.Quorum;
@@ -43,6 +44,15 @@ internal static class CommandLine
 
             Console.Error.WriteLine("Run with --help for the valid commands and options.");
             return ExitCodes.BadConfiguration;
+        }
+
+        if (parsed.Action is HelpAction)
+        {
+            // System.CommandLine would name the program after its assembly, and has no option for another name.
+            using var help = new StringWriter();
+            var code = await parsed.InvokeAsync(new InvocationConfiguration { Output = help });
+            Console.Write(help.GetStringBuilder().Replace($"\n  {root.Name} ", "\n  grainkeeper "));
+            return code;
         }
 
         // The server handles signals itself, and stops gracefully.

@@ -23,9 +23,17 @@ internal static class AcceptLossCommand
 
     public static Command Create()
     {
-        var directory = new Argument<string>("DIR") { Description = "A damaged or empty replica: dataDir/trees/TREE" };
-        var yes = new Option<bool>("--yes") { Description = "Confirms the loss" };
-        var command = new Command("accept-loss", "Resets a damaged replica to an empty one that votes, for the case that a quorum of other servers can no longer be restored. Its damaged files are kept. " + Loss) { directory, yes };
+        var directory = new Argument<string>("DIR")
+        {
+            Description = "A damaged or empty replica: dataDir/trees/TREE. "
+                + "It becomes an empty replica that votes, and its damaged files are kept",
+        };
+        var yes = new Option<bool>("--yes") { Description = $"Confirms the loss. {Loss}" };
+        var command = new Command(
+            "accept-loss", "Resets a damaged replica that no quorum can rebuild. This can lose committed data.")
+        {
+            directory, yes,
+        };
         var restored = new Option<bool>("--restored")
         {
             Description = "Keeps an intact replica of a stopped server, and states that it is an older copy",

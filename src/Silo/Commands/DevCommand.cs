@@ -1,5 +1,6 @@
 using System.CommandLine;
 using System.Runtime.InteropServices;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Silo.Commands.Dev;
 using GrainKeeper.Silo.Hosting;
 
@@ -47,6 +48,11 @@ internal static class DevCommand
         using var terminate = PosixSignalRegistration.Create(PosixSignal.SIGTERM, Stop);
         using var quit = PosixSignalRegistration.Create(PosixSignal.SIGQUIT, Stop);
         using var hangUp = PosixSignalRegistration.Create(PosixSignal.SIGHUP, Stop);
+
+        // After SIGCONT, .NET would configure the terminal. In a background job, that suspends all child processes.
+        using var resume = Platform.IsUnix
+            ? PosixSignalRegistration.Create(PosixSignal.SIGCONT, context => context.Cancel = true)
+            : null;
         try
         {
             return await run(stop.Token);

@@ -8,6 +8,8 @@ using GrainKeeper.Contracts.Threads;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Limits;
+using GrainKeeper.Silo.Admin;
+using GrainKeeper.Silo.Commands.Dev;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Silo.Membership;
@@ -223,6 +225,7 @@ internal sealed class SupervisedChild(
     ServerConfiguration configuration,
     IGrainFactory grains,
     IHostApplicationLifetime lifetime,
+    AdminServer admin,
     IParentRequestHandler? requests = null) : BackgroundService
 {
     /// <summary>The prefix of a status line, <c>@status ROLE PHASE LEADER EPOCH</c>. LEADER is 0 when there is no leader.</summary>
@@ -254,6 +257,8 @@ internal sealed class SupervisedChild(
     protected override async Task ExecuteAsync(CancellationToken stoppingToken)
     {
         new Thread(WaitForEndOfInput) { IsBackground = true, Name = "end of standard input" }.Start();
+        using var started = lifetime.ApplicationStarted.Register(
+            () => Console.Out.WriteLine(DevServerAddresses.Of(configuration, admin.Address).ToLine()));
         await ReportAsync(stoppingToken);
     }
 

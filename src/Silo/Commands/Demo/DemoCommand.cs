@@ -41,9 +41,7 @@ internal static class DemoCommand
                 Console.WriteLine($"Dashboard: {ensemble.Options.DashboardOf(1)}    "
                     + $"Console: {DevOptions.ConsoleCommand}{server} status");
                 Console.WriteLine("The servers run until Ctrl-C, which deletes their data.");
-                await (Console.IsInputRedirected
-                    ? Task.Delay(Timeout.Infinite, token)
-                    : new DemoPrompt(ensemble, writes, commits).RunAsync());
+                await new DemoPrompt(ensemble, writes, commits).RunAsync();
             }
 
             return ExitCodes.Stopped;

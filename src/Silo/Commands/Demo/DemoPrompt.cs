@@ -1,30 +1,41 @@
+using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.AtomicCommit;
 using static GrainKeeper.Silo.Commands.Demo.DemoException;
 using static GrainKeeper.Silo.Commands.Demo.DemoOutput;
 
 namespace GrainKeeper.Silo.Commands.Demo;
 
-/// <summary>Lets the user repeat the steps of the demo in a terminal.</summary>
+/// <summary>Lets the user repeat the steps of the demo, in a terminal or from a script.</summary>
 internal sealed class DemoPrompt(DemoEnsemble ensemble, DemoWrites writes, DemoCommits commits)
 {
     private const string Help = "Try: status, kill N, start N, write, tx 2pc|3pc|paxos [crash|no], quit";
 
+    /// <summary>Runs until <c>quit</c> or Ctrl-D. At the end of a pipe or file it waits for Ctrl-C.</summary>
     public async Task RunAsync()
     {
-        Console.WriteLine(Help);
+        if (DemoInput.IsTerminal)
+        {
+            Console.WriteLine(StandardHandles.IsInBackground == true ? $"'fg' shows the prompt. {Help}" : Help);
+        }
+
+        var input = new DemoInput();
         while (true)
         {
-            Console.Write("demo> ");
-            var line = await Task.Factory
-                .StartNew(Console.ReadLine, ensemble.Token, TaskCreationOptions.LongRunning, TaskScheduler.Default)
-                .WaitAsync(ensemble.Token);
-            var words = line?.ToLowerInvariant().Split(' ', StringSplitOptions.RemoveEmptyEntries);
+            var line = await input.ReadLineAsync(ensemble.Token);
+            if (line is null && !DemoInput.IsTerminal)
+            {
+                await Task.Delay(Timeout.Infinite, ensemble.Token);
+            }
+
+            var words = line?.ToLowerInvariant().Split([' ', '\t'], StringSplitOptions.RemoveEmptyEntries);
             if (words is null or ["quit" or "exit"])
             {
                 Console.Write(words is null ? Environment.NewLine : null);
                 return;
             }
 
+            var before = ensemble.Running;
             try
             {
                 await ExecuteAsync(words);
@@ -32,6 +43,11 @@ internal sealed class DemoPrompt(DemoEnsemble ensemble, DemoWrites writes, DemoC
             catch (Exception e) when (IsResult(e) && !ensemble.Token.IsCancellationRequested)
             {
                 Step($"error: {e.Message}");
+            }
+
+            foreach (var server in before.Except(ensemble.Running))
+            {
+                Step($"Server {server} is {ServerStateName.Down}. Use 'start {server}' to restart it.");
             }
         }
     }
@@ -95,13 +111,14 @@ internal sealed class DemoPrompt(DemoEnsemble ensemble, DemoWrites writes, DemoC
             var row = $"{number,-8}";
             if (!ensemble.Running.Contains(number))
             {
-                Step(row + "down");
+                Step(row + ServerStateName.Down);
                 continue;
             }
 
             foreach (var tree in DemoCommits.AllTrees)
             {
-                row += $"{(await ensemble.StatusAsync(number, tree)).Role,-15}".ToUpperInvariant();
+                var status = await ensemble.StatusAsync(number, tree);
+                row += $"{ServerStateName.Of(status.Role, status.Phase),-15}";
             }
 
             Step(row + ensemble.Options.DashboardOf(number));

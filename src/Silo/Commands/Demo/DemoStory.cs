@@ -69,7 +69,7 @@ internal sealed class DemoStory(DemoEnsemble ensemble, DemoWrites writes, DemoCo
         }
 
         return newest == 1
-            ? "It votes for itself, and stays LOOKING."
+            ? "It votes for itself, and keeps looking for a leader."
             : $"Both vote for {newest}, the higher id, but {newest} of 5 are no majority.";
     }
 
@@ -78,8 +78,8 @@ internal sealed class DemoStory(DemoEnsemble ensemble, DemoWrites writes, DemoCo
         var (leader, epoch) = await ensemble.AwaitLeaderAsync();
         ThrowUnless(leader == DemoEnsemble.Majority, $"server {leader} was elected instead of server 3");
         return newest == leader
-            ? $"With 3 of 5 votes, it is LEADING in epoch {epoch}."
-            : $"It is FOLLOWING server {leader}, although its own id is higher.";
+            ? $"With 3 of 5 votes, it is leading in epoch {epoch}."
+            : $"It is following server {leader}, although its own id is higher.";
     }
 
     private async Task RestartAsync()

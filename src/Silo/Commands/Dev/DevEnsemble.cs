@@ -2,6 +2,7 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
+using GrainKeeper.Contracts;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Silo.Admin;
 using GrainKeeper.Silo.Hosting;
@@ -29,12 +30,6 @@ internal sealed class DevEnsemble(DevOptions options, TextWriter output)
         _administrator = directory.AdministratorFile;
         DevPortCheck.Check(options);
         output.WriteLine($"Starting {options.Servers} server{(options.Servers == 1 ? string.Empty : "s")}; data in {options.Directory}");
-        foreach (var entry in options.Entries)
-        {
-            output.WriteLine(string.Create(
-                CultureInfo.InvariantCulture, $"  server {entry.Id}: .NET clients {entry.Host}:{entry.GatewayPort}, ZooKeeper clients {entry.Host}:{entry.ClientPort}, silo port {entry.SiloPort}, http://{entry.Host}:{options.AdminPortOf(entry.Id.Value)}"));
-        }
-
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         var servers = new List<DevServer>();
         for (var n = 1; n <= options.Servers; n++)
@@ -64,6 +59,22 @@ internal sealed class DevEnsemble(DevOptions options, TextWriter output)
         return first == asked ? ExitCodes.Stopped : codes.FirstOrDefault(c => c is not null) ?? ExitCodes.Stopped;
     }
 
+    private void ShowCommands(DevServerAddresses[] servers)
+    {
+        if (Array.Find(servers, s => s.Dashboard.Length > 0) is { } first)
+        {
+            output.WriteLine($"Dashboard: {first.Dashboard}");
+        }
+
+        var gateways = ShellWord.Quote(string.Join(',', servers.Select(s => s.Gateway).Where(g => g.Length > 0)));
+        var cluster = servers[0].ClusterId is not "grainkeeper" and var id ? $" --cluster {ShellWord.Quote(id)}" : null;
+        var gk = $"{DevOptions.ConsoleCommand} --server {gateways}{cluster}";
+        output.WriteLine($"Connect with: {gk} status");
+        output.WriteLine($"To omit --server: export GK_SERVER={gateways}");
+        output.WriteLine("To create trees as the administrator: "
+            + $"GK_AUTH=digest:super:$(cat {ShellWord.Quote(_administrator!)}) {gk} trees create NAME");
+    }
+
     private void Report(List<DevServer> servers)
     {
         lock (_lock)
@@ -85,19 +96,16 @@ internal sealed class DevEnsemble(DevOptions options, TextWriter output)
 
             if (!_ready)
             {
-                if (leader is null || servers.Exists(s => !s.Status.Serves))
+                if (leader is null || servers.Exists(s => !s.Status.Serves || s.Addresses is null))
                 {
                     return;
                 }
 
                 _ready = true;
                 _filter.EndStart(isHealthy: true);
+                servers.ForEach(s => output.WriteLine($"  server {s.Number}: {s.Addresses!.Summary}"));
                 output.WriteLine(string.Create(CultureInfo.InvariantCulture, $"Ready after {_watch.Elapsed.TotalSeconds:0.0} s. {line}"));
-                var gk = $"{DevOptions.ConsoleCommand} --server {options.Endpoints}";
-                output.WriteLine($"Dashboard: {options.DashboardOf(1)}");
-                output.WriteLine($"Connect with: {gk} status");
-                output.WriteLine("To create trees as the administrator: "
-                    + $"GK_AUTH=digest:super:$(cat {_administrator}) {gk} trees create NAME");
+                ShowCommands([.. servers.Select(s => s.Addresses!)]);
                 _lastReport = line;
                 return;
             }
@@ -138,9 +146,6 @@ internal sealed record DevOptions(int Servers, string Directory, int BasePort, L
     public int AdminPortOf(int server) => BasePort + (PortsPerServer * (server - 1)) + 3;
 
     public string DashboardOf(int server) => $"http://127.0.0.1:{AdminPortOf(server)}";
-
-    /// <summary>The gateway addresses for native clients.</summary>
-    public string Endpoints => string.Join(',', Entries.Select(e => string.Create(CultureInfo.InvariantCulture, $"{e.Host}:{e.GatewayPort}")));
 }
 
 /// <summary>Checks that the ports of a development ensemble are free before any server process is started.</summary>

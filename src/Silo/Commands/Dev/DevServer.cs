@@ -19,11 +19,15 @@ internal sealed class DevServer(int number, Func<ProcessStartInfo> start, Action
     private readonly ConcurrentQueue<TaskCompletionSource<string>> _requests = new();
     private readonly Lock _lock = new();
     private volatile DevServerStatus _status = DevServerStatus.Down;
+    private volatile DevServerAddresses? _addresses;
     private Process? _process;
 
     public int Number => number;
 
     public DevServerStatus Status => _status;
+
+    /// <summary>Null until the first process has opened its ports.</summary>
+    public DevServerAddresses? Addresses => _addresses;
 
     /// <summary>Runs the server until cancelled.</summary>
     /// <returns>Null when it was cancelled; else the exit code of a server that cannot be kept running.</returns>
@@ -134,6 +138,11 @@ internal sealed class DevServer(int number, Func<ProcessStartInfo> start, Action
             if (DevServerStatus.Parse(line) is { } status)
             {
                 _status = status;
+                changed();
+            }
+            else if (DevServerAddresses.Parse(line) is { } addresses)
+            {
+                _addresses = addresses;
                 changed();
             }
             else if (line.StartsWith(SupervisedChild.AnswerPrefix, StringComparison.Ordinal)

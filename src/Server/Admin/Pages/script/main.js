@@ -3,7 +3,7 @@
 import { h, said, show } from "./dom.js";
 import { clock } from "./format.js";
 import { ask, every } from "./server.js";
-import { sign } from "./sign.js";
+import { sign, withStateNames } from "./sign.js";
 import { icon } from "./icons.js";
 import * as overview from "./overview.js";
 import * as trees from "./trees.js";
@@ -73,7 +73,7 @@ every(1000, async () => {
   }
   try {
     state.askedAt = Date.now();
-    state.ensemble = await ask("/api/ensemble");
+    state.ensemble = withStateNames(await ask("/api/ensemble"));
     state.lostAt = 0;
   } catch {
     state.lostAt ||= Date.now();

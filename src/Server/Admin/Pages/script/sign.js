@@ -16,7 +16,17 @@ export const sign = (condition, size = 16) => {
   return h("svg", { class: `sign ${condition}`, viewBox: "0 0 16 16", width: size, height: size, "aria-hidden": "true" }, h(name, shape));
 };
 
-const conditions = { leading: "well", following: "well", observing: "well", witness: "well", electing: "passing", "catching up": "passing", loading: "passing", silent: "weakened", damaged: "weakened", away: "down" };
+const conditions = {
+  leading: "well", following: "well", observing: "well", witness: "well",
+  looking: "passing", "catching up": "passing", loading: "passing", damaged: "weakened", down: "down",
+};
+
+// The JSON keeps its own words for these states, because programs may compare them.
+const names = { away: "down", silent: "down", electing: "looking" };
+
+/** The ensemble, with the names of states that gk and the demo use too (ServerStateName.cs). */
+export const withStateNames = ensemble =>
+  ({ ...ensemble, servers: ensemble.servers.map(s => ({ ...s, state: names[s.state] ?? s.state })) });
 
 /** The condition for a server's state. */
 export const conditionOf = state => conditions[state] ?? "passing";

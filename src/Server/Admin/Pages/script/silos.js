@@ -18,7 +18,7 @@ export const silos = ensemble => h("section", { class: "part" },
   h("h2", null, "Silos and their grains"),
   h("ul", { class: "silos" }, ensemble.servers.map(s => h("li", { key: s.id },
     h("h3", null, sign(conditionOf(s.state), 10), ` silo of server ${s.id}`),
-    s.state === "away" || s.state === "silent" ? h("p", { class: "soft" }, "It does not respond.") : grainsOf(s)))));
+    s.state === "down" ? h("p", { class: "soft" }, "It is down.") : grainsOf(s)))));
 
 const role = (name, of, style) => of.length > 0 && h("dd", { class: style }, `${name} `,
   of.slice(0, shown).map((tree, i) => [i > 0 && ", ", said(tree.name)]),
@@ -34,11 +34,14 @@ function grainsOf({ id, state, serves, votes }) {
   const waiting = all.filter(t => !t.serving.includes(id));
   const led = served.filter(t => t.leader === id);
   const followed = served.filter(t => t.leader !== id);
+  const stateIn = tree => tree === root ? state
+    : tree.damaged.includes(id) ? "damaged"
+      : !tree.leader || state === "looking" ? "looking" : "catching up";
   return h("dl", null,
     grain("FastLeaderElectionGrain",
-      role("LEADING", led, "leads"), role(votes ? "FOLLOWING" : "OBSERVING", followed),
-      role("LOOKING in", state === "electing" ? [root] : []),
-      role("has not joined", waiting.filter(t => t !== root || state !== "electing"))),
+      role("leading", led, "leads"), role(votes ? "following" : "observing", followed),
+      ...["looking", "catching up", "loading", "damaged"]
+        .map(name => role(`${name} in`, waiting.filter(t => stateIn(t) === name)))),
     grain("ZNodeTreeGrain",
       role("proposes for", led, "leads"), role(state === "witness" ? "logs" : "replicates", followed),
       role("does not serve", waiting)),
