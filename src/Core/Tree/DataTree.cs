@@ -19,8 +19,8 @@ public sealed class DataTree
     /// <summary>The number of nodes that <see cref="FreeDeleted"/> frees, in less than half a millisecond.</summary>
     private const int FreeBatchSize = 1_000;
 
-    private readonly NodeStore _store;
-    private readonly TxnApplier _applier;
+    private NodeStore _store;
+    private TxnApplier _applier;
     private int _collectorNext = 1;
 
     /// <summary>Creates a new tree.</summary>
@@ -89,7 +89,7 @@ public sealed class DataTree
     public NodeList TtlNodes => NodeList.OfKind(_store, NodeKind.Ttl);
 
     /// <summary>The subtrees with a quota.</summary>
-    internal QuotaTracker Quotas { get; }
+    internal QuotaTracker Quotas { get; private set; }
 
     internal NodeStore Store => _store;
 
@@ -229,7 +229,29 @@ public sealed class DataTree
     }
 
     /// <summary>Frees a part of the memory of deleted subtrees. Call it until <see cref="HasFreeableNodes"/> is false.</summary>
-    internal void FreeDeleted() => _store.FreeDetached(FreeBatchSize);
+    internal void FreeDeleted()
+    {
+        _store.FreeDetached(FreeBatchSize);
+        if (_store.IsSparse)
+        {
+            Shrink();
+        }
+    }
+
+    /// <summary>
+    /// Moves the nodes into new tables, if that is possible now. A running snapshot or scan continues in the old ones,
+    /// which no longer change: it sees no later transactions, which it may miss anyway.
+    /// </summary>
+    internal void Shrink()
+    {
+        if (IsExact && _store.CanCopy)
+        {
+            _store = _store.Copy();
+            Quotas = new QuotaTracker(_store);
+            _applier = new TxnApplier(_store, Quotas) { SmallestSubtree = SmallestSubtree };
+            Quotas.Recompute();
+        }
+    }
 
     /// <summary>Starts a fuzzy snapshot.</summary>
     public TreeStateReader OpenState() => new(this);

@@ -25,7 +25,7 @@ internal sealed class TreeDigest(NodeStore store)
     /// <summary>The work for a node besides its data, in the unit of bytes of data.</summary>
     private const int NodeCost = 256;
 
-    private readonly Queue<ZxidDigest> _log = new();
+    private Queue<ZxidDigest> _log = new();
     private ulong _sum;
     private int _next;
 
@@ -37,6 +37,9 @@ internal sealed class TreeDigest(NodeStore store)
 
     /// <summary>The hashes after the last transactions whose zxids are multiples of 128, oldest first.</summary>
     public IReadOnlyCollection<ZxidDigest> Log => _log;
+
+    /// <summary>Continues a complete hash in a copy of the store.</summary>
+    public TreeDigest For(NodeStore copy) => new(copy) { _log = _log, _sum = _sum, _next = _next };
 
     /// <summary>Adds further existing nodes, with about the given number of bytes.</summary>
     public void Continue(int bytes)

@@ -69,7 +69,9 @@ internal sealed class BarrierCollector(
 
         for (var i = 0; i < MaxPerStep && requests.HasCapacity && _round.TryDequeue(out var barrier); i++)
         {
-            if (Store.IsLive(barrier.Node) && new NodeRef(Store, barrier.Node) is var node
+            // If the tree has shrunk, the number may be unused, or that of another node.
+            if (Store.Barriers.Contains(barrier.Node) && Store.IsLive(barrier.Node)
+                && new NodeRef(Store, barrier.Node) is var node
                 && node.Mzxid == barrier.Changed && IsOver(barrier, node, now))
             {
                 Delete(node);
