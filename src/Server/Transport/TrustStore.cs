@@ -83,7 +83,7 @@ internal sealed class TrustStore
 
     /// <summary>
     /// Returns why a certificate has no trusted authority, or else the certificates that lists can revoke, from the top
-    /// down. These are none if revocation is not checked.
+    /// down. The list is empty if revocation is not checked.
     /// </summary>
     public (string? Problem, List<Link> Path) FindPath(X509Certificate2 certificate, X509Chain? sent, bool ignoresTime)
     {

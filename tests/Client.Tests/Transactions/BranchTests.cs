@@ -256,6 +256,17 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
     }
 
     [Fact]
+    public async Task Waiting_branches_do_not_delay_the_writes_of_other_transactions()
+    {
+        for (var i = 0; i < RecordWriteGroups.MinCommits; i++)
+        {
+            await CallAsync(_transaction, new());
+        }
+
+        Assert.Same(Task.CompletedTask, _service.WriteGroups.Join());
+    }
+
+    [Fact]
     public async Task End_of_the_caller_cancels_the_work()
     {
         var token = await TokenOfAsync(_transaction);

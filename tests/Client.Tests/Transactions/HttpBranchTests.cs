@@ -172,6 +172,23 @@ public sealed class HttpBranchTests(ShopDatabases shop, GrainKeeperTestServer se
         await AssertEndAsync(isTaken: true, requests: 2);
     }
 
+    [Fact]
+    public async Task Response_above_the_limit_of_the_client_has_no_effect_even_if_the_call_catches_that()
+    {
+        await StartAsync(async http =>
+        {
+            await TakeAsync(http);
+            http.Response.ContentLength = 4;
+            await http.Response.WriteAsync("long");
+        });
+        _http.MaxResponseContentBufferSize = 3;
+
+        await OrderAsync(transaction =>
+            transaction.CallAsync(() => Assert.ThrowsAsync<HttpRequestException>(PostAsync)));
+
+        await AssertEndAsync(isTaken: false, requests: 1);
+    }
+
     [Theory]
     [InlineData(false)]
     [InlineData(true)]

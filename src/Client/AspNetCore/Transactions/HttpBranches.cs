@@ -202,7 +202,7 @@ public static class HttpBranches
         return Task.CompletedTask;
     }
 
-    /// <summary>Writes the response, because that of an exception would not tell the caller the reason.</summary>
+    /// <summary>Writes the response, because that of an exception would not contain the reason.</summary>
     private static async Task AnswerAsync(HttpContext http, JoinFailedException failure)
     {
         var (response, body) = (http.Response, Encoding.UTF8.GetBytes(failure.Message));

@@ -79,6 +79,9 @@ internal sealed class TransactionHandler : DelegatingHandler
             {
                 Headers.TryAddWithoutValidation(name, values);
             }
+
+            // With a known length, HttpClient would refuse a body above its limit without reading it.
+            Headers.Remove("Content-Length");
         }
 
         protected override Task SerializeToStreamAsync(Stream stream, TransportContext? context) =>

@@ -5,7 +5,7 @@ using GrainKeeper.Core.AtomicCommit;
 
 namespace GrainKeeper.Client.Transactions;
 
-/// <summary>What a request tells a service about its transaction, as <c>RECORD/TRANSACTION[/wait]</c>.</summary>
+/// <summary>Identifies the transaction in a request to a service, as <c>RECORD/TRANSACTION[/wait]</c>.</summary>
 /// <param name="Record">The name of the outermost caller's record.</param>
 /// <param name="Transaction">Its <see cref="TransactionBuilder.Id"/>.</param>
 /// <param name="IsAwaited">Whether the caller waits until the branch has deleted its record.</param>
