@@ -11,6 +11,7 @@ public sealed class AbortCauseTests
     [InlineData("tree.root", "it has waited for another, which has locked /a", true)]
     [InlineData("postgres.shop", "statement 2: 23505: duplicate key", false)]
     [InlineData("postgres.shop", "statement 1 affected 0 rows, 1 were expected", false)]
+    [InlineData("postgres.shop", "max_prepared_transactions is 0: set it", false)]
     [InlineData("postgres.shop", "statement 1: 57P01: terminating connection", true)]
     public void Abort_is_transient_unless_its_work_was_refused(string participant, string reason, bool isTransient) =>
         Assert.Equal(

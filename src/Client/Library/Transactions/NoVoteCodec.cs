@@ -27,7 +27,7 @@ internal static partial class NoVoteCodec
     public static ErrorCode? ReadError(TransactionNo vote) =>
         KindOf(vote) == "tree" && Enum.TryParse<ErrorCode>(vote.Reason.Split(": ")[^1], out var code) ? code : null;
 
-    /// <summary>Whether a database has refused a statement or its data.</summary>
+    /// <summary>Whether a database has refused a statement or its data, or cannot prepare transactions.</summary>
     public static bool IsFailedStatement(TransactionNo vote) =>
         KindOf(vote) == "postgres" && FailedStatement().IsMatch(vote.Reason);
 
@@ -51,7 +51,7 @@ internal static partial class NoVoteCodec
 
     private static string KindOf(TransactionNo vote) => vote.Participant.Split('.')[0];
 
-    // An unexpected number of rows, or the SQLSTATE of wrong data, a constraint, wrong SQL or RAISE.
-    [GeneratedRegex(@"^statement \d+ affected |^(statement \d+: )?(2[123]|42|P0)\w{3}: ")]
+    // An unexpected number of rows, or the SQLSTATE of wrong data, a constraint, wrong SQL or RAISE, or the setting.
+    [GeneratedRegex(@"^statement \d+ affected |^(statement \d+: )?(2[123]|42|P0)\w{3}: |^max_prepared_transactions ")]
     private static partial Regex FailedStatement();
 }
