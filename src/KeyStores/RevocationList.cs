@@ -39,6 +39,12 @@ internal sealed class RevocationList
             : null;
     }
 
+    /// <summary>Where the authority publishes the revocations since this list.</summary>
+    /// <exception cref="CryptographicException">The extension is malformed.</exception>
+    public string[] DeltaAddresses => _list.GetExtensionValue(X509Extensions.FreshestCrl) is { } points
+        ? Parse("the address of its delta list", () => ReadAddresses(points.GetOctets()))
+        : [];
+
     public DateTime IssuedAt => _list.ThisUpdate;
 
     /// <summary>The time in UTC after which the list proves nothing; null if it has none.</summary>
@@ -99,10 +105,7 @@ internal sealed class RevocationList
     /// <exception cref="CryptographicException">The certificate's extension is malformed.</exception>
     public static string[] AddressesIn(X509Certificate2 certificate) =>
         certificate.Extensions[AddressExtension] is not { RawData: var points } ? [] : Parse(
-            "the address of its revocation list",
-            () => CrlDistPoint.GetInstance(Asn1Object.FromByteArray(points)).GetDistributionPoints()
-                .SelectMany(point => NamesOf(point.DistributionPointName))
-                .ToArray());
+            "the address of its revocation list", () => ReadAddresses(points));
 
     /// <summary>Counts the certificates that some lists revoke, and hashes their serial numbers.</summary>
     public static (int Count, string Digest) DigestEntries(IEnumerable<RevocationList> lists)
@@ -137,6 +140,14 @@ internal sealed class RevocationList
     /// <summary>Whether the list revokes a certificate of its authority.</summary>
     public bool Contains(X509Certificate2 certificate) =>
         _revoked.Contains(new BigInteger(certificate.SerialNumberBytes.ToArray()));
+
+    /// <summary>
+    /// Whether the list revokes a certificate that another key of its authority has signed. An entry from before the
+    /// certificate's start belongs to an authority that only has the same name.
+    /// </summary>
+    public bool ContainsOfOtherKey(X509Certificate2 certificate) => Contains(certificate)
+        && _list.GetRevokedCertificate(new BigInteger(certificate.SerialNumberBytes.ToArray())).RevocationDate
+            >= certificate.NotBefore.ToUniversalTime();
 
     /// <summary>
     /// Whether a certificate's absence from the list proves that it is not revoked. An expired list proves nothing,
@@ -194,6 +205,12 @@ internal sealed class RevocationList
         verifier.BlockUpdate(_list.GetTbsCertList());
         return verifier.VerifySignature(_list.GetSignature());
     }
+
+    private static string[] ReadAddresses(byte[] points) =>
+    [
+        .. CrlDistPoint.GetInstance(Asn1Object.FromByteArray(points)).GetDistributionPoints()
+            .SelectMany(point => NamesOf(point.DistributionPointName)),
+    ];
 
     private static IEnumerable<string> NamesOf(DistributionPointName? point) =>
         point?.Name is GeneralNames names ? names.GetNames().Select(name => name.Name.ToString()!) : [];

@@ -8,6 +8,8 @@ using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Silo.Membership;
 using GrainKeeper.Silo.Transport;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Hosting;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Silo.Tests;
@@ -215,6 +217,53 @@ public sealed class TrustStoreTests : IDisposable
         Write(_authority.Pem);
         Assert.Equal(2, server.Problems().Count(p => p.StartsWith($"{Trust} has lost", StringComparison.Ordinal)));
         Assert.Equal("CN=leaked is revoked", server.Trust.Validate(leaked, sent));
+    }
+
+    [Fact]
+    public void New_key_of_an_authority_revokes_the_certificates_of_its_old_one()
+    {
+        Create();
+        var (renewed, other) = (Authority("ca"), Authority("other"));
+        const string Revoke = "ca -config config -cert ca.crt -keyfile ca.key -md default -revoke ";
+        renewed.Run(Revoke + _authority.PathOf("revoked.crt"));
+        using var client = _authority.Issue("client");
+        other.Run(Revoke + _authority.PathOf("client.crt"));
+
+        // This entry is older than the certificate, so it belongs to another one with the same number.
+        File.AppendAllText(
+            renewed.PathOf("index"), $"R\t400101000000Z\t200101000000Z\t{client.SerialNumber}\tunknown\t/CN=gone\n");
+
+        AssertApplies(_authority.Pem, renewed.Pem, renewed.List(), other.Pem, other.List());
+        Assert.Null(Load().Trust.Validate(client, null));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Delta_of_a_downloaded_list_applies_or_is_reported(bool isPublished)
+    {
+        Create();
+        var (root, files) = ($"http://127.0.0.1:{LoopbackPorts.Take()}", new Dictionary<string, byte[]>());
+        var options = $" -addext crlDistributionPoints=URI:{root}/base";
+        File.AppendAllText(_authority.PathOf("config"), $"\n[base]\nfreshestCRL = URI:{root}/delta\n");
+        files["/base"] = _authority.List(Der, "-crlexts base");
+        using var valid = _authority.Issue("client", options: options);
+        using var late = _authority.Issue("late", isRevoked: true, options);
+        files[isPublished ? "/delta" : "/other"] = _authority.List(Der, "-crlexts delta");
+        var builder = WebApplication.CreateEmptyBuilder(new());
+        builder.WebHost.UseKestrelCore().UseUrls(root);
+        await using var site = builder.Build();
+        site.Run(async http => await http.Response.Body.WriteAsync(files.GetValueOrDefault(http.Request.Path.Value!)));
+        await site.StartAsync();
+        Write(_authority.Pem);
+        using var server = new RunningServer(_file.Load(Settings));
+
+        Assert.Equal(
+            (null, isPublished ? "CN=late is revoked" : null),
+            (server.Trust.Validate(valid, null), server.Trust.Validate(late, null)));
+        Assert.Equal(
+            isPublished ? [] : [true],
+            server.Problems().Select(p => p.Contains("may admit revoked") && p.Contains($"delta list {root}/delta")));
     }
 
     [Fact]

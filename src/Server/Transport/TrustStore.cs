@@ -193,6 +193,10 @@ internal sealed class TrustStore
         return new(key, [.. authorities.Order(StringComparer.Ordinal).Take(MaxCompared)], [.. lists.Take(MaxCompared)]);
     }
 
+    /// <summary>The last failure is reported, so the supported addresses come last.</summary>
+    private static IEnumerable<string> Order(string[] addresses) =>
+        addresses.OrderBy(address => address.StartsWith("http", StringComparison.OrdinalIgnoreCase));
+
     private bool Trusts(X509Certificate2 certificate, X509Chain? sent = null) =>
         FindPath(certificate, sent, ignoresTime: true).Problem is null;
 
@@ -245,7 +249,7 @@ internal sealed class TrustStore
         var (certificate, issuer) = link;
         var lists = Lists.Where(l => l.IsSignedBy(issuer)).ToList();
         var kept = KeptLists.Where(l => l.IsSignedBy(issuer));
-        if (lists.Concat(kept).Any(l => l.Contains(certificate)))
+        if (lists.Concat(kept).Any(l => l.Contains(certificate)) || IsRevokedByOtherKey(link))
         {
             return new(IsRevoked: true, IsKnown: true, Failure: null);
         }
@@ -255,10 +259,8 @@ internal sealed class TrustStore
             // A kept list prevents no download, because the published one may be newer.
             bool Covers(RevocationList list) => list.Covers(certificate, Downloads.Now);
             var failure = lists is [] || lists.Exists(Covers) ? null : "the trust store has no current list for it";
-
-            // The last failure is reported, so the supported addresses come last.
-            var addresses = RevocationList.AddressesIn(certificate)
-                .OrderBy(address => address.StartsWith("http", StringComparison.OrdinalIgnoreCase));
+            RevocationList? downloaded = null;
+            var addresses = Order(RevocationList.AddressesIn(certificate));
             foreach (var address in addresses.TakeWhile(_ => failure is not null || lists is []))
             {
                 var (list, error) = Downloads.Get(address, issuer);
@@ -267,15 +269,49 @@ internal sealed class TrustStore
                     ? null
                     : "the list has expired, or is for other certificates";
                 failure = error is null ? null : $"{address}: {error}";
+                downloaded = list ?? downloaded;
             }
 
+            // A missing delta is reported, but refuses nobody, because the complete list is still valid.
+            var deltaFailure = downloaded is null ? null : DownloadDelta(downloaded, issuer, lists);
             var isRevoked = lists.Exists(l => l.Contains(certificate));
             var isKnown = isRevoked || failure is null || lists.Concat(kept).Any(Covers);
-            return new(isRevoked, isKnown, isKnown && !addresses.Any() ? null : failure);
+            return new(isRevoked, isKnown, isKnown && !addresses.Any() ? null : failure ?? deltaFailure);
         }
         catch (CryptographicException e)
         {
             return new(IsRevoked: false, IsKnown: false, e.Message);
+        }
+    }
+
+    /// <summary>An authority's new key also revokes the certificates of its old one (RFC 5280, 6.3.3).</summary>
+    private bool IsRevokedByOtherKey(Link link) => Lists.Concat(KeptLists).Any(list =>
+        list.ContainsOfOtherKey(link.Issued)
+        && Authorities.Any(authority => authority.Subject == link.Issuer.Subject && list.IsSignedBy(authority)));
+
+    /// <summary>Adds the delta list that a list names. Returns why that is not current, or null.</summary>
+    private string? DownloadDelta(RevocationList complete, X509Certificate2 issuer, List<RevocationList> lists)
+    {
+        string? failure = null;
+        try
+        {
+            foreach (var address in Order(complete.DeltaAddresses))
+            {
+                var (delta, error) = Downloads.Get(address, issuer);
+                lists.AddRange(delta is null ? [] : [delta]);
+                if ((error ??= delta?.ExpiresAt < Downloads.Now.UtcDateTime ? "the list has expired" : null) is null)
+                {
+                    return null;
+                }
+
+                failure = $"the delta list {address}: {error}";
+            }
+
+            return failure;
+        }
+        catch (CryptographicException e)
+        {
+            return e.Message;
         }
     }
 
