@@ -189,6 +189,37 @@ public sealed class HttpBranchTests(ShopDatabases shop, GrainKeeperTestServer se
         await AssertEndAsync(isTaken: false, requests: 1);
     }
 
+    [Fact]
+    public async Task Cancelled_read_of_a_stalled_body_ends_and_has_no_effect()
+    {
+        var finished = new TaskCompletionSource();
+        await StartAsync(async http =>
+        {
+            await TakeAsync(http);
+            await http.Response.WriteAsync("the start");
+            await finished.Task;
+        });
+
+        await OrderAsync(transaction => transaction.CallAsync(async () =>
+        {
+            using var request = new HttpRequestMessage(HttpMethod.Post, "/");
+            using var response = await _http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead);
+            using var limit = new CancellationTokenSource();
+            var reading = response.Content.ReadAsStreamAsync(limit.Token);
+            await limit.CancelAsync();
+            try
+            {
+                await Eventually.Is(() => reading.IsCanceled, "the end of the read");
+            }
+            finally
+            {
+                finished.SetResult();
+            }
+        }));
+
+        await AssertEndAsync(isTaken: false, requests: 1);
+    }
+
     [Theory]
     [InlineData(false)]
     [InlineData(true)]

@@ -105,6 +105,15 @@ internal sealed class TransactionHandler : DelegatingHandler
             Stream stream, TransportContext? context, CancellationToken cancellationToken) =>
             SerializeToStreamAsync(stream, context, cancellationToken).GetAwaiter().GetResult();
 
+        // The base class would drop the token, and wait for a stalled body without a limit.
+        protected override async Task<Stream> CreateContentReadStreamAsync(CancellationToken cancellationToken)
+        {
+            var body = new MemoryStream();
+            await SerializeToStreamAsync(body, null, cancellationToken).ConfigureAwait(false);
+            body.Position = 0;
+            return body;
+        }
+
         protected override bool TryComputeLength(out long length)
         {
             length = 0;
