@@ -14,22 +14,30 @@ internal sealed partial class NodeStore
 
     /// <summary>Whether a <see cref="Copy"/> is quick, and saves much memory.</summary>
     public bool IsSparse => HighWater - Count >= MinFreeNodes
-        && DataBytes + ((long)Count * DataTree.BytesOfNode)
+        && DataBytes + _acls.EncodedBytes + ((long)Count * DataTree.BytesOfNode)
             <= Math.Min(MaxCopiedBytes, (long)(HighWater - Count) * DataTree.BytesOfNode / MinSaving);
 
     /// <summary>Whether nothing that depends on the numbers of nodes would be lost in a <see cref="Copy"/>.</summary>
     public bool CanCopy => _detachedNodes == 0 && Hash is null && Digest is not { IsComplete: false };
 
     /// <summary>Returns a store with the same nodes under other numbers. This store does not change.</summary>
+    /// <remarks>The copy has no <see cref="RemovedRecords"/>, because they name their parents by number.</remarks>
     public NodeStore Copy()
     {
         Invariant.That(CanCopy, "a store is copied during other work");
-        var copy = new NodeStore { RemovedRecords = RemovedRecords };
+        var copy = new NodeStore();
         copy.Reserve(Count);
+
+        // Interning reads the whole ACL, which may be far larger than its nodes.
+        var acls = new Dictionary<int, int>();
         for (var at = 0; at != None; at = Next(at, 0))
         {
             var index = at == 0 ? 0 : copy.Add(PathOf(at));
-            var acl = copy._acls.Intern(AclOf(at));
+            if (!acls.TryGetValue(_nodes[at].Acl, out var acl))
+            {
+                acls[_nodes[at].Acl] = acl = copy._acls.Intern(AclOf(at));
+            }
+
             copy.SetValues(index, DataOf(at), _nodes[at].NullableLength < 0, acl, KindOf(at), LifetimeOf(at));
             copy.SetStat(index, StatOf(at));
         }

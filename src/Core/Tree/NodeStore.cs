@@ -59,7 +59,7 @@ internal sealed partial class NodeStore
     public HashSet<int> RecordParents { get; } = [];
 
     /// <summary>The last deleted children of the <see cref="RecordParents"/>.</summary>
-    public RemovedRecords RemovedRecords { get => field ??= new(); private init; }
+    public RemovedRecords RemovedRecords => field ??= new();
 
     public ref TreeNode this[int index] => ref _nodes[index];
 

@@ -7,8 +7,8 @@ namespace GrainKeeper.Core.Tree;
 
 /// <summary>
 /// Produces a fuzzy snapshot of a tree as a sequence of slices, which the caller reads between transactions. Each slice begins with the byte
-/// <see cref="Section"/>. Nodes are copied in the order of their numbers, which never change. So a node that exists throughout the copy is in the
-/// snapshot exactly once.
+/// <see cref="Section"/>. Nodes are copied in the order of their numbers, which never change in one store.
+/// So a node that exists throughout the copy is in the snapshot exactly once.
 /// </summary>
 public sealed class TreeStateReader
 {

@@ -77,6 +77,19 @@ public sealed class ShrinkTests
     }
 
     [Fact]
+    public void Removed_records_do_not_appear_below_the_node_that_gets_the_number_of_their_parent()
+    {
+        var tree = new DataTree();
+        tree.Add("/grainkeeper", "/grainkeeper/transactions", "/grainkeeper/transactions/secret");
+        tree.Delete("/grainkeeper/transactions/secret");
+        Assert.Single(tree.Store.RemovedRecords.Entries);
+
+        tree.Shrink();
+
+        Assert.Empty(tree.Store.RemovedRecords.Entries);
+    }
+
+    [Fact]
     public void Quotas_barriers_and_the_order_of_children_outlast_shrinking()
     {
         var (tree, barrier) = (new DataTree(), $"/a/_tx_{Guid.Empty:N}-lock-0000000001");
