@@ -26,6 +26,7 @@ builder.Logging.SetMinimumLevel(LogLevel.Error);
 builder.AddGrainKeeperClient();
 builder.UseOrleans(silo => silo
     .UseLocalhostClustering(int.Parse(port, CultureInfo.InvariantCulture), gatewayPort: 0, serviceId: "outbox")
+    .AddGrainKeeperGrainDirectory()                            // transactions in this storage need it
     .AddGrainKeeperGrainStorageAsDefault()                     // or any other durable storage
     .UseGrainKeeperTransactions(o => o.Recover(database)));
 using var host = builder.Build();
