@@ -35,6 +35,22 @@ public sealed partial class DevTests(ITestOutputHelper output)
         }
     }
 
+    [Fact]
+    public async Task Dev_prints_the_addresses_of_servers_that_wait_for_their_founding()
+    {
+        using var temporary = new TemporaryDirectory();
+        var port = LoopbackPorts.TakeRange(10);
+
+        using var dev = ServerProgram.Start([
+            "dev", "--servers", "1", "--data", temporary.Path, "--base-port", $"{port}",
+            "--set", "explicitFounding=true",
+        ]);
+
+        var (line, _) = await dev.WaitForLineAsync(l => l.StartsWith("  server 1: "), TimeSpan.FromMinutes(2));
+        Assert.Contains($".NET clients 127.0.0.1:{port + 1}", line, StringComparison.Ordinal);
+        Assert.Equal(0, await dev.StopAsync(Signals.Interrupt, TimeSpan.FromSeconds(90)));
+    }
+
     [Theory]
     [InlineData("admin.enableServer=true", true, null)]
     [InlineData("admin.enableServer=false", false, null)]

@@ -18,6 +18,7 @@ internal sealed class DevEnsemble(DevOptions options, TextWriter output)
     private readonly Stopwatch _watch = Stopwatch.StartNew();
     private string _lastReport = string.Empty;
     private bool _ready;
+    private bool _hasShownAddresses;
     private string? _administrator;
     private bool _stopping;
 
@@ -96,14 +97,20 @@ internal sealed class DevEnsemble(DevOptions options, TextWriter output)
 
             if (!_ready)
             {
-                if (leader is null || servers.Exists(s => !s.Status.Serves || s.Addresses is null))
+                // Servers that wait for 'gk init' become ready only after that command has used an address.
+                if (!_hasShownAddresses && servers.TrueForAll(s => s.Addresses is not null))
+                {
+                    _hasShownAddresses = true;
+                    servers.ForEach(s => output.WriteLine($"  server {s.Number}: {s.Addresses!.Summary}"));
+                }
+
+                if (leader is null || !_hasShownAddresses || servers.Exists(s => !s.Status.Serves))
                 {
                     return;
                 }
 
                 _ready = true;
                 _filter.EndStart(isHealthy: true);
-                servers.ForEach(s => output.WriteLine($"  server {s.Number}: {s.Addresses!.Summary}"));
                 output.WriteLine(string.Create(CultureInfo.InvariantCulture, $"Ready after {_watch.Elapsed.TotalSeconds:0.0} s. {line}"));
                 ShowCommands([.. servers.Select(s => s.Addresses!)]);
                 _lastReport = line;
