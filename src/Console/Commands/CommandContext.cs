@@ -125,9 +125,14 @@ internal sealed class CommandContext
     internal string NewPathOf(ParseResult parsed, Argument<string> path) =>
         PathOf(parsed, path) is var node && Shell is not null && node.Length > 1 && parsed.GetValue(path)!.EndsWith('/') ? node + "/" : node;
 
-    /// <summary>Returns " below PATH" for an empty result, or nothing if the command has searched all nodes.</summary>
+    /// <summary>
+    /// Returns " below PATH" for an empty result in the shell, where the path is implicit. Scripts may compare the
+    /// output of a single command, so that stays the same.
+    /// </summary>
     internal string ScopeOf(ParseResult parsed, Argument<string> path) =>
-        PathOf(parsed, path) is not "/" and var node ? $" below {TerminalText.Escape(node)}" : string.Empty;
+        Shell is not null && PathOf(parsed, path) is not "/" and var node
+            ? $" below {TerminalText.Escape(node)}"
+            : string.Empty;
 
     internal string Resolve(string path) => Shell?.Resolve(path) ?? path;
 

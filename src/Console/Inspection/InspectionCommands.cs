@@ -98,7 +98,8 @@ internal static class InspectionCommands
             context,
             new(name, description) { filter, most },
             parsed => new(InspectionTopic.Sessions, Limit: parsed.GetValue(most), Filter: parsed.GetValue(filter)),
-            (parsed, text) => text.Sessions(isFiltered: parsed.GetValue(filter) is not null));
+            (parsed, text) =>
+                text.Sessions(isFiltered: context.Shell is not null && parsed.GetValue(filter) is not null));
     }
 
     private static Command End(CommandContext context)
