@@ -46,7 +46,7 @@ public sealed class AloneFileTests : IDisposable
         string? Text(int line, string name) => lines[line].GetProperty(name).GetString();
     }
 
-    private static Txn Change(uint counter, string path, byte[] data)
+    internal static Txn Change(uint counter, string path, byte[] data)
     {
         var output = new ArrayBufferWriter<byte>();
         var writer = new TxnWriter(output);

@@ -79,7 +79,13 @@ internal static class CopyDataCommand
             _ when Array.Find([to, partial], Path.Exists) is { } path => $"{path} exists: remove it first",
             _ => null,
         };
-        return problem is not null ? throw new UsageException(problem) : PrivateFiles.CreateDirectory(partial);
+        if (problem is not null)
+        {
+            throw new UsageException(problem);
+        }
+
+        DiskFileSystem.CreateDurably(Path.GetDirectoryName(to)!);
+        return PrivateFiles.CreateDirectory(partial);
     }
 
     private static async Task<BackupTreeEntry[]> CopyAsync(

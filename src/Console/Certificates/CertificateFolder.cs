@@ -50,10 +50,11 @@ internal sealed class CertificateFolder(string directory)
             throw new UsageException($"{directory} already has an authority, and servers and clients that trust it would reject certificates of a new one: use --dir to create another authority in its own folder");
         }
 
-        Directory.CreateDirectory(directory);
+        DiskFileSystem.CreateDurably(directory);
         using var key = localCertificateAuthority.Certificate.GetECDsaPrivateKey()!;
         WriteNew(AuthorityKeyFile, key.ExportPkcs8PrivateKeyPem() + "\n", isPrivate: true);
         WriteNew(AuthorityFile, localCertificateAuthority.Certificate.ExportCertificatePem() + "\n", isPrivate: false);
+        DiskFileSystem.FlushDirectory(Path.GetFullPath(directory), mayBeUnreadable: true);
     }
 
     /// <exception cref="UsageException">The folder has no authority that can sign.</exception>
@@ -134,7 +135,8 @@ internal sealed class CertificateFolder(string directory)
     {
         // Versions before 0.8.0 have not recorded the certificate that is replaced.
         using var replaced = TryRead(name);
-        var records = Directory.CreateDirectory(Path.Combine(Records, name)).FullName;
+        var records = Path.Combine(Records, name);
+        DiskFileSystem.CreateDurably(records);
         foreach (var certificate in new[] { replaced, own }.OfType<X509Certificate2>())
         {
             var text = Encoding.ASCII.GetBytes(certificate.ExportCertificatePem() + "\n");
@@ -156,6 +158,7 @@ internal sealed class CertificateFolder(string directory)
         File.Delete(unfinished);
         WriteNew(unfinished, content, isPrivate);
         BusyFiles.Replace(unfinished, file);
+        DiskFileSystem.FlushDirectory(Path.GetDirectoryName(Path.GetFullPath(file))!, mayBeUnreadable: true);
     }
 
     private static void WriteNew(string file, string content, bool isPrivate) =>

@@ -171,7 +171,7 @@ internal sealed class MigrationStore(string dataDirectory)
         if (record.IsActive)
         {
             // Without the directory, the previous root tree would be used as the copy.
-            Directory.CreateDirectory(copy);
+            DiskFileSystem.CreateDurably(copy);
         }
 
         if (!record.IsActive && (record.HasEnded || record.State == MigrationStage.None) && Directory.Exists(copy))

@@ -3,6 +3,7 @@ using GrainKeeper.Contracts;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Storage;
+using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Grains.Trees;
 
@@ -52,8 +53,11 @@ internal static class TreeDirectories
         }
         while (Directory.Exists(target));
 
-        Directory.CreateDirectory(Path.GetDirectoryName(target)!);
+        var deleted = Path.GetDirectoryName(target)!;
+        DiskFileSystem.CreateDurably(deleted);
         Directory.Move(directory, target);
+        DiskFileSystem.Instance.FlushDirectory(deleted);
+        DiskFileSystem.Instance.FlushDirectory(dataDirectory);
         return target;
     }
 

@@ -17,6 +17,25 @@ internal static unsafe partial class Libc
         }
     }
 
+    /// <summary>Reports the descriptor of each successful flush, so that tests know what is durable.</summary>
+    public static event Action<nint>? Flushed;
+
+    public static int FlushData(SafeFileHandle file) => Report(SyncData(file), file.DangerousGetHandle());
+
+    public static int Flush(SafeFileHandle file) => Report(Sync(file), file.DangerousGetHandle());
+
+    public static int Flush(int descriptor) => Report(Sync(descriptor), descriptor);
+
+    private static int Report(int result, nint descriptor)
+    {
+        if (result == 0)
+        {
+            Flushed?.Invoke(descriptor);
+        }
+
+        return result;
+    }
+
     [LibraryImport(Name, EntryPoint = "open", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
     public static partial int Open(string path, int flags, int mode);
@@ -43,15 +62,15 @@ internal static unsafe partial class Libc
 
     [LibraryImport(Name, EntryPoint = "fdatasync", SetLastError = true)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    public static partial int FlushData(SafeFileHandle file);
+    private static partial int SyncData(SafeFileHandle file);
 
     [LibraryImport(Name, EntryPoint = "fsync", SetLastError = true)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    public static partial int Flush(SafeFileHandle file);
+    private static partial int Sync(SafeFileHandle file);
 
     [LibraryImport(Name, EntryPoint = "fsync", SetLastError = true)]
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]
-    public static partial int Flush(int descriptor);
+    private static partial int Sync(int descriptor);
 
     [LibraryImport(Name, EntryPoint = "posix_fadvise")]
     [DefaultDllImportSearchPaths(DllImportSearchPath.System32)]

@@ -152,6 +152,7 @@ internal static class EnsembleSecret
         using var file = PrivateFiles.Open(path, options);
         file.Write(Encoding.ASCII.GetBytes(Convert.ToHexStringLower(RandomNumberGenerator.GetBytes(32)) + "\n"));
         DiskFile.Flush(file);
+        DiskFileSystem.FlushDirectory(Path.GetDirectoryName(file.Name)!, mayBeUnreadable: true);
     }
 
     /// <summary>Reads the secret from a file. After an error the result is shorter than <see cref="MinBytes"/>.</summary>

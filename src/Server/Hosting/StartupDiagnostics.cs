@@ -6,6 +6,7 @@ using GrainKeeper.Silo.Admin;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Transport;
 using GrainKeeper.Storage;
+using GrainKeeper.Storage.Files;
 using Microsoft.AspNetCore.Connections;
 
 namespace GrainKeeper.Silo.Hosting;
@@ -140,7 +141,7 @@ internal static class ServerLock
         var path = Path.Combine(directory, name);
         try
         {
-            Directory.CreateDirectory(directory);
+            DiskFileSystem.CreateDurably(directory);
             var file = new FileStream(path, FileMode.OpenOrCreate, FileAccess.ReadWrite, FileShare.None);
             file.SetLength(0);
             file.Write(System.Text.Encoding.ASCII.GetBytes(Environment.ProcessId.ToString(CultureInfo.InvariantCulture) + "\n"));

@@ -1,6 +1,7 @@
 using System.Net;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Silo.Configuration;
+using GrainKeeper.Storage.Files;
 using Microsoft.Extensions.Options;
 using Orleans.Configuration;
 
@@ -27,7 +28,7 @@ internal static class GenerationFile
     /// <param name="clock">The clock, which may be wrong.</param>
     public static int Next(string directory, TimeProvider clock)
     {
-        Directory.CreateDirectory(directory);
+        DiskFileSystem.CreateDurably(directory);
         var last = Math.Clamp(NumberFile.Read(directory, Name) - Zero, 0, int.MaxValue - 1);
         var now = clock.GetUtcNow().ToUnixTimeSeconds() - Zero;
         var next = now > last && now <= LastPlausible ? now : last + 1;

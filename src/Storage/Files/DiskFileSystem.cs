@@ -13,22 +13,28 @@ internal sealed class DiskFileSystem : IFileSystem
 
     public static DiskFileSystem Instance { get; } = new();
 
+    /// <summary>
+    /// Like <see cref="CreateDirectory"/>, but throws the system's own errors. The parent of each new directory is
+    /// flushed. Otherwise a crash could remove a whole directory of acknowledged writes.
+    /// </summary>
+    public static void CreateDurably(string path)
+    {
+        var parents = new List<string>();
+        var level = Path.TrimEndingDirectorySeparator(Path.GetFullPath(path));
+        while (!Directory.Exists(level) && Path.GetDirectoryName(level) is { } parent)
+        {
+            parents.Add(level = parent);
+        }
+
+        Directory.CreateDirectory(path);
+        parents.ForEach(parent => FlushDirectory(parent, mayBeUnreadable: true));
+    }
+
     public void CreateDirectory(string path)
     {
         try
         {
-            // The parent of each new directory is flushed. Otherwise a crash could remove a whole directory of acknowledged writes.
-            var missing = new Stack<string>();
-            for (var level = Path.GetFullPath(path); !Directory.Exists(level); level = Path.GetDirectoryName(level)!)
-            {
-                missing.Push(level);
-            }
-
-            while (missing.TryPop(out var level))
-            {
-                Directory.CreateDirectory(level);
-                FlushDirectory(Path.GetDirectoryName(level)!);
-            }
+            CreateDurably(path);
         }
         catch (Exception e) when (e is UnauthorizedAccessException or IOException and not StorageException)
         {
@@ -85,7 +91,10 @@ internal sealed class DiskFileSystem : IFileSystem
         }
     }
 
-    public void FlushDirectory(string path)
+    public void FlushDirectory(string path) => FlushDirectory(path, mayBeUnreadable: false);
+
+    /// <summary>Flushes a directory. A user may create entries in one that it cannot read, and so not flush.</summary>
+    public static void FlushDirectory(string path, bool mayBeUnreadable)
     {
         // Windows makes names durable itself and cannot open a directory for this.
         if (!Platform.IsUnix)
@@ -96,7 +105,13 @@ internal sealed class DiskFileSystem : IFileSystem
         var descriptor = NativeMethods.OpenToRead(path);
         if (descriptor < 0)
         {
-            throw DiskErrorTranslator.FromErrno("open the directory", path, Marshal.GetLastPInvokeError());
+            var error = Marshal.GetLastPInvokeError();
+            if (mayBeUnreadable && error == DiskErrorTranslator.AccessDenied)
+            {
+                return;
+            }
+
+            throw DiskErrorTranslator.FromErrno("open the directory", path, error);
         }
 
         try
@@ -158,8 +173,9 @@ internal sealed class DiskFileSystem : IFileSystem
 /// <summary>Converts operating system errors into messages for an operator.</summary>
 internal static class DiskErrorTranslator
 {
+    public const int AccessDenied = 13;
+
     private const int IoError = 5;
-    private const int AccessDenied = 13;
     private const int InvalidArgument = 22;
     private const int TooManyOpenFiles = 24;
     private const int NoSpace = 28;

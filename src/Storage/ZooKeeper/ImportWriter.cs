@@ -52,7 +52,6 @@ internal static class ImportWriter
         files.CreateDirectory(staged.Directory);
         await WriteAsync(staged, state, epoch);
         await CheckAsync(staged, state, epoch);
-        files.FlushDirectory(staging);
         BusyFiles.MoveDirectory(staging, Path.Combine(directory, Final));
         files.FlushDirectory(directory);
     }

@@ -73,7 +73,7 @@ public static class ZooKeeperExport
             Directory.Delete(staging, recursive: true);
         }
 
-        Directory.CreateDirectory(staging);
+        DiskFileSystem.CreateDurably(staging);
         var snapshot = new ZooKeeperSnapshotWriter(state);
         WriteFile(staging, string.Create(CultureInfo.InvariantCulture, $"snapshot.{last.Value:x}"), snapshot.Chunks());
         foreach (var name in new[] { "currentEpoch", "acceptedEpoch" })

@@ -71,6 +71,20 @@ public sealed class DataCopyTests
             Eventually.Is(holds, () => cluster.Describe(), Ensemble.TimeoutMilliseconds);
     }
 
+    [Fact]
+    [Trait("Needs", "Linux")]
+    public async Task Copy_survives_a_power_failure()
+    {
+        using var directory = new TemporaryDirectory();
+        using var disk = new FlushedFiles(directory.Path);
+        await using var bank = await TreeBankCluster.OpenWithLongTimeoutsAsync();
+        var (data, copy) = (bank.Cluster.ConfigurationOf(Copied).DataDirectory, directory.Below("new", "copy"));
+
+        await Eventually.Is(async () => (await RunAsPrintedAsync(bank.Cluster, data, copy)).Code == 0, "the copy");
+
+        Assert.Empty(disk.FindLosses());
+    }
+
     private static async Task<(int Code, string Output, string Error)> RunAsPrintedAsync(
         MiniCluster cluster, string data, string copy)
     {

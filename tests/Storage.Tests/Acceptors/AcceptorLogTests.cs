@@ -288,6 +288,41 @@ public sealed class AcceptorLogTests
         Assert.All(Enumerable.Range(0, 20), seed => Assert.Single(Stored(files.LosePower(new Random(seed)))));
     }
 
+    [Fact]
+    public async Task Rejected_frame_and_log_that_is_set_aside_do_not_return_after_a_power_failure()
+    {
+        var files = new SimFileSystem();
+        await using (var log = Open(files))
+        {
+            files.InjectFault(new SimFault(1, SimFault.NoSpace));
+            Assert.False(await log.WriteAsync(1, Entry(1, 1)));
+            files.AssertDurable();
+        }
+
+        AcceptorLogFile.SetAside(files, Directory);
+        files.AssertDurable();
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task New_log_opens_after_a_power_failure_although_the_earlier_one_was_longer()
+    {
+        var files = new SimFileSystem();
+        for (var call = 1; call == 1 || files.FaultTriggered; call++)
+        {
+            await using (var earlier = Open(files = new SimFileSystem()))
+            {
+                await earlier.WriteAsync(1, Entry(1, 1));
+            }
+
+            AcceptorLogFile.SetAside(files, Directory);
+            files.InjectFault(new SimFault(call));
+            Assert.True(Record.Exception(() => Stored(files)) is null or SimulatedCrashException);
+
+            Assert.All(Enumerable.Range(0, 20), seed => Assert.Empty(Stored(files.LosePower(new Random(seed)))));
+        }
+    }
+
     private static AcceptorLog Open(SimFileSystem files, Action<Exception>? fail = null) => AcceptorLog.Open(files, Directory, "cluster", new ServerId(3), fail ?? (_ => { }), rewriteAbove: 2_000);
 
     private static StoredTransactionRole[] Stored(AcceptorLog log) =>

@@ -83,6 +83,18 @@ internal sealed class SimFileSystem : IFileSystem
         }
     }
 
+    /// <summary>Asserts that a power failure changes no file, except temporary ones.</summary>
+    public void AssertDurable()
+    {
+        Assert.All(Enumerable.Range(0, 32), seed => Assert.Equal(Of(this), Of(LosePower(new Random(seed)))));
+
+        static IEnumerable<string> Of(SimFileSystem files) =>
+            from file in files._current
+            where !file.Key.EndsWith(FileNames.TemporarySuffix, StringComparison.Ordinal)
+            orderby file.Key
+            select $"{file.Key} {Crc32C.Of(file.Value.Content.Span)}";
+    }
+
     public byte[] ReadAll(string path)
     {
         lock (_gate)

@@ -336,7 +336,6 @@ internal sealed class AcceptorLogFile : IDisposable
         }
 
         _file.SetLength(at);
-        _file.Flush();
     }
 
     private void Apply(ReadOnlyMemory<byte> payload, long offset, Func<AcceptorLogOperation, long> apply)
