@@ -101,6 +101,49 @@ public sealed class HelloFactsTests : IAsyncLifetime, IAsyncDisposable
         }
     }
 
+    [Theory]
+    [InlineData("members", 2, 1, 2, null)]
+    [InlineData("other", 2, 1, null, "another ensemble")]
+    [InlineData("members", 2, 3, null, "it expects server 3")]
+    [InlineData("members", 1, 1, null, "two processes run with the same id")]
+    [InlineData("members", 2, 1, 3, "was dialed as server 3")]
+    [InlineData("members", 3, 1, null, "is not in the server list")]
+    public void Identity_must_fit_this_server(string cluster, int from, int to, int? dialed, string? refusal)
+    {
+        var claimed = new HelloIdentity(cluster, new(from), new(to), Role(2).Silo, 0, new byte[32]);
+
+        var error = Record.Exception(() => Role(1).Check(claimed, dialed is { } id ? new ServerId(id) : null));
+
+        Assert.Matches(refusal ?? "^$", error?.Message ?? string.Empty);
+    }
+
+    [Theory]
+    [InlineData(2, true)]
+    [InlineData(1, false)]
+    public async Task Proof_for_grain_calls_is_valid_only_at_the_dialed_silo(int dialed, bool isAccepted)
+    {
+        var (dialer, listener) = CreatePipes();
+        var dialing = HelloHandshake.DialGrainCallsAsync(dialer, Role(1), Role(dialed).Silo.Endpoint, _limit.Token);
+        await listener.TryReadPrefaceAsync(_limit.Token);
+
+        _ = HelloHandshake.AcceptGrainCallsAsync(listener, Role(2), _limit.Token);
+
+        var error = await Record.ExceptionAsync(() => dialing);
+        Assert.Equal(isAccepted ? null : typeof(HelloException), error?.GetType());
+    }
+
+    [Fact]
+    public async Task Dialer_refuses_a_listener_with_another_secret()
+    {
+        var (listener, dialer) = CreatePipes();
+        var dialed = HelloHandshake.DialAsync(dialer, Role(1), new(2), _limit.Token);
+
+        byte[] welcome = [.. OlderIdentity(2, 1), .. new byte[HelloProtocol.ProofBytes]];
+        await listener.WriteAsync(HelloFrameType.Welcome, welcome, _limit.Token);
+
+        Assert.Contains("another ensemble secret", (await Assert.ThrowsAsync<HelloException>(() => dialed)).Message);
+    }
+
     [Fact]
     public async Task Dialer_of_0_7_0_gets_only_the_frames_that_it_knows()
     {

@@ -1,5 +1,6 @@
 using System.IO.Pipelines;
 using System.Net;
+using System.Net.Security;
 using System.Security.Authentication;
 using GrainKeeper.Core;
 using GrainKeeper.Core.Quorum;
@@ -63,6 +64,64 @@ public sealed class PeerCertificateNameTests : IAsyncLifetime, IDisposable
         var greeted = server == 4 ? CertificateFilesOf("d.example").Own.Certificate.GetCertHashString(System.Security.Cryptography.HashAlgorithmName.SHA256) : null;
         _peers.AddConnection(new HelloIdentity("members", new ServerId(server), Caller, SiloAddress.New(Silo, 7), 0, new byte[HelloProtocol.NonceBytes]), dialled: false, () => { }, greeted);
         Assert.Equal(isTaken, await ConnectsAsync(shown, _ => { }));
+    }
+
+    [Theory]
+    [InlineData("a server's", true)]
+    [InlineData("a client's", false)]
+    [InlineData("of another authority", false)]
+    [InlineData("none", false)]
+    public async Task Dialing_server_needs_a_trusted_certificate_for_servers(string kind, bool isAdmitted)
+    {
+        using var other = new CertificateAuthority("CN=other");
+        using var shown = (kind == "of another authority" ? other : _authority)
+            .Issue("CN=b.example", isForClients: kind == "a client's");
+        var (near, far) = CreateConnection();
+        var admitted = false;
+        var accepting = Middleware("a.example").InboundAsync(far, _ => Task.FromResult(admitted = true));
+        await using var tls = new SslStream(new DuplexPipeStream(near.Transport));
+
+        var dialing = tls.AuthenticateAsClientAsync(new SslClientAuthenticationOptions
+        {
+            TargetHost = "a.example",
+            ClientCertificateContext = kind == "none" ? null : SslStreamCertificateContext.Create(shown, null, true),
+            RemoteCertificateValidationCallback = (_, own, _, _) => own?.Subject == "CN=a.example",
+        });
+
+        var error = await Record.ExceptionAsync(() => accepting);
+        Assert.Equal((isAdmitted, isAdmitted ? null : typeof(AuthenticationException)), (admitted, error?.GetType()));
+        await far.Transport.Output.CompleteAsync();
+        await Record.ExceptionAsync(() => dialing);
+    }
+
+    [Theory]
+    [InlineData("b.example", false, null)]
+    [InlineData("c.example", false, "is not issued for b.example")]
+    [InlineData("b.example", true, "which is not trusted")]
+    public async Task Server_of_ZooKeeper_needs_a_trusted_certificate_for_its_name(
+        string shown, bool isOfAnotherAuthority, string? refusal)
+    {
+        using var other = new CertificateAuthority("CN=other");
+        File.WriteAllText(_directory.Below(shown), (isOfAnotherAuthority ? other : _authority).IssuePem($"CN={shown}"));
+        var (near, far) = CreateConnection();
+        var accepting = Record.ExceptionAsync(() => Middleware(shown).InboundAsync(far, _ => Task.CompletedTask));
+        var own = new PeerTlsOptions(_directory.Below(shown), null, _directory.Below("ca.pem"), null, true);
+        var tls = new QuorumTls(own, new ServerCertificates(NullLogger<ServerCertificates>.Instance));
+
+        var error = await Record.ExceptionAsync(
+            () => tls.AuthenticateAsync(new DuplexPipeStream(near.Transport), "b.example", default));
+
+        Assert.Matches(refusal ?? "^$", error?.Message ?? string.Empty);
+        await near.Transport.Output.CompleteAsync();
+        await accepting;
+    }
+
+    private static (ConnectionContext Near, ConnectionContext Far) CreateConnection()
+    {
+        var (here, there) = (new Pipe(), new Pipe());
+        return (
+            new DefaultConnectionContext("near") { Transport = new DuplexPipe(here.Reader, there.Writer) },
+            new DefaultConnectionContext("far") { Transport = new DuplexPipe(there.Reader, here.Writer) });
     }
 
     private async Task<bool> ConnectsAsync(string shown, Action<ConnectionContext> prepare)

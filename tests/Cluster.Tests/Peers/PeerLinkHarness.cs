@@ -67,7 +67,8 @@ internal sealed class PeerLinkHarness : IPeerLinkListener, IPeerLiveness, IAsync
     }
 
     /// <summary>Returns the proof that a link of server 1 sends with its batches.</summary>
-    public static byte[] ProofOf(long incarnation) => Signer.Sign(new ServerId(1), Receiver, incarnation, Zxid.Zero);
+    public static byte[] ProofOf(long incarnation, int sender = 1) =>
+        Signer.Sign(new ServerId(sender), Receiver, incarnation, Zxid.Zero);
 
     public Task<PeerBatchAck> Deliver(PeerBatch batch)
     {

@@ -189,4 +189,22 @@ public sealed class PeerLinkTests
         Assert.Equal(Enumerable.Range(0, 20), rig.Received);
         Assert.Empty(rig.Lost);
     }
+
+    [Theory]
+    [InlineData(1, 5, 5, PeerBatchOutcome.Accepted)]
+    [InlineData(1, 5, 6, PeerBatchOutcome.Refused)]
+    [InlineData(1, 6, 5, PeerBatchOutcome.Refused)]
+    [InlineData(2, 5, 5, PeerBatchOutcome.Refused)]
+    [InlineData(3, 5, 5, PeerBatchOutcome.NotReady)]
+    public async Task Batch_needs_the_proof_of_another_listed_server(
+        int sender, long incarnation, long proven, PeerBatchOutcome outcome)
+    {
+        await using var rig = new PeerLinkHarness();
+        await rig.Deliver(new PeerBatch(1, 5, 1, 0, 0, [], 0, PeerLinkHarness.ProofOf(5)));
+        var proof = PeerLinkHarness.ProofOf(proven, sender);
+
+        var answer = await rig.Deliver(new PeerBatch(sender, incarnation, 1, 1, 1, [0, 0, 0, 4, 0, 0, 0, 7], 0, proof));
+
+        Assert.Equal((outcome, outcome == PeerBatchOutcome.Accepted ? 1 : 0), (answer.Outcome, rig.Received.Count));
+    }
 }

@@ -5,6 +5,7 @@ using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Transactions;
+using GrainKeeper.Grains.Transactions.Participants;
 using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Cluster.Tests.Transactions;
@@ -39,6 +40,9 @@ public sealed class GrainTransactionTests
         var key = ServerGrainKey.Format(TreeName.Root, new ServerId(leader));
         var forged = new ParticipantCall("account.alice", "root:1:1", Guid.Empty, new byte[32]);
         await Assert.ThrowsAsync<UnauthorizedAccessException>(() => grains.GetGrain<IAccountGrain>("alice").ApplyTransaction(forged, "1000"u8.ToArray()));
+        var signer = bankCluster.Cluster[leader].Services.GetRequiredService<ParticipantCallSigner>();
+        await Assert.ThrowsAsync<UnauthorizedAccessException>(() => grains.GetGrain<IAccountGrain>("alice")
+            .ApplyTransaction(signer.Call("account.bob", "root:1:1"), "1000"u8.ToArray()));
         Assert.Equal(TransactionStatus.Refused, (await grains.GetGrain<ITransactionGrain>(key).HoldTransactions(new ParticipantClaim(forged, Guid.NewGuid(), true, []))).Status);
         Assert.Equal(PeerBatchOutcome.Refused, await grains.GetGrain<ITransactionGrain>(key).DeliverCommitBatch(new CommitBatch(1, 1, 0, [], new byte[32])));
         Assert.Equal(PeerBatchOutcome.Refused, await grains.GetGrain<IAcceptorGrain>(key).DeliverCommitBatch(new CommitBatch(1, 1, 0, [], new byte[32])));

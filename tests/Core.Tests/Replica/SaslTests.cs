@@ -100,6 +100,18 @@ public sealed class SaslTests
         Assert.Empty(ensemble[1].Tokens);
     }
 
+    [Theory]
+    [InlineData(1_024, ErrorCode.Ok)]
+    [InlineData(1_025, ErrorCode.AuthFailed)]
+    public void Name_has_at_most_1024_characters(int length, ErrorCode error)
+    {
+        var server = new TestEnsemble(1, new ReplicaOptions { Sasl = true })[1];
+
+        var client = Authenticate(server, new TestClient(server).Connect(), new(Name: new string('n', length)));
+
+        Assert.Equal(error, Assert.Single(client.Received).Error);
+    }
+
     [Fact]
     public void Unexpected_SASL_result_is_ignored()
     {

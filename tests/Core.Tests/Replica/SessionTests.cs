@@ -4,6 +4,7 @@ using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sessions;
+using GrainKeeper.Core.Tests.Standby;
 
 namespace GrainKeeper.Core.Tests.Replica;
 
@@ -79,6 +80,7 @@ public class SessionTests
 
         Use(ensemble, ZooKeeperPasswordUse.Accepted);
         Assert.Null(client.CloseReason);
+        Assert.Equal(0, new TestClient(ensemble[1]).Connect(session: client.SessionId, password: new byte[16]).Timeout);
         foreach (var password in new[] { zooKeepers, own })
         {
             client = new TestClient(ensemble[1]).Connect(session: client.SessionId, password: password);
@@ -99,6 +101,22 @@ public class SessionTests
         Use(ensemble, ZooKeeperPasswordUse.Refused);
         Assert.Null(client.CloseReason);
         Assert.Equal(0, new TestClient(ensemble[1]).Connect(session: client.SessionId, password: zooKeepers).SessionId);
+    }
+
+    [Theory]
+    [InlineData("", "", false)]
+    [InlineData("the key of the pair's sessions !", "the key of the pair's sessions !", true)]
+    [InlineData("the key of the pair's sessions !", "another key", false)]
+    public void Password_of_a_pair_needs_its_key(string ofPair, string used, bool isAccepted)
+    {
+        var server = new TestEnsemble(1).Leader;
+        server.Join(server.CreateRecord() with { SessionKey = Encoding.ASCII.GetBytes(ofPair) });
+        var (session, password) = (new TestClient(server).Connect().SessionId, new byte[SessionPassword.Length]);
+        SessionPassword.Derive(Encoding.ASCII.GetBytes(used), session, password);
+
+        var client = new TestClient(server).Connect(session: session, password: password);
+
+        Assert.Equal(isAccepted ? null : "the session's password is wrong", client.CloseReason);
     }
 
     [Fact]

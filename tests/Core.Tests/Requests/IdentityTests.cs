@@ -25,6 +25,14 @@ public sealed class IdentityTests
         Assert.Same(caller, AuthSchemes.WithCertificate(caller, "CN=a", administrator));
     }
 
+    [Theory]
+    [InlineData("super:password", true)]
+    [InlineData("super:guess", false)]
+    [InlineData("other:password", false)]
+    public void Only_the_configured_login_is_the_administrator(string login, bool isSuper) => Assert.Equal(
+        isSuper,
+        Credentials.None.Authenticate("digest", TreeText.Utf8(login), DigestIdentity.Of("super", "password"))!.IsSuper);
+
     [Fact]
     public void Auth_packet_cannot_claim_an_identity()
     {

@@ -58,12 +58,61 @@ public sealed class DigestMd5Tests
     [InlineData("qop=auth", "username=\"bob\"", "the response is not well-formed")]
     [InlineData("qop=auth", "qop", "the response is not well-formed")]
     [InlineData("qop=auth", "qop=\"auth", "the response is not well-formed")]
+    [InlineData("qop=auth", "=auth", "the response is not well-formed")]
+    [InlineData("qop=auth", "qop=\"auth\" more", "the response is not well-formed")]
+    [InlineData("response=a0bb108dc24749d164d60ade585e9d7b", "response=\"\\", "the response is not well-formed")]
+    [InlineData("username=", "user=", "the response lacks username, cnonce, digest-uri or response")]
+    [InlineData("response=", "answer=", "the response lacks username, cnonce, digest-uri or response")]
+    [InlineData("digest-uri=", "uri=", "the response lacks username, cnonce, digest-uri or response")]
+    [InlineData(
+        "qop=auth",
+        "charset=ascii",
+        "the response requests a protection, an encoding or a nonce count that was not offered")]
     public void Invalid_response_is_rejected_with_the_reason(string right, string wrong, string reason)
     {
         var answer = Respond(OfPureSasl.Replace(right, wrong, StringComparison.Ordinal));
 
         Assert.Equal((null, null, reason), (answer.Token, answer.Name, answer.Failure));
     }
+
+    [Theory]
+    [InlineData("a \"quoted\" \\name", "secret", "utf-8")]
+    [InlineData("bob", "пароль", "utf-8")]
+    [InlineData("jürgen", "grüße", "latin1")]
+    public void Client_and_server_prove_the_password_to_each_other(string user, string password, string encoding)
+    {
+        const string Service = "zookeeper/zk-sasl-md5";
+        var exchange = new DigestMd5Exchange(new(new Dictionary<string, string> { [user] = password }), Nonce);
+        var challenge = exchange.Answer([]).Token!.Value.ToArray();
+        var response = Encoding.UTF8.GetString(DigestMd5Response.Create(challenge, user, password, Service, "c")!);
+
+        var answer = exchange.Answer(Encoding.GetEncoding(encoding).GetBytes(response));
+
+        Assert.Equal((user, null), (answer.Name, answer.Failure));
+        string[] tokens = [Text(answer), "rspauth=" + new string('0', 32), "other=" + Text(answer)[8..], "\""];
+        Assert.Equal([true, false, false, false], tokens.Select(token => Proves(token, challenge)));
+        Assert.False(Proves(Text(answer), []));
+
+        bool Proves(string token, byte[] after) =>
+            DigestMd5Response.ProvesServer(Encoding.ASCII.GetBytes(token), after, user, password, Service, "c");
+    }
+
+    [Theory]
+    [InlineData("nonce=\"n", null)]
+    [InlineData("realm=\"r\"", null)]
+    [InlineData(",, nonce = n", "realm=\"\",nonce=\"n\"")]
+    public void Client_answers_only_a_challenge_with_a_nonce(string challenge, string? repeated)
+    {
+        var response = DigestMd5Response.Create(Encoding.ASCII.GetBytes(challenge), "bob", "secret", "s", "c");
+
+        var fields = response is null ? null : Encoding.ASCII.GetString(response).Split(',');
+        Assert.Equal(repeated, fields is null ? null : $"{fields[2]},{fields[3]}");
+    }
+
+    [Fact]
+    public void Failure_shortens_the_name_of_an_unknown_user() => Assert.Equal(
+        $"there is no user {new string('n', 100)}…",
+        Respond(OfPureSasl.Replace("bob", new string('n', 101), StringComparison.Ordinal)).Failure);
 
     [Fact]
     public void Key_that_hides_unknown_users_authenticates_none()

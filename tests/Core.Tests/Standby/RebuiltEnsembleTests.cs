@@ -78,6 +78,17 @@ public class RebuiltEnsembleTests
     }
 
     [Fact]
+    public void Claim_from_the_future_is_ignored()
+    {
+        var server = new TestEnsemble(1, elect: false)[1];
+        var claim = (StandbyQuestion.Claim)StandbyQuestion.Decode(Claim().Question.Span);
+
+        server.Run(new ReplicaInput.RemoteAsked(1, (claim with { Time = claim.Time + (2 * 3_600_000) }).Encode()));
+
+        Assert.Equal((null, true), StateOf(server));
+    }
+
+    [Fact]
     public void Ensemble_that_may_have_left_its_pair_with_0_3_0_continues_to_serve()
     {
         var server = new TestEnsemble(1, elect: false)[1];

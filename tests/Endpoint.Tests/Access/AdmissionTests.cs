@@ -1,13 +1,28 @@
 using System.Buffers;
 using System.IO.Pipelines;
+using System.Text;
+using System.Text.Json;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Contracts.Calls;
+using GrainKeeper.Contracts.Inspection;
+using GrainKeeper.Contracts.Migration;
+using GrainKeeper.Contracts.Monitoring;
+using GrainKeeper.Contracts.Standby;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Migration;
+using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Endpoint.Tests.Hosting;
+using GrainKeeper.Grains.Clients;
+using GrainKeeper.Grains.Ensembles;
+using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Grains.Inspection;
+using GrainKeeper.Grains.Standby;
+using GrainKeeper.Grains.Trees;
 using GrainKeeper.Silo.Endpoint;
 using Microsoft.Extensions.DependencyInjection;
 using Orleans.CodeGeneration;
@@ -25,6 +40,8 @@ public interface ILaterVersionGrain : IGrainWithStringKey
 /// <summary>Tests the effects of refusals, and the ways in which one client could affect another.</summary>
 public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<RestrictedServer>
 {
+    private static readonly Credentials User = Credentials.None.Authenticate("digest", "alice:secret"u8, null)!;
+
     private GrainKeeperClientOptions Options => OptionsOf(restricted.Server) with
     {
         Credentials = [ClientCredentials.Parse("digest:" + Caller.User.Login)],
@@ -107,6 +124,171 @@ public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<
         Assert.NotEmpty(await TransactionProofContext.CallAsync(Caller.User.Proofs, () => grain.GetHosts()));
         var local = restricted.Server.Services.GetRequiredService<IGrainFactory>();
         Assert.NotEmpty(await local.GetGrain<IManagementGrain>(0).GetHosts());
+    }
+
+    [Theory]
+    [InlineData(OpCode.SubmitTransaction)]
+    [InlineData(OpCode.AskTransaction)]
+    [InlineData(OpCode.ShowTransaction)]
+    [InlineData(OpCode.ListLoggedTransactions)]
+    [Trait("Tier", "Full")]
+    public async Task Connected_server_refuses_a_caller_that_the_called_server_would_admit(OpCode type)
+    {
+        var services = restricted.Server.Services;
+        var options = services.GetRequiredService<GrainKeeperServerOptions>();
+        var handler = new ServerCallHandler(services.GetRequiredService<IGrainFactory>())
+        {
+            Callers = new(options with { Replica = options.Replica with { RequiredSchemes = ["x509"] } }),
+        };
+        var body = WireClient.Bytes(RestrictedServer.CallOf(w => EntryPointTests.WriteCall(type, Caller.User, w)));
+        await AllotAsync();
+
+        var answer = string.Empty;
+        var error = await Record.ExceptionAsync(async () => answer =
+            Encoding.UTF8.GetString((await handler.AnswerAsync(type, body, new CallingClient(null)))!.Written.Span));
+
+        Assert.Contains("authenticated by x509", error?.Message ?? answer, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Ticket_is_needed_to_submit_a_transaction_and_to_read_the_reasons_of_its_abort()
+    {
+        var (grain, ticket) = (restricted.Grains.GetGrain<ITransactionGrain>("root/1"), await AllotAsync());
+        var deletion = WireClient.Bytes(w =>
+        {
+            new MultiHeader(OpCode.Delete, false, (ErrorCode)(-1)).Write(w);
+            new PathVersionRequest("/private-name"u8, -1).Write(w);
+            MultiHeader.End.Write(w);
+        });
+        var submission = new TransactionSubmission(ticket.Transaction!, 1, ["tree.root"], [deletion], [])
+        {
+            Proofs = Caller.User.Proofs, Until = ticket.Until, Seal = new byte[ticket.Seal.Length],
+        };
+
+        var forged = await grain.SubmitTransaction(submission, TransactionSubmission.MaxWait);
+        var own = await grain.SubmitTransaction(submission with { Seal = ticket.Seal }, TransactionSubmission.MaxWait);
+
+        Assert.Equal((TransactionStatus.Refused, TransactionStatus.Aborted), (forged.Status, own.Status));
+        foreach (var seal in new[] { ticket.Seal, submission.Seal })
+        {
+            var query = new TransactionQuery(submission.Transaction, ticket.Until, seal, Caller.User.Proofs);
+            var monitor = restricted.Grains.GetGrain<ITransactionMonitorGrain>("root/1");
+            object[] answers = [await grain.AskTransaction(query, 0), await monitor.ShowTransaction(query)];
+            Assert.All(answers, answer => Assert.Equal(
+                seal == ticket.Seal, JsonSerializer.Serialize(answer).Contains("/private", StringComparison.Ordinal)));
+        }
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Monitor_changes_nothing_for_a_user_although_a_server_has_signed_the_call()
+    {
+        var services = restricted.Server.Services;
+        var signer = services.GetRequiredService<DelegatedCredentialsSigner>();
+        var (monitor, user) = (restricted.Grains.GetGrain<IServerMonitorGrain>("root/1"), signer.Create(new(1), User));
+        var migration = new MigrationRecord { Number = 1, State = MigrationStage.None };
+
+        Assert.Equal("only the administrator may do this", await monitor.HandOver(user, "root", 9));
+        Assert.Null(await monitor.ExchangeMigration(user, migration.Encode()));
+        await monitor.KeepLeaders(user);
+        Assert.False(services.GetRequiredService<RebalanceCooldown>().IsActive);
+        await monitor.HearRoom(user, 0, 0, 0, 0);
+        var quorum = services.GetRequiredService<EnsembleDirectory>().Quorum;
+        var capacity = services.GetRequiredService<TreeHosts>().Capacity;
+        Assert.True(capacity.GetAvailable(new(1), quorum, Environment.TickCount64).PersistentData > 0);
+
+        await monitor.AddClients(user, "root", "of a user"u8.ToArray());
+        await monitor.AddClients(signer.Create(new(1), Credentials.Server), "root", "of a server"u8.ToArray());
+        var tree = Path.Combine(services.GetRequiredService<GrainKeeperServerOptions>().DataDirectory, "root");
+        await Eventually.Is(() => IsJournaled("of a server"), "the server's records");
+        Assert.False(IsJournaled("of a user"));
+
+        bool IsJournaled(string text) =>
+            Directory.GetFiles(tree, "clients*").Any(f => File.ReadAllText(f).Contains(text, StringComparison.Ordinal));
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Check_needs_the_administrator_or_without_one_the_owner_of_the_root()
+    {
+        await using var server = await EndpointServer.StartAsync();
+        Assert.Matches("only the administrator may check", await CheckAsync(restricted.Server, User));
+        await using var owner = await WireClient.ConnectAsync(server.Port);
+        await owner.AskAsync(OpCode.Auth, Caller.User.WriteAuth, ReservedXid.Auth);
+        await owner.AskAsync(OpCode.SetAcl, w =>
+        {
+            w.WriteString("/");
+            w.WriteInt(1);
+            w.WriteInt(31);
+            w.WriteString("auth");
+            w.WriteString(string.Empty);
+            w.WriteInt(-1);
+        });
+
+        Assert.Matches("need the permission to change the ACL of /", await CheckAsync(server, Credentials.None));
+        Assert.DoesNotMatch("need the permission", await CheckAsync(server, User));
+
+        static async Task<string> CheckAsync(EndpointServer server, Credentials caller)
+        {
+            var query = InspectionQuery.Decode("""{"topic":"Protection"}"""u8.ToArray());
+            var inspector = server.Services.GetRequiredService<IEnsembleInspector>();
+            return Encoding.UTF8.GetString((await inspector.AnswerAsync("root", caller, query)).Encode());
+        }
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Paired_server_takes_requests_and_questions_only_with_the_key_of_its_pair()
+    {
+        await using var server = await EndpointServer.StartAsync(
+            replica: r => r with { SuperDigest = DigestIdentity.Of("super", "password") });
+        var (standby, key) = (server.Services.GetRequiredService<StandbyService>(), new byte[32]);
+        StandbyServer[] servers = [new(new(1), $"127.0.0.1:{server.GatewayPort}")];
+        var record = new StandbyRecord
+        {
+            Pair = 7, Generation = 1, IsSecond = false, IsComplete = false, Base = new(1), Key = key,
+            First = new("eu", servers), Second = new("us", servers),
+        };
+        var stored = new ArrayBufferWriter<byte>();
+        StandbyRecord.Encode(stored, record);
+        Assert.Empty(await ManageAsync(new()
+        {
+            Action = StandbyAction.SetRecord, Record = [.. stored.WrittenSpan], Proofs = Caller.Administrator.Proofs,
+        }));
+
+        await Eventually.Is(async () => await AuthorizeAsync(key) is "", "the pair's key is accepted");
+
+        Assert.Matches("only the administrator", await AuthorizeAsync([1]));
+        var question = new StandbyQuestion.Fetch(7, 1, default, default, true, 1, 0).Encode();
+        var refusal = await Assert.ThrowsAsync<InvalidOperationException>(
+            () => standby.AnswerAsync("root", StandbyEnvelope.Seal([1], "root", question)));
+        Assert.Matches("does not belong to the pair", refusal.Message);
+
+        Task<string> AuthorizeAsync(byte[] used) => ManageAsync(new()
+        {
+            Action = StandbyAction.Authorize,
+            Signature = StandbyEnvelope.SignRequest(used, "root", (int)StandbyAction.Authorize, 0),
+        });
+
+        async Task<string> ManageAsync(StandbyRequest request) =>
+            StandbyReport.Decode(await standby.ManageAsync("root", request.Encode())).Refusal;
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task User_cannot_end_a_session_by_a_query()
+    {
+        await using var session = await restricted.OpenSessionAsync(Caller.User);
+        var inspector = restricted.Server.Services.GetRequiredService<IEnsembleInspector>();
+
+        foreach (var topic in new[] { InspectionTopic.Revoke, InspectionTopic.Disconnect })
+        {
+            var report = await inspector.AnswerAsync("root", User, new(topic, Sessions: [session.SessionId]));
+            Assert.Equal(new InspectionFailure(ErrorCode.BadArguments, $"{topic} is not a query"), report.Failure);
+        }
+
+        await session.PingAsync();
     }
 
     [Fact]
@@ -208,4 +390,13 @@ public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<
         ClusterId = "endpoint",
         ConnectTimeout = TimeSpan.FromMinutes(1),
     };
+
+    private async Task<TransactionAnswer> AllotAsync()
+    {
+        var grain = restricted.Grains.GetGrain<ITransactionGrain>("root/1");
+        TransactionAnswer? ticket = null;
+        await Eventually.Is(
+            async () => (ticket = await grain.AllotTransaction()).Status == TransactionStatus.Allotted, "an id");
+        return ticket!;
+    }
 }

@@ -142,7 +142,7 @@ public sealed class EntryPointTests(RestrictedServer restricted) : IClassFixture
         writer.WriteRaw(new byte[128]);
     }
 
-    private static void WriteCall(OpCode type, Caller caller, CallWriter writer)
+    internal static void WriteCall(OpCode type, Caller caller, CallWriter writer)
     {
         switch (type)
         {

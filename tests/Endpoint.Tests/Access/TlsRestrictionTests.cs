@@ -106,6 +106,28 @@ public sealed class TlsRestrictionTests : IDisposable
                 is null or RemoteRefusalException;
     }
 
+    [Theory]
+    [InlineData(true, "which is not trusted")]
+    [InlineData(false, "it is not issued for 127.0.0.1")]
+    [Trait("Tier", "Full")]
+    public async Task Other_ensemble_needs_a_trusted_certificate_for_its_address(bool hasAddress, string refusal)
+    {
+        using var other = new CertificateAuthority("CN=other");
+        var pem = hasAddress ? other.IssuePem("CN=remote", IPAddress.Loopback) : _authority.IssuePem("CN=remote");
+        var tls = new ClientTlsOptions(Write("own.pem", pem), null, null, null, ClientCertificateRule.None);
+        await using var server = await EndpointServer.StartAsync(
+            c => c with { SecureClientPort = LoopbackPorts.Take(), Tls = tls });
+        await using var connection = new RemoteConnection(
+            new StandbyEnsemble("other", []) { ClusterId = "endpoint", UsesTls = true },
+            $"127.0.0.1:{server.SecurePort}",
+            new ServerCertificates(NullLogger<ServerCertificates>.Instance)
+                .OpenForOtherEnsemble(new(tls.CertificateFile, null, Write("ca.pem", _authority.Pem), null, default)));
+
+        var error = await Record.ExceptionAsync(() => connection.AskAsync(1, "root", new byte[64]));
+
+        Assert.Contains(refusal, error?.Message, StringComparison.Ordinal);
+    }
+
     [Fact]
     public void Revoking_an_intermediate_authority_refuses_its_certificates()
     {

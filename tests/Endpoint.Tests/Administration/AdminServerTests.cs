@@ -1,4 +1,5 @@
 using System.Net;
+using System.Net.Security;
 using System.Net.Sockets;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Reports;
@@ -199,6 +200,44 @@ public sealed class AdminServerTests
         Assert.Empty(port.WebServerErrors);
     }
 
+    [Theory]
+    [InlineData("none", null)]
+    [InlineData("clients", null)]
+    [InlineData("admin port", 401)]
+    [InlineData("both", 200)]
+    [Trait("Tier", "Full")]
+    public async Task Certificate_opens_the_port_by_its_authority_and_identifies_by_that_of_clients(
+        string trustedBy, int? status)
+    {
+        using var directory = new TemporaryDirectory();
+        using var authority = new CertificateAuthority("CN=authority");
+        using var other = new CertificateAuthority("CN=other");
+        var (own, trusting, distrusting) = (directory.Below("own"), directory.Below("a"), directory.Below("b"));
+        await File.WriteAllTextAsync(own, authority.IssuePem("CN=server", IPAddress.Loopback));
+        await File.WriteAllTextAsync(trusting, authority.Pem);
+        await File.WriteAllTextAsync(distrusting, other.Pem);
+        var usual = AdminServerHarness.Configuration;
+        var ofPort = trustedBy == "clients" ? distrusting : trusting;
+        var ofClients = trustedBy == "admin port" ? distrusting : trusting;
+        await using var port = await AdminServerHarness.OpenAsync(usual with
+        {
+            Admin = usual.Admin with { Tls = new(own, null, ofPort, null, true) },
+            Clients = usual.Clients with { Tls = new(own, null, ofClients, null, ClientCertificateRule.Need) },
+            Replica = usual.Replica with { RequiredSchemes = ["x509"] },
+        });
+        using var shown = authority.Issue("CN=alice");
+        using var handler = new SocketsHttpHandler();
+        handler.SslOptions.RemoteCertificateValidationCallback = (_, server, _, _) => server?.Subject == "CN=server";
+        handler.SslOptions.ClientCertificateContext =
+            trustedBy == "none" ? null : SslStreamCertificateContext.Create(shown, null, offline: true);
+        using var client = new HttpClient(handler);
+
+        var (node, answered) = (new Uri($"https://127.0.0.1:{port.Port}/api/node?path=/a"), default(int?));
+        await Record.ExceptionAsync(async () => answered = (int)(await client.GetAsync(node)).StatusCode);
+
+        Assert.Equal(status, answered);
+    }
+
     [Fact]
     public async Task Dashboard_page_has_content_type_ETag_and_content_security_policy()
     {
@@ -257,6 +296,18 @@ public sealed class AdminServerTests
         var namesRemedy = gate.Refusal(request)?.Reason.Contains("admin.hostNames", StringComparison.Ordinal);
 
         Assert.Equal(isAccepted ? null : true, namesRemedy);
+    }
+
+    [Theory]
+    [InlineData("same-origin", null)]
+    [InlineData("cross-site", 403)]
+    public void Own_header_counts_only_from_the_same_origin(string site, int? status)
+    {
+        var request = Context(authorization: null, origin: null).Request;
+        request.Headers["X-GrainKeeper-Authorization"] = "digest super:password";
+        request.Headers["Sec-Fetch-Site"] = site;
+
+        Assert.Equal(status, new AdminAuthorization(AdminServerHarness.Configuration).Refusal(request)?.Status);
     }
 
     [Fact]

@@ -1,6 +1,10 @@
 using System.Net;
 using GrainKeeper.Silo.Admin;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Routing;
+using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Endpoint.Tests.Administration;
 
@@ -89,10 +93,58 @@ public sealed class DashboardAuthenticationTests
         Assert.Contains(text, answer.Text, StringComparison.Ordinal);
     }
 
+    [Theory]
+    [InlineData("host1", 200)]
+    [InlineData("keeper.internal", 200)]
+    [InlineData("rebound.example", 401)]
+    [Trait("Tier", "Full")]
+    public async Task Anonymous_request_needs_a_host_name_of_this_server(string host, int status)
+    {
+        await using var port = await AdminServerHarness.OpenAsync();
+        var request = CreateRequest(isAuthorized: false, authorization: null);
+        request.Request.Host = new HostString(host);
+
+        await port.Authentication.Authenticate((_, _) => Task.CompletedTask)(request);
+
+        Assert.Equal(status, request.Response.StatusCode);
+    }
+
+    [Theory]
+    [InlineData("127.0.0.1", "localhost", "Accept", 204)]
+    [InlineData("192.0.2.1", "localhost", "Accept", 403)]
+    [InlineData("127.0.0.1", "rebound.example", "Accept", 403)]
+    [InlineData("127.0.0.1", "localhost", "X-Forwarded-For", 403)]
+    [Trait("Tier", "Full")]
+    public async Task Pages_in_a_site_serve_only_this_machine(string address, string host, string header, int status)
+    {
+        var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
+        builder.WebHost.UseKestrelCore();
+        builder.Services.AddRoutingCore().AddSingleton<IAdminRoutes, OnePage>()
+            .AddSingleton(new PageAccessFilter(new AdminAuthorization(AdminServerHarness.Configuration)));
+        await using var site = builder.Build();
+        site.MapGrainKeeper();
+        var request = CreateRequest(isAuthorized: false, authorization: null);
+        (request.Connection.RemoteIpAddress, request.Request.Host) = (IPAddress.Parse(address), new HostString(host));
+        request.Request.Headers[header] = "any";
+
+        await ((IEndpointRouteBuilder)site).DataSources.Single().Endpoints.Single().RequestDelegate!(request);
+
+        Assert.Equal(status, request.Response.StatusCode);
+    }
+
     private static DefaultHttpContext CreateRequest(bool isAuthorized, string? authorization)
     {
         var context = new DefaultHttpContext { Connection = { RemoteIpAddress = IPAddress.Loopback }, Request = { Host = new HostString("localhost"), Headers = { Authorization = authorization } } };
         context.Features.Set(isAuthorized ? HostAuthorizedFeature.Instance : null);
         return context;
+    }
+
+    private sealed class OnePage : IAdminRoutes
+    {
+        public void Map(IEndpointRouteBuilder routes) => routes.MapGet("/page", context =>
+        {
+            context.Response.StatusCode = StatusCodes.Status204NoContent;
+            return Task.CompletedTask;
+        });
     }
 }

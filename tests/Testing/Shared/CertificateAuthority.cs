@@ -44,12 +44,14 @@ public sealed class CertificateAuthority : IDisposable
     /// <param name="isExpired">Whether it is no longer valid.</param>
     /// <param name="issuerUrl">An address from which the authority's certificate can be downloaded.</param>
     /// <param name="listUrl">An address from which the authority's revocation list can be downloaded.</param>
+    /// <param name="isForClients">Whether its only purpose is the authentication of a client.</param>
     public X509Certificate2 Issue(
         string subject,
         IPAddress? address = null,
         bool isExpired = false,
         string? issuerUrl = null,
-        string? listUrl = null)
+        string? listUrl = null,
+        bool isForClients = false)
     {
         using var key = ECDsa.Create(ECCurve.NamedCurves.nistP256);
         var request = new CertificateRequest(new X500DistinguishedName(subject, X500DistinguishedNameFlags.None), key, HashAlgorithmName.SHA256);
@@ -58,6 +60,11 @@ public sealed class CertificateAuthority : IDisposable
             var names = new SubjectAlternativeNameBuilder();
             names.AddIpAddress(address);
             request.CertificateExtensions.Add(names.Build());
+        }
+
+        if (isForClients)
+        {
+            request.CertificateExtensions.Add(new X509EnhancedKeyUsageExtension([new Oid("1.3.6.1.5.5.7.3.2")], false));
         }
 
         if (listUrl is not null)
