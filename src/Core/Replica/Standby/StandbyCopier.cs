@@ -121,7 +121,7 @@ internal sealed class StandbyCopier(
         (_record, _generation, _now, _effects) = (record, generation, now, effects);
 
         // The active ensemble may have removed a server.
-        _server %= Math.Max(1, record.Remote.Servers.Count);
+        _server = IndexIn(record, _server);
         if (IsCopyingState || _aloneTicket != 0 || record.Remote.Servers.Count == 0)
         {
             return;
@@ -167,6 +167,9 @@ internal sealed class StandbyCopier(
         }
     }
 
+    private static int IndexIn(StandbyRecord record, int server) =>
+        server == RemoteCalls.UnlistedIndex ? server : server % Math.Max(1, record.Remote.Servers.Count);
+
     private void ContinueStaged(StandbyRecord record, StagedCopy staged)
     {
         if (_now.Monotonic >= _nextPosition)
@@ -189,7 +192,7 @@ internal sealed class StandbyCopier(
         var committed = _staged is null ? peer.LastCommitted : Zxid.Zero;
         foreach (var range in _fetcher.Plan(LastReceived, RemoteCommitted, _now.Monotonic))
         {
-            _server = (_server + (range.Attempts > 2 ? 1 : 0)) % record.Remote.Servers.Count;
+            _server = IndexIn(record, _server + (range.Attempts > 2 ? 1 : 0));
             calls.Ask(
                 _server,
                 new StandbyQuestion.Fetch(
