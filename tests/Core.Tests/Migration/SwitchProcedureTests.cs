@@ -87,6 +87,72 @@ public class SwitchProcedureTests
         Assert.Contains("ZooKeeper", EnsembleRoles.FindProblem(PairRole.Migrating, role), StringComparison.Ordinal);
     }
 
+    /// <summary>The servers have one stage at first, and another after each of the procedure's waits.</summary>
+    [Theory]
+    [InlineData(Completed, Completed, false, false, "FindServing", null)]
+    [InlineData(Completed, Completed, false, true, "FindServing", "an earlier move is complete")]
+    [InlineData(Following, Completed, true, false, "Confirm Finish Await", null)]
+    [InlineData(Following, Following, true, false, "Confirm Finish Await", "the switch is not complete yet")]
+    [InlineData(None, None, false, false, "", "the new servers do not follow ZooKeeper")]
+    [InlineData(Following, Completed, false, false, "CheckPermission Confirm Join Await Await", null)]
+    [InlineData(Following, Following, false, false, "CheckPermission Confirm Join Await Abandon", "has changed")]
+    [InlineData(Connecting, Connecting, false, true, "Confirm Join Await FindServing Abandon", "has changed")]
+    [InlineData(Connecting, Connecting, false, false, "Confirm Join Await FindServing", "may still be waiting")]
+    public void Steps_depend_on_the_state_of_both_ensembles(
+        MigrationStage first, MigrationStage later, bool isStopped, bool isServing, string expected, string? failure)
+    {
+        var (procedure, steps) = (new SwitchProcedure(Servers(first), isStopped, 1_000), new List<string>());
+
+        var step = procedure.Next(0);
+        for (; step is not SwitchStep.End; step = procedure.Next(0, ResultOf(step)))
+        {
+            steps.Add(step.GetType().Name);
+        }
+
+        Assert.Equal(expected, string.Join(' ', steps));
+        Expect.Refusal(failure, ((SwitchStep.End)step).Failure);
+
+        SwitchResult ResultOf(SwitchStep done) => done is SwitchStep.Await ? new(Servers(later))
+            : new(Serving: isServing ? ("zk1:2181", Zxid.Zero) : null);
+    }
+
+    [Theory]
+    [InlineData(ErrorCode.NewConfigNoQuorum, false)]
+    [InlineData(ErrorCode.ReconfigInProgress, false)]
+    [InlineData(ErrorCode.Ok, true)]
+    public void Reconfig_is_repeated_until_the_timeout(ErrorCode error, bool mayBeCommitted)
+    {
+        var procedure = Join();
+        procedure.Next(0, new(Servers(Joined, Joined, Joined)));
+
+        Assert.Equal(new SwitchStep.Wait(200), Reconfigure(1_000));
+        Assert.IsType<SwitchStep.Await>(procedure.Next(1_000));
+        Assert.True(Assert.IsType<SwitchStep.End>(Reconfigure(1_001)).IsPending);
+
+        SwitchStep Reconfigure(long now)
+        {
+            Assert.IsType<SwitchStep.Reconfigure>(procedure.Next(now));
+            var step = procedure.Next(now, new(Error: error));
+            Assert.Equal(mayBeCommitted, step is SwitchStep.Await);
+            return mayBeCommitted ? procedure.Next(now) : step;
+        }
+    }
+
+    [Fact]
+    public void Server_that_knows_the_completion_is_not_asked_to_join_and_observers_are_not_awaited()
+    {
+        MigrationView view = new([.. Servers(Completed, Joined).Servers, new(3, false, null), new(4, false, null)]);
+        var procedure = new SwitchProcedure(view, isSourceStopped: false, 1_000);
+
+        var wait = Assert.IsType<SwitchStep.Await>(procedure.Next(0));
+
+        MigrationView[] views = [view, Servers(Completed, Completed, null), Servers(Joined, Joined, null)];
+        Assert.Equal([true, true, false], views.Select(wait.Condition));
+        Assert.Equal([1, 2], Assert.IsType<SwitchStep.Reconfigure>(procedure.Next(0)).Voters);
+        Assert.Empty(view.SilentVoters);
+        Assert.False(new MigrationView([.. Servers(Joined, null).Servers, new(3, false, Joined)]).HasReached(Joined));
+    }
+
     private static MigrationView Servers(params MigrationStage?[] stages) =>
         new([.. stages.Select((stage, i) => new MigrationServerView(i + 1, true, stage))]);
 

@@ -1,5 +1,9 @@
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Clients;
+using GrainKeeper.Core.Replica.Inspection;
+using GrainKeeper.Core.Tests.Replica.Transactions;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Tests.Replica;
@@ -91,5 +95,80 @@ public class AuditTests
         var ensemble = new TestEnsemble(1);
         new TestClient(ensemble[1]).Connect().Create("/a");
         Assert.Empty(ensemble[1].Audit);
+    }
+
+    [Theory]
+    [InlineData(2, null, "persistent_sequential")]
+    [InlineData(4, null, "container")]
+    [InlineData(5, 1_000L, "persistent_with_ttl")]
+    [InlineData(6, 1_000L, "persistent_sequential_with_ttl")]
+    [InlineData(99, null, "unknown")]
+    public void Audit_log_names_the_kind_of_a_node_as_ZooKeeper_does(int flags, long? ttl, string kind)
+    {
+        var server = new TestEnsemble(1, new ReplicaOptions { Audit = true }).Leader;
+        var type = ttl is not null ? OpCode.CreateTtl : flags == 4 ? OpCode.CreateContainer : OpCode.Create;
+
+        new TestClient(server).Connect().Ask(type, Frames.Create("/a", flags: flags, ttl: ttl));
+
+        Assert.Contains($"\tznode_type={kind}\t", Assert.Single(server.Audit), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Audit_log_records_refused_changes_of_the_server_list_and_each_permission_of_an_ACL()
+    {
+        var server = new TestEnsemble(1, new ReplicaOptions { Audit = true }).Leader;
+        var client = new TestClient(server).Connect();
+
+        client.Ask(OpCode.Reconfig, Frames.Bytes(w => new ReconfigRequest([], "2"u8, [], -1).Write(w)));
+        client.Ask(
+            OpCode.SetAcl, Frames.SetAcl("/", Frames.Acl(Permissions.Create | Permissions.Write, "sasl", "a:b")));
+
+        Assert.Equal(
+            ["reconfig\tznode=/zookeeper/config\tresult=failure", "setAcl\tznode=/\tacl=sasl:a:b:cw\tresult=success"],
+            server.Audit.Select(line => line.Split("operation=")[1]));
+    }
+
+    [Fact]
+    public void Entries_from_the_log_name_kinds_of_nodes_and_manual_decisions()
+    {
+        var server = new TestEnsemble(1).Leader;
+        var client = new TestClient(server).Connect();
+        var (id, terms) = (TransactionLogProbe.Id(), TransactionLogProbe.Descriptor);
+        var commit = new TransactionRecord.Decided(Decision.Commit, terms, "");
+        client.Ask(OpCode.CreateContainer, Frames.Create("/box", flags: 4));
+        client.Ask(OpCode.CreateTtl, Frames.Create("/ttl", flags: 5, ttl: 1_000));
+        server.Write(new(id, TransactionRole.Coordinator, commit));
+        server.Write(new(id, TransactionLogProbe.Key().Role, commit with { ByHand = true }));
+        server.Ensemble.Run();
+
+        var entries = server.Log.SelectMany(AuditBacklog.EntriesOf).Select(e => e.Kind ?? e.Operation);
+
+        Assert.Equal(["container", "persistent_with_ttl", "resolveCommit"], entries);
+    }
+
+    [Theory]
+    [InlineData("create", true, "10.0.0.7", "10.0.0.7,ann")]
+    [InlineData("create", true, null, "255.255.255.255,ann")]
+    [InlineData("create", false, null, "")]
+    [InlineData(AuditTrail.EphemeralDeletion, true, "10.0.0.7", "")]
+    public void Entry_from_the_log_names_its_client_unless_the_server_made_the_change(
+        string operation, bool isKnown, string? address, string user)
+    {
+        var client = isKnown ? new SessionClient(7, ClientName.None, address, ["sasl:ann"]) : null;
+
+        Assert.Equal(user, new AuditEntry(7, "", "", operation, "/a", null, null, true).WithClient(client).User);
+    }
+
+    [Theory]
+    [InlineData(true, "setData / create /a")]
+    [InlineData(false, "")]
+    public void Audit_log_lists_the_operations_of_a_transaction_only_if_it_commits(bool commits, string expected)
+    {
+        var server = new TestEnsemble(1, new ReplicaOptions { Audit = true }).Leader;
+        server.MustPrepare(1, (OpCode.SetData, Frames.SetData("/", "x")), (OpCode.Create, Frames.Create("/a")));
+
+        server.MustFinish(1, commits);
+
+        Assert.Equal(expected, string.Join(' ', server.AuditEntries.Select(e => $"{e.Operation} {e.Path}")));
     }
 }

@@ -30,6 +30,30 @@ public sealed class ConsistentCutTests
         Assert.InRange(within, 30, int.MaxValue);
     }
 
+    [Theory]
+    [InlineData(true, false, false, CommitProtocol.PaxosCommit, true)]
+    [InlineData(false, false, false, CommitProtocol.TwoPhase, false)]
+    [InlineData(true, true, false, CommitProtocol.TwoPhase, false)]
+    [InlineData(true, false, true, CommitProtocol.TwoPhase, true)]
+    [InlineData(true, false, true, CommitProtocol.ThreePhase, true)]
+    [InlineData(true, false, true, CommitProtocol.PaxosCommit, false)]
+    [InlineData(true, false, true, null, false)]
+    public void Open_transaction_is_outside_of_a_cut_only_if_all_trees_were_asked_and_none_has_its_commit(
+        bool isAsked, bool isCommitted, bool isPatient, CommitProtocol? protocol, bool isConsistent)
+    {
+        var id = new TransactionId("root", 1, 1);
+        PausedTree[] trees = [Paused(new(id, true, false, protocol)), Paused(new(id, false, isCommitted, null))];
+
+        Assert.Equal(
+            isConsistent,
+            ConsistentCut.IsConsistent(trees, new HashSet<TransactionId>(isAsked ? [id] : []), isPatient));
+        Assert.False(
+            ConsistentCut.IsConsistent([trees[1] with { IsSettled = false }], new HashSet<TransactionId>(), false));
+
+        static PausedTree Paused(PausedTransaction transaction) =>
+            new(default, default, IsSettled: true, [transaction]);
+    }
+
     private sealed class RandomTwoTreeRun
     {
         private const int Transactions = 5;

@@ -39,6 +39,12 @@ public class InspectionTests
     [InlineData("a/s/leases/1-lease- c/s/leases/2-lease- b/x/lock- b/s/queue/lock- a/x/lock-", "/s ACb, /x Ba")]
     [InlineData("a/x/1-leader-lock- b/y/1-leader-lock- a/y/2-leader-lock- b/x/2-leader-lock-", "/x Ab, /y Ba")]
     [InlineData("a/x/1-lock- b/y/1-lock- a/y/2-lock- b/x/2-lock- c/x/3-leader-lock-", "/x Abc, /y Ba")]
+    [InlineData("a/1-lock- b/2-lock-", "/ Ab")]
+    [InlineData("a/s/queue/1-lock- b/s/queue/2-lock-", "/s/queue Ab")]
+    [InlineData("a/s/leases/1-lock- b/s/leases/2-lock-", "/s/leases Ab")]
+    [InlineData("a/leases/1-lease- b/queue/2-lock-", "/ Ab")]
+    [InlineData("a/waiting/s/1-lock- b/waiting/s/2-lock-", "/waiting/s Ab")]
+    [InlineData("a/s-__lock__/1__lock__", "/s-__lock__ A")]
     [InlineData("a/x/takers/lock- b/y/takers/lock- a/y/takers/lock- b/x/takers/lock-", "/x/takers Ab, /y/takers Ba")]
     public void Locks_show_holders_waiters_and_cycles(string entries, string expected)
     {
@@ -169,6 +175,16 @@ public class InspectionTests
         var client = SessionClient.Decode(record.WrittenSpan);
         Assert.Equal(("a???\ufffd", 64), (client.Claimed.Application, client.Claimed.Host!.Length));
         Assert.Equal((name, "digest:ann??super"), (client.Claimed, Assert.Single(client.Identities)));
+    }
+
+    [Fact]
+    public void Locks_of_one_session_are_those_that_it_holds_or_waits_for()
+    {
+        Enter("a/own/lock- b/other/lock- b/shared/lock- a/shared/lock- b/third/lock- c/third/lock-");
+
+        var locks = Run(Inspect().ScanLocks("/"u8.ToArray(), 5, _ensemble.Now, A.SessionId)).GetResult();
+
+        Assert.Equal(["/own", "/shared"], locks.Select(found => found.Path).Order());
     }
 
     private static T Run<T>(T scan)

@@ -45,6 +45,23 @@ public sealed class LogSpaceWaitTests
         Assert.Equal(ErrorCode.SystemError, _client.Error(OpCode.SetData, Change));
     }
 
+    [Theory]
+    [InlineData(false, false, false)]
+    [InlineData(true, false, true)]
+    [InlineData(false, true, false)]
+    public void Multi_waits_only_if_it_can_add_data(bool hasCreate, bool isMalformed, bool waits)
+    {
+        var multi = Frames.Multi(
+            (OpCode.Check, Frames.PathVersion("/a")), (OpCode.TryRemove, Frames.PathVersion("/x")),
+            (OpCode.RemoveRecursive, Frames.PathLimit("/a", 9)), (OpCode.Delete, Frames.PathVersion("/b")),
+            hasCreate ? (OpCode.Create, Frames.Create("/c")) : (OpCode.Check, Frames.PathVersion("/")));
+
+        _client.Send(OpCode.Multi, isMalformed ? multi[..^1] : multi);
+        _ensemble.Advance(100);
+
+        Assert.Equal(waits ? 0 : 1, _client.Received.Count);
+    }
+
     private void SetLogCapacity(long bytes) =>
         _ensemble.Leader.Step(new ReplicaInput.DataCapacityChanged(AvailableCapacity.Unlimited with { Log = bytes }));
 }

@@ -1,6 +1,7 @@
 using System.Text;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 
@@ -226,6 +227,44 @@ public class ReadTests
         _ensemble.Run();
         Assert.Equal("1", _client.Received[1].Data);
         Assert.Equal([$"{write}:Ok", $"{read}:Ok", "-2:Ok", $"{again}:Ok"], _client.TakeReceived());
+    }
+
+    [Theory]
+    [InlineData(true, "/secret", ErrorCode.NoAuth)]
+    [InlineData(true, "/", ErrorCode.Ok)]
+    [InlineData(true, "/missing", ErrorCode.NoNode)]
+    [InlineData(false, "/secret", ErrorCode.Ok)]
+    [InlineData(false, "/a\0", ErrorCode.BadArguments)]
+    public void Exists_needs_a_permission_only_if_that_is_configured(bool requiresRead, string path, ErrorCode expected)
+    {
+        var server = new TestEnsemble(1, new ReplicaOptions { ExistsRequiresRead = requiresRead }).Leader;
+        var client = new TestClient(server).Connect();
+        client.Ask(OpCode.Create, Frames.Create("/secret", acl: Frames.Acl(Permissions.Write, "world", "anyone")));
+
+        Assert.Equal(expected, client.Exists(path).Error);
+    }
+
+    [Fact]
+    public void Only_complete_reads_and_pings_are_local_requests()
+    {
+        var (get, ping) = (Frames.Request(1, OpCode.GetData, []), Frames.Request(2, OpCode.Ping, []));
+
+        Assert.True(LocalRequestClassifier.All([get, ping]));
+        Assert.False(LocalRequestClassifier.All([get, Frames.Request(3, OpCode.Sync, [])]));
+        Assert.False(
+            LocalRequestClassifier.All([get.AsMemory(..^1)]) || LocalRequestClassifier.IsMultiRead(get.AsSpan(1)));
+    }
+
+    [Theory]
+    [InlineData("/", 3)]
+    [InlineData("/zookeeper", 2)]
+    [InlineData("/zookeeper/quota", 0)]
+    public void Count_of_descendants_omits_the_list_of_trees(string path, int expected)
+    {
+        var reply =
+            new TestClient(new TestEnsemble(1).Leader).Connect().Ask(OpCode.GetAllChildrenNumber, Frames.Path(path));
+
+        Assert.Equal(expected, new JuteReader(reply.Body).ReadInt());
     }
 
     private static string Digest(string userAndPassword) =>

@@ -219,6 +219,31 @@ public class ServerWatchResumptionTests
         Assert.Null(client.CloseReason);
     }
 
+    [Theory]
+    [InlineData(2)]
+    [InlineData(1_000)]
+    public void Replay_without_watches_or_of_large_transactions_advances_in_several_answers(int recent)
+    {
+        var ensemble = Ensemble(recent);
+        var writer = new TestClient(ensemble.Leader).Connect();
+        var from = WatchEventPosition.After(ensemble.Leader.State.LastApplied);
+        writer.Create("/n0");
+        Array.ForEach(
+            [600_000, 600_000, 1], n => writer.Ask(OpCode.SetData, Frames.SetData("/n0", new string('x', n))));
+        writer.Ask(OpCode.Delete, Frames.PathVersion("/n0"));
+        var watcher = new ResumingWatcher(ensemble.Leader);
+
+        var first = watcher.Ask(from.Zxid.Value, from.Ordinal, 100);
+        var empty = writer.Ask(OpCode.ResumeWatches, Frames.ResumeWatches(first.Position.Zxid.Value, 0, 9, [], []));
+
+        Assert.Equal(
+            (ResumeWatchesStatus.More, ResumeWatchesStatus.Live), (first.Status, watcher.CatchUp(first.Position, 100)));
+        Assert.Equal(
+            ["NodeCreated /n0", .. Enumerable.Repeat("NodeDataChanged /n0", 3), "NodeDeleted /n0"],
+            watcher.Events().Select(e => e.Text));
+        Assert.Equal((ErrorCode.Ok, 20), (empty.Error, empty.Body.Length));
+    }
+
     private static ReplicaState Restored(ReplicaState state)
     {
         var copy = new ReplicaState();

@@ -1,6 +1,8 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Tree;
+using GrainKeeper.Core.Watches;
+using GrainKeeper.Testing.Shared;
 
 namespace GrainKeeper.Core.Tests.Replica;
 
@@ -176,4 +178,35 @@ public class ServerWatchTests
         Assert.Equal(0, _ensemble.Follower.Core.Status.Watches);
         _writer.Create("/a");
     }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public void Client_with_a_million_watches_gets_no_further_one_of_any_kind()
+    {
+        var client = new TestClient(new TestEnsemble(1).Leader).Connect();
+        foreach (var paths in Enumerable.Range(0, 1_000_000).Select(i => $"/{i}").Chunk(50_000))
+        {
+            Assert.Equal(
+                ErrorCode.Ok, client.Error(OpCode.SetWatches, Frames.SetWatches(long.MaxValue, [], paths, [])));
+        }
+
+        byte[] Persistent(bool isRecursive) =>
+            new IndependentJuteWriter().Raw(Frames.SetWatches(long.MaxValue, [], [], []))
+            .Texts(isRecursive ? [] : ["/"]).Texts(isRecursive ? ["/"] : []).ToArray();
+        (OpCode Type, byte[] Body)[] requests =
+        [
+            (OpCode.Exists, Frames.PathWatch("/", watch: true)), (OpCode.GetData, Frames.PathWatch("/", watch: true)),
+            (OpCode.GetChildren, Frames.PathWatch("/", watch: true)), (OpCode.AddWatch, Frames.PathMode("/", 0)),
+            (OpCode.FilteredList, Frames.FilteredList("/", watch: true)),
+            (OpCode.SetWatches, Frames.SetWatches(long.MaxValue, ["/"], [], [])),
+            (OpCode.SetWatches, Frames.SetWatches(long.MaxValue, [], ["/missing"], [])),
+            (OpCode.SetWatches, Frames.SetWatches(long.MaxValue, [], [], ["/"])),
+            (OpCode.SetWatches2, Persistent(isRecursive: false)), (OpCode.SetWatches2, Persistent(isRecursive: true)),
+            (OpCode.ResumeWatches, Frames.ResumeWatches(-1, WatchEventPosition.End, 9, ["/"], [])),
+            (OpCode.ResumeWatches, Frames.ResumeWatches(-1, WatchEventPosition.End, 9, [], ["/"])),
+        ];
+
+        Assert.All(requests, request => Assert.Equal(ErrorCode.Throttled, client.Error(request.Type, request.Body)));
+    }
+
 }

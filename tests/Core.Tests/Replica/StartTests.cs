@@ -1,4 +1,5 @@
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Start;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Standby;
@@ -92,6 +93,62 @@ public class StartTests
         static PeerReport Report(int server, int epoch, bool leads) => new(
             new(new ServerId(server), ReplicaCondition.Complete) { IsLoaded = true, AcceptedEpoch = new(epoch) },
             leads);
+    }
+
+    [Fact]
+    public void Set_is_complete_only_after_it_has_acted_on_a_committed_list_of_its_own_history()
+    {
+        var set = new TreeSet([]);
+        Assert.Empty(set.Step(ReplicaCondition.Complete, []));
+        Assert.Equal((0, false), (set.Count, set.IsComplete));
+        set.OnListed(Loaded);
+        set.Step(ReplicaCondition.Complete, []);
+        Assert.Equal((1, false), (set.Count, set.IsComplete));
+
+        set.OnListed(Loaded with { IsCommitted = true });
+        Assert.False(set.IsComplete);
+        set.Step(ReplicaCondition.Complete, [Orders]);
+        Assert.True(set.IsComplete);
+        set.Step(ReplicaCondition.Foreign, [Orders]);
+        Assert.False(set.IsComplete);
+    }
+
+    [Theory]
+    [InlineData(1, true, false, false)]
+    [InlineData(2, true, false, true)]
+    [InlineData(1, false, false, true)]
+    [InlineData(1, true, true, true)]
+    public void Root_replica_of_a_single_server_has_nobody_to_wait_for(
+        int servers, bool isRoot, bool foundsExplicitly, bool mayWait)
+    {
+        var list = new TestEnsemble(servers, elect: false).Configuration;
+
+        Assert.Equal(
+            mayWait, ReplicaStart.MayWait(new(1), list, isRoot, new() { ExplicitFounding = foundsExplicitly }));
+    }
+
+    [Theory]
+    [InlineData(ReplicaCondition.Damaged, 0, true)]
+    [InlineData(ReplicaCondition.Damaged, 1, false)]
+    [InlineData(ReplicaCondition.Complete, 0, false)]
+    public void Peer_has_lost_its_history_if_it_needs_a_copy_and_has_no_epoch(
+        ReplicaCondition condition, int epoch, bool hasLost)
+    {
+        var summary = new TestEnsemble(1).Leader.Core.Summary with { Condition = condition, CurrentEpoch = new(epoch) };
+
+        Assert.Equal(hasLost, new PeerReport(summary, Leads: false).HasLostHistory);
+    }
+
+    [Theory]
+    [InlineData(0, 0)]
+    [InlineData(1, 7)]
+    public void Log_without_an_epoch_is_no_history_of_the_list_of_trees(int epoch, long recovered)
+    {
+        var history = new RecoveredHistory(new Epoch(1), new Epoch(epoch), new Zxid(7), Zxid.Zero, []);
+
+        var listing = TreeListing.Of(new ReplicaEffect.TreesListed([Orders]), new TestEnsemble(1).Leader.Core, history);
+
+        Assert.Equal((recovered, true), (listing.Recovered.Value, listing.IsCommitted));
     }
 
     private static TreeSet After(params TreeListing[] listings)

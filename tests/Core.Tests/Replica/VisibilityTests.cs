@@ -28,9 +28,17 @@ public sealed class VisibilityTests
 
     public VisibilityTests() => _writer = Connect(Users);
 
-    public static TheoryData<int> Seeds => [.. Enumerable.Range(0, 30)];
+    public static TheoryData<int> Seeds => [.. Enumerable.Range(0, 6)];
+
+    public static TheoryData<int> FurtherSeeds => [.. Enumerable.Range(6, 24)];
 
     private TestServer Server => _ensemble[1];
+
+    [Theory]
+    [MemberData(nameof(FurtherSeeds))]
+    [Trait("Tier", "Full")]
+    public void Nothing_protected_appears_with_further_seeds(int seed) =>
+        No_protected_value_or_name_appears_and_a_restart_changes_no_history(seed);
 
     [Theory]
     [MemberData(nameof(Seeds))]

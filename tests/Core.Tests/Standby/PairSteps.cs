@@ -41,8 +41,28 @@ internal static class PairSteps
         [.. server.StandbyEffects.OfType<ReplicaEffect.StandbyCommandCompleted>()
             .Where(c => c.Ticket == ticket).Select(c => c.Problem)];
 
-    public static long LastAsked<T>(this TestServer server) => server.StandbyEffects
-        .OfType<ReplicaEffect.AskRemote>().Last(ask => StandbyQuestion.Decode(ask.Question.Span) is T).Ticket;
+    /// <summary>Sends a command, and returns its refusal, null for success, or "pending".</summary>
+    public static string? Try(this TestServer server, StandbyCommand command)
+    {
+        var ticket = 1_000 + server.StandbyEffects.Count;
+        server.Command(command, ticket);
+        return server.Results(ticket) is [var result] ? result : "pending";
+    }
+
+    /// <summary>Asks as the other ensemble. Returns the reason of a refusal, or the type of the answer.</summary>
+    public static string? Request(this TestServer server, StandbyQuestion question)
+    {
+        var ticket = 1_000 + server.StandbyEffects.Count;
+        server.Run(new ReplicaInput.RemoteAsked(ticket, question.Encode()));
+        return server.StandbyEffects.OfType<ReplicaEffect.AnswerRemote>().Where(a => a.Ticket == ticket)
+            .Select(a => StandbyAnswer.Decode(a.Answer))
+            .Select(a => (a as StandbyAnswer.Refused)?.Reason ?? a.GetType().Name).SingleOrDefault();
+    }
+
+    public static ReplicaEffect.AskRemote[] Asked<T>(this TestServer server) => [.. server.StandbyEffects
+        .OfType<ReplicaEffect.AskRemote>().Where(ask => StandbyQuestion.Decode(ask.Question.Span) is T)];
+
+    public static long LastAsked<T>(this TestServer server) => server.Asked<T>()[^1].Ticket;
 
     public static void Answer(this TestServer server, long ticket, StandbyAnswer answer) =>
         server.Run(new ReplicaInput.RemoteAnswered(ticket, answer.Encode()));

@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Text;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
@@ -135,6 +136,76 @@ public class StandbyRecordTests
             Assert.Equal(answer.GetType(), decoded.GetType());
             Assert.Equal(answer.Encode(), decoded.Encode());
         }
+    }
+
+    [Fact]
+    public void Record_past_a_limit_is_refused()
+    {
+        var highest =
+            Record with { Generation = 1, Base = new(int.MaxValue - (3 * 65_536)), Lease = StandbyRecord.MaxLease };
+        StandbyRecord[] invalid =
+        [
+            highest with { Generation = 0 }, highest with { Base = highest.Base.Next() },
+            highest with { Lease = StandbyRecord.MaxLease + 1 },
+        ];
+
+        Assert.Equal(highest.Base, StandbyRecord.Decode(Bytes(highest))!.Base);
+        Assert.All(invalid, record => Assert.Throws<FormatException>(() => StandbyRecord.Decode(Bytes(record))));
+        Assert.Throws<FormatException>(() => StandbyRecord.Decode([2, .. Bytes(highest)[1..]]));
+
+        static byte[] Bytes(StandbyRecord record)
+        {
+            var output = new ArrayBufferWriter<byte>();
+            StandbyRecord.Encode(output, record);
+            return output.WrittenSpan.ToArray();
+        }
+    }
+
+    [Fact]
+    public void Side_of_the_record_determines_its_role_and_its_servers()
+    {
+        StandbyServer[] own = [new(new(8), "own")], remote = [new(new(9), "remote")];
+        var active = Record with { Generation = 1, IsSecond = false };
+        StandbyRecord[] records = [active, active with { IsSecond = true }, active.Detach()];
+
+        Assert.Equal([PairRole.Active, PairRole.Standby, PairRole.Detached], records.Select(r => r.Role));
+        Assert.Equal([true, false, false], records.Select(r => r.EpochAfterRestore(Epoch.None) != Epoch.None));
+        Assert.All(records.Select(r => r.WithServers(own, remote)), r => Assert.Equal(
+            ("own", "remote"), (r.Own.Servers[0].Address, r.Remote.Servers[0].Address)));
+    }
+
+    [Theory]
+    [InlineData("1 2 3 -4", true)]
+    [InlineData("1 2 3 -4 later fields", true)]
+    [InlineData("1 2 3", false)]
+    [InlineData("-1 2 3 -4", false)]
+    [InlineData("1 -2 3 -4", false)]
+    [InlineData("1 2 x -4", false)]
+    [InlineData("1 2 3 x", false)]
+    public void Lineage_has_four_numbers(string text, bool isValid) => Assert.Equal(
+        isValid ? new Lineage(new(1), new(2), 3) { Id = -4 } : null, Lineage.Decode(Encoding.ASCII.GetBytes(text)));
+
+    [Fact]
+    public void Only_a_server_without_a_generation_and_a_leader_is_outside_of_the_pair()
+    {
+        var outside = StandbyAnswer.NotInPair;
+        StandbyAnswer.Refused[] others = [outside with { Generation = 1 }, outside with { Leader = new ServerId(1) }];
+
+        Assert.Equal(RefusalKind.NotInPair, RefusalCodec.ReadCallError($"refused: {outside.Reason}"));
+        Assert.Equal(RefusalKind.Other, RefusalCodec.ReadCallError("timeout"));
+        Assert.All(others, other => Assert.Equal(RefusalKind.Other, other.Kind));
+    }
+
+    [Fact]
+    public void Message_or_transaction_of_an_unknown_kind_is_refused()
+    {
+        static StandbyAnswer RoundTrip(TxnKind kind) => StandbyAnswer.Decode(
+            new StandbyAnswer.Transactions(Zxid.Zero, [new Txn(new Zxid(1), kind, new byte[1])]).Encode());
+        var question = new StandbyQuestion.Position(7, 1).Encode();
+
+        Assert.IsType<StandbyAnswer.Transactions>(RoundTrip(TxnKind.Reconfiguration));
+        Assert.Throws<FormatException>(() => RoundTrip((TxnKind)9));
+        Assert.Throws<FormatException>(() => StandbyQuestion.Decode([99, .. question[1..]]));
     }
 
     private static byte[] Encode(StandbyRecord? record)

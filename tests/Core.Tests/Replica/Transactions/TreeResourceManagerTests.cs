@@ -1,6 +1,7 @@
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
@@ -482,6 +483,23 @@ public class TreeResourceManagerTests
         Leader.MustFinish(2);
         Assert.True(Leader.State.Tree.TryFind("/bobs/n"u8, out var node));
         Assert.Equal(acl, node.Acl);
+    }
+
+    [Theory]
+    [InlineData(true, "writes in this tree are paused, and 1024 others already wait")]
+    [InlineData(false, "found 1024 others waiting")]
+    public void Number_of_waiting_transactions_is_limited(bool isPaused, string refusal)
+    {
+        var server = new TestEnsemble(1).Leader;
+        var operations = TransactionLogProbe.Operations((OpCode.Create, Frames.Create("/a")));
+        server.Prepare(1, operations);
+        server.Step(isPaused ? new ReplicaInput.PauseWrites(1) : new ReplicaInput.Tick());
+
+        var tickets = Enumerable.Range(2, 1_025).Select(number => server.Prepare(number, operations)).ToList();
+
+        Assert.Null(server.VoteOf(tickets[^2]));
+        Expect.Refusal(refusal, server.VoteOf(tickets[^1]));
+        Expect.Refusal("is already known to this tree", server.VoteOf(server.Prepare(2, operations)));
     }
 
     private static (OpCode Type, byte[] Body) Operation(string text)

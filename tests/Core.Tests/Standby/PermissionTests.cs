@@ -1,0 +1,299 @@
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Tests.Replica;
+
+namespace GrainKeeper.Core.Tests.Standby;
+
+/// <summary>Tests the rules by which at most one ensemble of a pair serves.</summary>
+public sealed class PermissionTests
+{
+    private static readonly Zxid Latest = new(long.MaxValue);
+    private static readonly StandbyEnsemble Three = new("us", [new(new(1), "a"), new(new(2), "b"), new(new(3), "c")]);
+
+    private readonly TestServer _server = new TestEnsemble(1).Leader;
+
+    private StandbyStatus Status => _server.Core.Status.Standby!;
+
+    [Theory]
+    [InlineData(3, true, "Permitted", 4)]
+    [InlineData(5, true, "Permitted", 6)]
+    [InlineData(1, true, "generation 3 has begun", 4)]
+    [InlineData(3, false, "its data is older", 4)]
+    public void Standby_permits_only_an_ensemble_with_the_latest_generation_and_data(
+        int generation, bool hasAll, string expected, int next)
+    {
+        _server.Command(new StandbyCommand.SetRecord(_server.CreateRecord() with { IsSecond = true, Generation = 3 }));
+
+        Expect.Refusal(
+            expected, _server.Request(new StandbyQuestion.Permission(7, generation, hasAll ? Latest : default, 0)));
+        Assert.Equal(next, Status.NextGeneration);
+    }
+
+    [Theory]
+    [InlineData(true, "Permitted")]
+    [InlineData(false, "tree shop of the other ensemble ends with 0x0")]
+    public void Other_tree_objects_only_to_older_data(bool hasAll, string expected)
+    {
+        var shop = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }).Leader;
+        shop.Run(new ReplicaInput.RootStandbyChanged(new(shop.CreateRecord(), 1, long.MaxValue)));
+
+        Expect.Refusal(expected, shop.Request(new StandbyQuestion.Permission(7, 1, hasAll ? Latest : default, 0)));
+    }
+
+    [Theory]
+    [InlineData(1, 1)]
+    [InlineData(2, 3)]
+    public void Serving_ensemble_permits_nothing_and_outbids_a_later_promotion(int claimed, int generation)
+    {
+        _server.Join(_server.CreateRecord());
+
+        var answer = _server.Request(new StandbyQuestion.Permission(7, claimed, Latest, claimed));
+
+        Assert.Equal(("this ensemble is active", generation), (answer, _server.State.Standby!.Generation));
+    }
+
+    [Fact]
+    public void Restarted_ensemble_serves_only_with_the_permission_of_a_majority()
+    {
+        _server.Join(_server.CreateRecord() with { Second = Three });
+        Restart();
+        var earlier = _server.Asked<StandbyQuestion.Permission>()[^3..];
+        _server.Ensemble.Advance(250);
+        var asked = _server.Asked<StandbyQuestion.Permission>()[^3..];
+
+        _server.Answer(asked[0].Ticket, new StandbyAnswer.Permitted());
+        _server.Answer(earlier[0].Ticket, new StandbyAnswer.Permitted());
+        _server.Answer(asked[1].Ticket, new StandbyAnswer.Refused(1, null, "busy"));
+        _server.Run(new ReplicaInput.RemoteAnswered(earlier[1].Ticket, default));
+        Assert.Equal((false, "busy"), (_server.Core.Status.Serving, Status.Problem));
+        Assert.Equal("tree root does not serve generation 1 yet", _server.Request(Fetch(1)));
+        Assert.Equal("this ensemble is not active", _server.Request(new StandbyQuestion.Position(7, 1)));
+        _server.Answer(earlier[2].Ticket, new StandbyAnswer.Permitted());
+
+        Assert.Equal((true, ""), (_server.Core.Status.Serving, Status.Problem));
+        Assert.Equal("Diverged", _server.Request(Fetch(1)));
+        Assert.Equal("generation 2 is not known here yet", _server.Request(Fetch(2)));
+    }
+
+    [Fact]
+    public void Ensemble_that_learns_of_a_later_generation_ignores_late_permissions()
+    {
+        _server.Join(_server.CreateRecord() with { Second = Three });
+        Restart();
+        var asked = _server.Asked<StandbyQuestion.Permission>()[^3..];
+
+        _server.Answer(asked[0].Ticket, new StandbyAnswer.Refused(2, null, "generation 2 has begun"));
+        Array.ForEach(asked[1..], ask => _server.Answer(ask.Ticket, new StandbyAnswer.Permitted()));
+
+        Assert.Equal((false, PairRole.Standby), (_server.Core.Status.Serving, Status.Role));
+    }
+
+    [Theory]
+    [InlineData(1, true)]
+    [InlineData(2, false)]
+    public void Serving_ensemble_stops_when_a_probe_shows_that_it_was_replaced(int generation, bool serves)
+    {
+        _server.Join(_server.CreateRecord());
+        _server.Ensemble.Advance(StandbyPermission.Interval);
+
+        _server.Answer(
+            _server.LastAsked<StandbyQuestion.Position>(), new StandbyAnswer.Refused(generation, null, "no"));
+
+        Assert.Equal(serves, _server.Core.Status.Serving);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Only_an_empty_tree_serves_without_an_answer(bool isEmpty)
+    {
+        var shop = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }, elect: !isEmpty)[1];
+        var root = new ReplicaInput.RootStandbyChanged(new(shop.CreateRecord(), 1, long.MaxValue));
+        if (!isEmpty)
+        {
+            shop.Run(root);
+            shop.Ensemble.Kill(shop);
+            shop.Restart();
+        }
+
+        shop.Run(root);
+        shop.Run(new ReplicaInput.RemoteAnswered(shop.LastAsked<StandbyQuestion.Permission>(), default));
+
+        Assert.Equal(isEmpty, shop.Core.Status.Serving);
+    }
+
+    [Theory]
+    [InlineData(true, 4_999, "the leases of the active ensemble have not ended yet")]
+    [InlineData(true, 5_000, null)]
+    [InlineData(false, 5_000, "stop it, and state that with --stopped")]
+    public void Promotion_without_a_statement_waits_until_the_leases_have_ended(
+        bool isKnownThere, long wait, string? refusal)
+    {
+        _server.Command(new StandbyCommand.SetRecord(_server.CreateRecord() with { IsSecond = true, Lease = 4_000 }));
+        Assert.Equal(0, Status.LeaseWait);
+        _server.Answer(_server.LastAsked<StandbyQuestion.Position>(), new StandbyAnswer.Reached(Zxid.Zero));
+        Assert.Equal(12_500, Status.LeaseWait);
+        _server.Ensemble.Advance(8_000);
+        _server.Answer(isKnownThere ? 0 : _server.LastAsked<StandbyQuestion.Fetch>(), StandbyAnswer.NotInPair);
+        Assert.Null(_server.Try(new StandbyCommand.GiveTicket(9)));
+
+        _server.Ensemble.Advance(wait);
+
+        Expect.Refusal(refusal, _server.Try(new StandbyCommand.Promote(9, 2, IsStated: false)));
+        Assert.Equal(refusal is null, _server.Core.Status.Serving);
+    }
+
+    [Theory]
+    [InlineData(2, "generation 2 cannot follow 3")]
+    [InlineData(5, "generation 5 cannot follow 3")]
+    [InlineData(6, null)]
+    public void Promotion_needs_a_later_generation_of_its_own_ensemble(int generation, string? refusal)
+    {
+        _server.Command(new StandbyCommand.SetRecord(_server.CreateRecord() with { IsSecond = true, Generation = 3 }));
+        _server.Command(new StandbyCommand.GiveTicket(9));
+
+        Assert.Equal(refusal, _server.Try(new StandbyCommand.Promote(9, generation, IsStated: true)));
+    }
+
+    [Fact]
+    public void Promotion_has_priority_for_five_seconds_and_ends_after_a_minute()
+    {
+        var ticket = new PromotionTicket();
+        ticket.Give(9, 0);
+        ticket.RequireCheck(8);
+
+        ticket.Promote(2, 0);
+
+        Assert.False(ticket.ChecksTrees || ticket.HasPriority(2, 0) || ticket.HasPriority(1, 5_000));
+        Assert.True(ticket.HasPriority(1, 4_999));
+        Assert.Equal((2, null), (ticket.GetPromotion(60_000), ticket.GetPromotion(60_001)));
+    }
+
+    [Fact]
+    public void Requests_for_another_pair_are_refused()
+    {
+        Assert.Equal(RefusalCodec.NotInPair, _server.Request(Fetch(1)));
+        Assert.Null(
+            _server.Try(new StandbyCommand.SetRecord(null)) ?? _server.Try(new StandbyCommand.SetTreesCopied(true)));
+        Expect.Refusal("belongs to no pair", _server.Try(new StandbyCommand.Switch(5)));
+        Expect.Refusal("belongs to no pair", _server.Try(new StandbyCommand.CheckTrees(5)));
+        _server.Join(_server.CreateRecord());
+
+        Assert.Equal(RefusalCodec.NotInPair, _server.Request(new StandbyQuestion.Position(8, 1)));
+        Assert.Equal("Found", _server.Request(new StandbyQuestion.FindServer(7, 1, new ServerId(1))));
+        Assert.Equal("server 2 is not recorded yet", _server.Request(new StandbyQuestion.FindServer(7, 1, new(2))));
+        Assert.Equal("this ensemble is active", _server.Try(new StandbyCommand.GiveTicket(9)));
+    }
+
+    [Fact]
+    public void Detached_standby_permits_the_other_ensemble_and_refuses_everything_else()
+    {
+        _server.Command(new StandbyCommand.SetRecord(_server.CreateRecord() with { IsSecond = true }));
+        Expect.Refusal("does not serve", _server.Try(new StandbyCommand.AcceptTrees()));
+
+        _server.Command(new StandbyCommand.LeavePair(7, PairRole.Standby, PairRole.Detached));
+
+        Assert.Equal("Permitted", _server.Request(new StandbyQuestion.Permission(7, 1, Zxid.Zero, 0)));
+        Assert.Equal("us has left the pair", _server.Request(Fetch(1)));
+    }
+
+    [Fact]
+    public void New_pair_keeps_the_key_of_the_session_passwords()
+    {
+        _server.Join(_server.CreateRecord() with { SessionKey = Enumerable.Repeat((byte)1, 32).ToArray() });
+        Assert.Null(_server.Try(new StandbyCommand.SetRecord(null)));
+
+        _server.Command(
+            new StandbyCommand.SetRecord(_server.CreateRecord() with { Pair = 8, SessionKey = new byte[32] }));
+
+        Assert.Equal((8L, (byte)1), (_server.State.Standby!.Pair, _server.State.Standby.SessionKey.Span[0]));
+    }
+
+    [Fact]
+    public void Promoted_ensemble_keeps_its_permission_after_the_restart_of_its_leader()
+    {
+        var ensemble = new TestEnsemble(3);
+        var leader = ensemble.Leader;
+        leader.Command(new StandbyCommand.SetRecord(leader.CreateRecord() with { AwaitsReturn = true }));
+        ensemble.Kill(leader);
+        leader.Restart();
+        leader.Run(new ReplicaInput.Tick());
+        Assert.False(leader.Core.Status.Serving);
+
+        ensemble.Advance(1_000);
+
+        Assert.All(ensemble.Servers, server => Assert.True(server.Core.Status.Serving));
+    }
+
+    [Theory]
+    [InlineData(0, false)]
+    [InlineData(1, false)]
+    [InlineData(2, true)]
+    public void Promotion_needs_the_consent_of_a_quorum(int consenting, bool isPromoted)
+    {
+        var ensemble = new TestEnsemble(3);
+        var leader = ensemble.Leader;
+        leader.Command(new StandbyCommand.SetRecord(leader.CreateRecord() with { Generation = 2 }));
+        foreach (var server in ensemble.Servers.TakeLast(consenting))
+        {
+            server.Command(new StandbyCommand.GiveTicket(9));
+            server.Step(new ReplicaInput.StandbyCommanded(2, new StandbyCommand.Promote(9, 3, IsStated: true)));
+        }
+
+        leader.Run(new ReplicaInput.Tick());
+
+        Assert.Equal(isPromoted ? 3 : 2, leader.State.Standby!.Generation);
+    }
+
+    [Fact]
+    public void Server_that_takes_part_in_a_promotion_permits_nothing()
+    {
+        var ensemble = new TestEnsemble(3);
+        var (leader, follower) = (ensemble.Leader, ensemble.Follower);
+        leader.Command(new StandbyCommand.SetRecord(leader.CreateRecord() with { Generation = 2 }));
+        follower.Command(new StandbyCommand.GiveTicket(9));
+        follower.Command(new StandbyCommand.Promote(9, 3, IsStated: true));
+        var question = new StandbyQuestion.Permission(7, 2, Latest, 0);
+
+        Assert.Equal("this ensemble is being promoted", follower.Request(question));
+        ensemble.Advance(5_000);
+        Assert.Equal("Permitted", follower.Request(question));
+        Expect.Refusal("no longer valid", follower.Try(new StandbyCommand.Promote(9, 3, IsStated: true)));
+    }
+
+    [Fact]
+    public void Active_ensemble_without_a_complete_standby_needs_no_permission()
+    {
+        _server.Command(new StandbyCommand.SetRecord(_server.CreateRecord() with { IsComplete = false }));
+
+        Restart();
+
+        Assert.True(_server.Core.Status.Serving);
+    }
+
+    [Fact]
+    public void Other_tree_does_not_change_the_record_and_ignores_the_generation_in_a_refusal()
+    {
+        var shop = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }, elect: false)[1];
+        shop.Run(new ReplicaInput.RootStandbyChanged(new(shop.CreateRecord(), 1, long.MaxValue)));
+
+        shop.Answer(shop.LastAsked<StandbyQuestion.Permission>(), new StandbyAnswer.Refused(2, null, "no"));
+
+        Assert.Equal(PairRole.Active, shop.Core.Status.Standby!.Role);
+        Assert.Equal("the tree cannot be closed now", shop.Try(new StandbyCommand.Close(5)));
+        Expect.Refusal("cannot change its record", shop.Try(new StandbyCommand.SetRecord(null)));
+        Expect.Refusal("belongs to no pair", shop.Try(new StandbyCommand.CheckTrees(5)));
+        Expect.Refusal("not closed for this switch", shop.Try(new StandbyCommand.Reopen(5)));
+    }
+
+    private static StandbyQuestion.Fetch Fetch(int generation) => new(7, generation, default, default, false, 1, 0);
+
+    private void Restart()
+    {
+        _server.Ensemble.Kill(_server);
+        _server.Restart();
+        _server.Run(new ReplicaInput.Tick());
+    }
+}
