@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
@@ -174,6 +175,55 @@ public sealed class DumpTests
         var (lines, damaged) = DumpSnapshots(path);
         Assert.Equal(1, damaged);
         Assert.Equal($"DAMAGED {path} at offset 64: a block's checksum does not match", lines[^1]);
+    }
+
+    [Fact]
+    public void State_dump_shows_owners_lifetimes_answers_and_records_on_one_line_each()
+    {
+        var record = new ArrayBufferWriter<byte>();
+        var abort = new TransactionRecord.Decided(Decision.Abort, null, "two\nlines");
+        TransactionRecordCodec.Encode(record, new(new("root", 1, 1), TransactionRole.Of(new("account.a")), abort));
+        var history = new TreeHistory().Add(OpCode.CreateSession, w => w.CreateSession(4_000, 8), cachesReply: true)
+            .Add(OpCode.CommitRecord, w => w.CommitRecord(record.WrittenSpan), session: 0)
+            .Create("/a\nb", 0, NodeKind.Ephemeral, lifetime: 7).Create("/ttl", 0, NodeKind.Ttl, lifetime: 50);
+        using var text = new StringWriter { NewLine = "\n" };
+
+        StateDump.Write(text, history.State);
+
+        string[] starts =
+        [
+            "session 0x7 timeout 4000 ms, keeps 8 answers, ", "commit ", "/ Persistent 0 B",
+            "/a?b Ephemeral of 0x7 0 B",
+            "/ttl Ttl 50 ms 0 B",
+        ];
+        Assert.Equal(starts, starts.Zip(text.ToString().Split('\n'), (start, line) => line[..start.Length]));
+    }
+
+    [Fact]
+    public void Snapshot_of_another_kind_of_state_is_reported_once()
+    {
+        using (var storage = Open(_files))
+        {
+            storage.Append(1, 1, 3);
+            storage.Snapshot(perSlice: 1);
+        }
+
+        var (lines, damaged) = DumpSnapshots(Path(FileNames.Snapshot(Z(1, 3))));
+
+        Assert.Equal(1, damaged);
+        Assert.Single(lines, line => line.Contains("the slice is not part of a valid state", StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public void Summary_of_a_closed_session_names_its_nodes()
+    {
+        var history = new TreeHistory().Create("/a", 0, NodeKind.Ephemeral, lifetime: 7).Add(OpCode.CloseSession, w =>
+        {
+            w.CloseSession(1);
+            w.EphemeralPath("/a"u8);
+        });
+
+        Assert.Equal(["/a"], LogEntrySummary.Of(history.Txns[^1].Payload.Span).Paths);
     }
 
     private string WriteSnapshot()

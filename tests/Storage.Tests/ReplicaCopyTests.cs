@@ -77,6 +77,24 @@ public sealed class ReplicaCopyTests : IDisposable
         Assert.ThrowsAny<StorageException>(() => _copy.Complete(Z(1, 400)));
     }
 
+    [Fact]
+    public void Copy_needs_a_readable_log_and_an_identity()
+    {
+        Assert.False(_copy.HasReached(Z(1, 1)));
+        _replica.Append(1, 1, 2);
+        Assert.Equal((true, false), (_copy.HasReached(Z(1, 2)), _copy.HasReached(Z(1, 3))));
+        DiskFileSystem.Instance.CreateDirectory(_directory.Below("copy"));
+
+        File.Move($"{_directory.Below("replica")}/{FileNames.Identity}", $"{_directory.Below("replica")}/install");
+        var anonymous = Assert.Throws<StorageException>(() => _copy.Complete(Z(1, 2)));
+        File.WriteAllText($"{_directory.Below("replica")}/{FileNames.LogSegment(Z(1, 3))}", "short");
+        var damaged = Assert.Throws<StorageException>(() => _copy.HasReached(Z(1, 3)));
+
+        Assert.False(File.Exists($"{_directory.Below("copy")}/install"));
+        Assert.EndsWith("has no valid file 'server'", anonymous.Message, StringComparison.Ordinal);
+        Assert.EndsWith("header is truncated: 5 of 64 bytes", damaged.Message, StringComparison.Ordinal);
+    }
+
     private StorageHarness OpenAt(string name)
     {
         DiskFileSystem.Instance.CreateDirectory(_directory.Below(name));

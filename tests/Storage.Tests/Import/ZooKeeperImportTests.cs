@@ -1,6 +1,8 @@
 using System.Text;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Tests.Fakes;
@@ -377,6 +379,168 @@ public sealed class ZooKeeperImportTests : IDisposable
 
         await ImportAsync();
         Assert.Contains("is not empty: it holds trees", (await Assert.ThrowsAsync<ImportException>(ImportAsync)).Message, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("/zookeeper/config", null)]
+    [InlineData("/zookeeper/config/lineage", "/zookeeper/config/lineage is skipped")]
+    [InlineData("/zookeeper/trees", "/zookeeper/trees is skipped")]
+    [InlineData("/zookeeper/treeshrew", null)]
+    [InlineData(EpochFloor.Path, null)]
+    [InlineData(DeletedTreeFloor.Path, null)]
+    [InlineData(SystemPaths.RestoreMark, null)]
+    [InlineData("/missing/a", "1 nodes without a parent are skipped, /missing/a the first")]
+    [Trait("Tier", "Full")]
+    public async Task Import_skips_orphans_and_the_nodes_of_the_servers(string path, string? warning)
+    {
+        Put("snapshot.5", ZooKeeperFiles.Snapshot(true, (path, "theirs", 0, 3)));
+        Put("log.6", ZooKeeperFiles.Log());
+
+        var report = await ImportAsync();
+
+        Assert.Equal(warning is null ? [] : [warning], report.Warnings.Select(w => w.Split(':')[0]));
+        var isKept = List((await LoadAsync()).State).Contains($"{path} Persistent theirs");
+        Assert.Equal(path == "/zookeeper/treeshrew", isKept);
+    }
+
+    [Theory]
+    [InlineData("trees", true)]
+    [InlineData("trees.import", true)]
+    [InlineData("ensemble.dynamic", true)]
+    [InlineData("server", true)]
+    [InlineData("version-2", true)]
+    [InlineData("snapshots", true)]
+    [InlineData("coordination", true)]
+    [InlineData("snapshot.1f.gz", true)]
+    [InlineData("log.txt", false)]
+    [InlineData("log.", false)]
+    [InlineData("notes", false)]
+    [InlineData("config", false)]
+    [InlineData("ensemble.example", false)]
+    [InlineData("zoo.cfg.1", false)]
+    [InlineData("snapshop1", false)]
+    [InlineData("version-3", false)]
+    [InlineData("certificates", false)]
+    [InlineData("trees.backup", false)]
+    [InlineData("documentation", false)]
+    public void Import_refuses_a_directory_with_the_files_of_a_server(string name, bool isRefused)
+    {
+        Put(name, []);
+
+        var error = Record.Exception(() => ImportWriter.CheckEmpty(Source));
+
+        Assert.Equal(isRefused, error is ImportException);
+        Assert.Equal(
+            name == "trees.import", error?.Message.EndsWith("interrupted import", StringComparison.Ordinal) == true);
+    }
+
+    [Theory]
+    [InlineData("snapshot.5", "2146483648", "not enough epochs left")]
+    [InlineData("snapshot.4", "1", "the tree has no /zookeeper/quota")]
+    [InlineData("snapshot.4", "2", "the tree has no /zookeeper/quota")]
+    public async Task Import_needs_free_epochs_and_the_nodes_of_a_server(string snapshot, string epoch, string refusal)
+    {
+        var deleted = epoch == "1" ? "/zookeeper/quota" : "/zookeeper";
+        Put(snapshot, ZooKeeperFiles.Snapshot(true));
+        Put("currentEpoch", Encoding.ASCII.GetBytes(epoch));
+        Put(
+            "log.5",
+            ZooKeeperFiles.Log(snapshot == "snapshot.4" ? [ZooKeeperFiles.Delete(5, deleted)] : []));
+
+        var error = await Assert.ThrowsAsync<ImportException>(ImportAsync);
+
+        Assert.Contains(refusal, error.Message, StringComparison.Ordinal);
+        Assert.False(Directory.Exists(Path.Combine(Target, "trees")));
+    }
+
+    [Fact]
+    public void Log_without_a_snapshot_is_replayed_as_ZooKeeper_does()
+    {
+        byte[][] txns =
+        [
+            ZooKeeperFiles.Header(1, 1).Text("/a").Text("").Int(-1).Bool(false).Int(-1).ToArray(),
+            ZooKeeperFiles.Create(2, "/a", "again", -1),
+            ZooKeeperFiles.Create(3, "/missing/b", "", 1),
+            ZooKeeperFiles.Delete(4, "/missing/b"),
+            ZooKeeperFiles.SetData(5, "/missing", "", 1),
+            ZooKeeperFiles.Header(6, 7).Text("/missing").OpenAcl().Int(1).ToArray(),
+            ZooKeeperFiles.Create(7, "/a/first", "", 1, ephemeral: true),
+            ZooKeeperFiles.Create(8, "/a/second", "", 2, ephemeral: true),
+            ZooKeeperFiles.Create(9, "/a/listed", "", 3, ephemeral: true, session: 8),
+            ZooKeeperFiles.Header(10, -11, session: 9).Texts(["/a/listed"]).ToArray(),
+            ZooKeeperFiles.Header(11, -11).ToArray(),
+        ];
+        Directory.CreateDirectory($"{Source}/version-2");
+        Put("version-2/log.1", ZooKeeperFiles.Log([.. txns, txns[4]]));
+        Put("version-2/log.c", []);
+        Put("version-2/log.d", new byte[100]);
+        Put("version-2/acceptedEpoch", "4"u8.ToArray());
+        var source = new ZooKeeperDirectory(Source, Source);
+
+        var tree = source.Load();
+
+        Assert.Equal(["/", "/a", "/zookeeper", "/zookeeper/quota"], Paths(tree));
+        Assert.Equal((1, 11), (tree.Nodes["/"].Stat.CVersion, tree.Nodes["/a"].Stat.Pzxid));
+        Assert.Equal((new Zxid(11), new Epoch(4), 3), (source.Last, source.Epoch, source.Warnings.Count));
+    }
+
+    [Theory]
+    [InlineData(false, "the header of a log is missing, but a record follows at offset 16")]
+    [InlineData(true, "zxid 0x7 follows 0x5: transactions between them are missing; ")]
+    public void Log_with_a_hole_is_refused(bool isTruncated, string refusal)
+    {
+        var log = ZooKeeperFiles.Log(ZooKeeperFiles.Create(6, "/a", "", 1));
+        Put("snapshot.5", ZooKeeperFiles.Snapshot(true));
+        Put("log.6", isTruncated ? log[..40] : [.. new byte[16], .. log[16..]]);
+        Put("log.7", ZooKeeperFiles.Log(ZooKeeperFiles.Create(7, "/b", "", 2)));
+
+        var error = Assert.ThrowsAny<ImportException>(() => new ZooKeeperDirectory(Source, null).Load());
+
+        Assert.Contains(refusal, error.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Snapshot_without_a_root_or_with_a_negative_count_is_damaged()
+    {
+        IndependentJuteWriter Start() => new IndependentJuteWriter().Int(0x5A4B534E).Int(2).Long(-1);
+        (byte[] Bytes, string Problem)[] cases =
+        [
+            (Start().Int(-1).ToArray(), "invalid number of sessions: -1"),
+            (Start().Int(0).Int(0).Text("/").ToArray(), "it has no root"),
+            (Start().Int(0).Int(0).Text(null).Bytes(null).Raw(new byte[68]).Text("/a/").ToArray(), "'/a/' is not"),
+            ([.. ZooKeeperFiles.Snapshot(2, true, 1), 0], "bytes follow the end"),
+            (new IndependentJuteWriter().Raw(ZooKeeperFiles.Snapshot(false)).Long(5).Int(1).Int(-2).Long(0).ToArray(),
+                "length of -2"),
+        ];
+
+        Assert.All(cases, c => Assert.Contains(
+            c.Problem,
+            Assert.ThrowsAny<ImportException>(
+                () => ZooKeeperSnapshotReader.Read(new MemoryStream(c.Bytes), "f")).Message,
+            StringComparison.Ordinal));
+    }
+
+    [Theory]
+    [InlineData(5, "sasl:4. ")]
+    [InlineData(7, "sasl:4 and others. ")]
+    public void Warning_names_five_of_the_users_that_alone_can_change_a_node(int users, string end)
+    {
+        var nodes = new InaccessibleNodes();
+
+        nodes.Add(
+            "/a", new AclList(Enumerable.Range(0, users).Select(i => new AclEntry(Permissions.All, "sasl", $"{i}"))));
+
+        Assert.Contains($"sasl:3, {end}", Assert.Single(nodes.Warnings()), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Truncated_log_stays_at_its_end()
+    {
+        Put("log.6", ZooKeeperFiles.Log(ZooKeeperFiles.Create(6, "/a", "", 1))[..40]);
+        using var log = new ZooKeeperLogReader(Path.Combine(Source, "log.6"));
+        Assert.Null(log.Next());
+
+        Assert.Equal((null, 16), (log.Next(), log.TornAt));
     }
 
     private static byte[] Multi(long zxid, params (int Type, byte[] Body)[] parts)
