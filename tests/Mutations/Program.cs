@@ -3,8 +3,9 @@ using GrainKeeper.Mutations;
 
 switch (args)
 {
-    case ["draw", var seed, var count]:
-        Sample.Draw(int.Parse(seed, CultureInfo.InvariantCulture), int.Parse(count, CultureInfo.InvariantCulture));
+    case ["draw", var seed, var count, .. var folders]:
+        Sample.Draw(
+            int.Parse(seed, CultureInfo.InvariantCulture), int.Parse(count, CultureInfo.InvariantCulture), folders);
         return 0;
     case ["serve", var assembly]:
         TestLoop.Serve(assembly);

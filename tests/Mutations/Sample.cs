@@ -22,20 +22,14 @@ internal static class Sample
         global using System.Linq; global using System.Threading; global using System.Threading.Tasks;
         """;
 
-    private static readonly string[] Projects = ["src/Core", "src/Client/Library"];
+    private static readonly string[] Projects = ["src/Core", "src/Storage", "src/Client/Library"];
 
-    private static readonly string[] Folders =
-    [
-        "src/Core/Zab/", "src/Core/Election/", "src/Core/AtomicCommit/", "src/Core/Sessions/",
-        "src/Core/Requests/", "src/Core/Tree/", "src/Client/Library/Recipes/",
-    ];
-
-    public static void Draw(int seed, int count)
+    public static void Draw(int seed, int count, string[] folders)
     {
         File.WriteAllText("src/Core/MutationSwitch.cs", Switch.Replace("COUNT", $"{count}", StringComparison.Ordinal));
         var sources = ReadSources();
         var all = sources.SyntaxTrees
-            .Where(file => Folders.Any(folder => file.FilePath.StartsWith(folder, StringComparison.Ordinal)))
+            .Where(file => folders.Any(folder => file.FilePath.StartsWith($"{folder}/", StringComparison.Ordinal)))
             .SelectMany(Mutation.AllIn)
             .ToArray();
         new Random(seed).Shuffle(all);
