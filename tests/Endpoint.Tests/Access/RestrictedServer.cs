@@ -23,6 +23,8 @@ public sealed class RestrictedServer : IAsyncLifetime
 
     internal EndpointServer Server { get; private set; } = null!;
 
+    internal EndpointServer Follower => _follower;
+
     internal int AdminPort { get; } = LoopbackPorts.Take();
 
     internal IGrainFactory Grains => _orleans.Services.GetRequiredService<IGrainFactory>();
