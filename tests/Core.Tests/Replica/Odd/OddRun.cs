@@ -212,6 +212,12 @@ internal sealed class OddRun
         commits &= leader.AnswerTo(decision) == "Done";
         var finish = leader.Finish(vote.Number, commits);
         _ensemble.Run();
+        if (leader.AnswerTo(finish) is null)
+        {
+            // The answer follows the earlier proposals, which a busy leader delays to form a round.
+            _ensemble.Advance(5);
+        }
+
         Assert.Equal("Done", leader.AnswerTo(finish));
         leader.Forget(TransactionLogProbe.TreeKey(vote.Number));
         Succeeded.Add(commits ? Decision.Commit : Decision.Abort);
