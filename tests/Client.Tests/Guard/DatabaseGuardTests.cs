@@ -77,6 +77,9 @@ public sealed class DatabaseGuardTests(GuardDatabases databases) : RecipeTest
     {
         var (database, client) = (await databases.ResetAsync(kind), await ConnectAsync());
         await using DbConnection connection = await database.OpenAsync(), second = database.Connect();
+
+        // The lock would create it as a container, which the server deletes soon after the holder's node.
+        await client.CreateAsync("/app");
         await using var held = await client.GetLock("/app/l").AcquireAsync(connection);
         await using var transaction = await connection.BeginTransactionAsync();
         await connection.ExecuteAsync(Increment, transaction: transaction);
@@ -84,8 +87,10 @@ public sealed class DatabaseGuardTests(GuardDatabases databases) : RecipeTest
         await client.DeleteAsync(held.Path);
 
         var next = (await ConnectAsync(LoopbackReplica.Options("one:1/app"))).GetLock("/l").AcquireAsync(second);
-        await Eventually.Is(async () => await database.RunAsync($"SELECT COUNT(*) FROM {waiting}") == 1, "the wait");
-        Assert.False(next.IsCompleted);
+        await Eventually.Is(
+            async () => next.IsCompleted || await database.RunAsync($"SELECT COUNT(*) FROM {waiting}") == 1,
+            "the wait");
+        Assert.False(next.IsCompleted, next.Exception?.ToString());
         await transaction.CommitAsync();
 
         await using var successor = await SoonAsync(next);
