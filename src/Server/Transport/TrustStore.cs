@@ -272,7 +272,7 @@ internal sealed class TrustStore
                 downloaded = list ?? downloaded;
             }
 
-            // A missing delta is reported, but refuses nobody, because the complete list is still valid.
+            // A missing delta is reported, but causes no refusal, because the complete list is still valid.
             var deltaFailure = downloaded is null ? null : DownloadDelta(downloaded, issuer, lists);
             var isRevoked = lists.Exists(l => l.Contains(certificate));
             var isKnown = isRevoked || failure is null || lists.Concat(kept).Any(Covers);

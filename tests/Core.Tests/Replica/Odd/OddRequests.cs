@@ -94,7 +94,10 @@ internal sealed class OddRequests(Random random, int maxFrame)
     {
         (_random, _padding, _isPadded) = (new Random(seed), padding, false);
         var isWrite = WriteRequestFormat.IsWrite(type);
-        var header = new RequestHeader(xid, type, Chance(ReadProcessor.IsRead(type) ? 6 : 200)) { IsRestore = Chance(isWrite ? 6 : 99) };
+        var header = new RequestHeader(xid, type, Chance(ReadProcessor.IsRead(type) ? 6 : 200))
+        {
+            IsRestore = Chance(isWrite ? 6 : 99),
+        };
         byte[] version = header.IsRestore && type is OpCode.SetData or OpCode.SetAcl && Chance(2) ? Number() : [];
         byte[] frame = [.. Frames.Bytes(w => header.Write(w)), .. Body(type), .. version];
         _random = _ofRun;
