@@ -43,6 +43,38 @@ public sealed class RealDiskFlushTests : IDisposable
         Assert.Empty(disk.FindLosses());
     }
 
+    [Theory]
+    [InlineData("data")]
+    [InlineData("data/trees")]
+    [InlineData("data/trees/root")]
+    public void Directory_that_a_killed_process_has_created_is_durable_after_the_next_start(string created)
+    {
+        Directory.GetParent(_directory.Below(created))!.Create();
+        using var disk = new FlushedFiles(_directory.Path);
+        Directory.CreateDirectory(_directory.Below(created));
+
+        DiskFileSystem.Instance.CreateDirectory(_directory.Below("data", "trees", "root"));
+
+        Assert.Empty(disk.FindLosses());
+    }
+
+    [Fact]
+    public void Cancellation_that_a_killed_process_has_recorded_is_durable_before_the_copy_is_deleted()
+    {
+        var store = new MigrationStore(_directory.Path);
+        store.Save(Following);
+        store.Save(Following with { Number = 2, State = MigrationStage.None });
+        var record = _directory.Below("migration");
+        File.Move(record, record + FileNames.TemporarySuffix);
+        using var disk = new FlushedFiles(_directory.Path);
+        File.Move(record + FileNames.TemporarySuffix, record);
+
+        new MigrationStore(_directory.Path).TidyUp();
+
+        Assert.False(Directory.Exists(_directory.Below("root@abc")));
+        Assert.Contains(disk.Listings, names => names.Contains("migration") && names.Contains("root@abc"));
+    }
+
     [Fact]
     public async Task Import_and_export_survive_a_power_failure()
     {

@@ -166,6 +166,8 @@ internal sealed class MigrationStore(string dataDirectory)
             return;
         }
 
+        // A killed process may not have flushed the record's name. The earlier record needs what is removed here.
+        DiskFileSystem.Instance.FlushDirectory(dataDirectory);
         RemoveUnused(record);
         var copy = TreeDirectories.OfCopy(dataDirectory, record.Root);
         if (record.IsActive)

@@ -14,20 +14,24 @@ internal sealed class DiskFileSystem : IFileSystem
     public static DiskFileSystem Instance { get; } = new();
 
     /// <summary>
-    /// Like <see cref="CreateDirectory"/>, but throws the system's own errors. The parent of each new directory is
-    /// flushed. Otherwise a crash could remove a whole directory of acknowledged writes.
+    /// Like <see cref="CreateDirectory"/>, but throws the system's own errors. Each name is flushed before the next
+    /// level is created. So a killed process leaves only the deepest name unflushed, and the next call flushes it.
     /// </summary>
     public static void CreateDurably(string path)
     {
-        var parents = new List<string>();
         var level = Path.TrimEndingDirectorySeparator(Path.GetFullPath(path));
-        while (!Directory.Exists(level) && Path.GetDirectoryName(level) is { } parent)
+        if (Path.GetDirectoryName(level) is not { } parent)
         {
-            parents.Add(level = parent);
+            return;
         }
 
-        Directory.CreateDirectory(path);
-        parents.ForEach(parent => FlushDirectory(parent, mayBeUnreadable: true));
+        if (!Directory.Exists(level))
+        {
+            CreateDurably(parent);
+            Directory.CreateDirectory(level);
+        }
+
+        FlushDirectory(parent, mayBeUnreadable: true);
     }
 
     public void CreateDirectory(string path)
@@ -93,7 +97,10 @@ internal sealed class DiskFileSystem : IFileSystem
 
     public void FlushDirectory(string path) => FlushDirectory(path, mayBeUnreadable: false);
 
-    /// <summary>Flushes a directory. A user may create entries in one that it cannot read, and so not flush.</summary>
+    /// <summary>
+    /// Flushes a directory. One outside the server's data may not permit that: a user can create entries in a directory
+    /// that it cannot read, and a volume can be mounted in a read-only file system.
+    /// </summary>
     public static void FlushDirectory(string path, bool mayBeUnreadable)
     {
         // Windows makes names durable itself and cannot open a directory for this.
@@ -106,7 +113,7 @@ internal sealed class DiskFileSystem : IFileSystem
         if (descriptor < 0)
         {
             var error = Marshal.GetLastPInvokeError();
-            if (mayBeUnreadable && error == DiskErrorTranslator.AccessDenied)
+            if (mayBeUnreadable && DiskErrorTranslator.IsForbidden(error))
             {
                 return;
             }
@@ -119,7 +126,8 @@ internal sealed class DiskFileSystem : IFileSystem
             while (Libc.Flush(descriptor) != 0)
             {
                 var errno = Marshal.GetLastPInvokeError();
-                if (DiskErrorTranslator.IsUnsupported(errno))
+                if (DiskErrorTranslator.IsUnsupported(errno)
+                    || (mayBeUnreadable && DiskErrorTranslator.IsForbidden(errno)))
                 {
                     // Some network and FUSE file systems cannot flush directories. Nothing more can be done on them.
                     return;
@@ -173,9 +181,9 @@ internal sealed class DiskFileSystem : IFileSystem
 /// <summary>Converts operating system errors into messages for an operator.</summary>
 internal static class DiskErrorTranslator
 {
-    public const int AccessDenied = 13;
-
+    private const int NotPermitted = 1;
     private const int IoError = 5;
+    private const int AccessDenied = 13;
     private const int InvalidArgument = 22;
     private const int TooManyOpenFiles = 24;
     private const int NoSpace = 28;
@@ -205,6 +213,9 @@ internal static class DiskErrorTranslator
 
     /// <summary>Whether an error of fsync means that the file system does not offer it for this kind of file.</summary>
     public static bool IsUnsupported(int errno) => errno is InvalidArgument or NotSupported;
+
+    /// <summary>Whether permissions, a sandbox or a read-only mount have caused an error.</summary>
+    public static bool IsForbidden(int errno) => errno is NotPermitted or AccessDenied or ReadOnly;
 
     /// <summary>Whether a read or write has failed with EINVAL, by which Linux rejects the alignment of direct I/O.</summary>
     public static bool IsInvalidArgument(StorageException error) => error.InnerException is IOException { HResult: InvalidArgument };
