@@ -418,5 +418,25 @@ public sealed class DamageDecisionTests : IDisposable
         Assert.Equal(0, _verifier.Found);
     }
 
+    [Theory]
+    [InlineData(1, false, 1)]
+    [InlineData(5, false, 0)]
+    [InlineData(5, true, 1)]
+    public void Bytes_after_the_last_transaction_are_damage_in_a_closed_segment_and_in_a_mark(
+        uint first, bool isMarked, int found)
+    {
+        if (isMarked)
+        {
+            _storage.Storage.MarkDurable();
+        }
+
+        _files.Overwrite(Segment(first), [.. _files.ReadAll(Segment(first)), .. new byte[8]]);
+        _files.FlipBit(Segment(first), LogFormat.HeaderSize + (2 * LogFormat.RecordSize(1_500)) + 1);
+
+        _verifier.Verify(_ => { });
+
+        Assert.Equal(found, _verifier.Found);
+    }
+
     private static string Segment(uint first) => Path(FileNames.LogSegment(Z(1, first)));
 }

@@ -46,6 +46,30 @@ public sealed class DiskErrorTests
     public void Flush_may_fail_only_because_the_file_system_lacks_it(int errno, bool isUnsupported) =>
         Assert.Equal(isUnsupported, DiskErrorTranslator.IsUnsupported(errno));
 
+    [Theory]
+    [InlineData(1, true)]
+    [InlineData(13, true)]
+    [InlineData(30, true)]
+    [InlineData(5, false)]
+    public void Parent_of_the_data_may_forbid_its_flush_but_must_not_fail(int errno, bool isForbidden) =>
+        Assert.Equal(isForbidden, DiskErrorTranslator.IsForbidden(errno));
+
+    [Fact]
+    [Trait("Needs", "Linux")]
+    public void Directory_can_be_created_unless_a_file_is_in_its_path_and_flushed_unless_it_is_missing()
+    {
+        using var directory = new TemporaryDirectory();
+        var disk = DiskFileSystem.Instance;
+        File.WriteAllText(directory.Below("file"), "");
+
+        // The first has no parent, and the parent of the second cannot be flushed.
+        Array.ForEach(["/", "/proc/self"], disk.CreateDirectory);
+
+        Assert.Throws<StorageException>(() => disk.CreateDirectory(directory.Below("file", "data")));
+        Assert.Throws<StorageException>(
+            () => DiskFileSystem.FlushDirectory(directory.Below("missing"), mayBeUnreadable: true));
+    }
+
     [Fact]
     public void Second_release_of_a_lock_does_not_affect_its_next_holder()
     {

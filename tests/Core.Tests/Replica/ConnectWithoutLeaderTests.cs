@@ -102,4 +102,23 @@ public sealed class ConnectWithoutLeaderTests
         ensemble[1].Step(new ReplicaInput.ShutDown());
         Assert.Equal("this server is shutting down", client.CloseReason);
     }
+
+    [Theory]
+    [InlineData(false, 0, true)]
+    [InlineData(true, 0, false)]
+    [InlineData(false, 1, false)]
+    public void Read_only_server_resumes_only_an_open_session_that_has_seen_no_later_write(
+        bool isClosed, long ahead, bool resumes)
+    {
+        var ensemble = new TestEnsemble(3, new ReplicaOptions { ReadOnlyMode = true });
+        var before = new TestClient(ensemble[3]).Connect();
+        var seen = before.Ask(isClosed ? OpCode.CloseSession : OpCode.Sync, Frames.Path("/")).Zxid + ahead;
+        ensemble.Servers[1..].ForEach(ensemble.Kill);
+
+        var after = new TestClient(ensemble[1]).Connect(4_000, before.SessionId, before.Password, seen, readOnly: true);
+
+        Assert.Equal(
+            (resumes ? before.SessionId : 0, isClosed ? "the session has expired" : null),
+            (after.SessionId, after.CloseReason));
+    }
 }

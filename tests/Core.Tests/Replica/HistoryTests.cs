@@ -81,6 +81,23 @@ public sealed class HistoryTests
         Assert.Equal(["Create /a one"], Page.Read(Assert.Single(patient.Received, r => r.Xid == asked)).Changes);
     }
 
+    [Fact]
+    public void History_shows_the_creation_and_the_automatic_deletion_of_each_kind_of_node()
+    {
+        var client = new TestClient(_ensemble[1]).Connect(40_000);
+        client.Ask(OpCode.CreateContainer, Frames.Create("/c", "1", flags: 4));
+        client.Ask(OpCode.Create2, Frames.Create("/c/n", "2"));
+        client.Ask(OpCode.CreateTtl, Frames.Create("/c/t", "3", flags: 5, ttl: 1));
+        client.Ask(OpCode.Delete, Frames.PathVersion("/c/n"));
+        _ensemble.Advance(130_000);
+
+        var reply = new TestClient(_ensemble[1]).Connect().Ask(OpCode.GetHistory, Frames.History("/c", true));
+
+        Assert.Equal(
+            ["Create /c 1", "Create /c/n 2", "Create /c/t 3", "Delete /c/n ", "Delete /c/t ", "Delete /c "],
+            Page.Read(reply).Changes);
+    }
+
     private sealed record Page(long Position, long Last, IReadOnlyList<string> Changes)
     {
         public static Page Read(Reply reply)

@@ -94,6 +94,27 @@ public class OverloadTests
         Assert.Equal(["n1", "n5", "n6", "zookeeper"], client.Children("/").Order());
     }
 
+    [Fact]
+    public void Overloaded_leader_does_not_throttle_the_start_or_the_end_of_a_session()
+    {
+        var options = new ReplicaOptions { ThrottleAbove = 1, ThrottleAfter = 100, Zab = new() { MaxOutstanding = 1 } };
+        var leader = new TestEnsemble(1, options).Leader;
+        var (writer, holder) = (new TestClient(leader).Connect(), new TestClient(leader).Connect());
+        holder.Create("/lock", flags: 1);
+        leader.ConfirmsWrites = false;
+        writer.Send(OpCode.Create, Frames.Create("/first"));
+        holder.Send(OpCode.CloseSession, []);
+        var late = new TestClient(leader).Connect();
+        writer.Send(OpCode.Create, Frames.Create("/throttled"));
+        writer.Send(OpCode.Create, Frames.Create("/last"));
+
+        leader.Ensemble.Advance(101);
+        leader.ConfirmsWrites = true;
+        leader.Ensemble.Run();
+
+        Assert.Equal(["first", "last", "zookeeper"], late.Children("/").Order());
+    }
+
     /// <summary>Sends more transactions than a server may lack before it is far behind.</summary>
     private static void Flood(TestEnsemble ensemble, TestClient client)
     {

@@ -3,7 +3,10 @@ using System.Globalization;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Tests.Standby;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Replica;
@@ -333,6 +336,56 @@ public class ReconfigurationTests
         ensemble.Run();
         Assert.Equal(leader, ensemble.Leader);
         Assert.Equal(1, leader.Peer.CurrentEpoch.Value);
+    }
+
+    [Theory]
+    [InlineData("h2:", "moved:", true)]
+    [InlineData("h2:", "h2:", false)]
+    [InlineData("h2:1:2:participant", "moved:1:2:observer", false)]
+    [InlineData("version=", "version=1", false)]
+    public void New_leader_publishes_an_edited_file_only_if_its_votes_and_version_are_unchanged(
+        string text, string edit, bool isPublished)
+    {
+        var ensemble = new TestEnsemble(3, Enabled);
+        ensemble.AddUnconfiguredServer();
+        var added = Ask(Super(ensemble.Leader), joining: Fourth);
+        var edited = added.Data!.Replace(text, edit, StringComparison.Ordinal);
+        ensemble[1].Options = ensemble.Options with { StoredMembership = System.Text.Encoding.ASCII.GetBytes(edited) };
+        ensemble.Servers.ForEach(ensemble.Kill);
+        ensemble.Servers.ForEach(s => s.Restart());
+        ensemble.Elect(1);
+
+        var shown = Super(ensemble[2]).Get("/zookeeper/config");
+        var next = Ask(Super(ensemble[2]), leaving: "4", version: added.Zxid);
+
+        Assert.Equal(isPublished ? edited : added.Data, shown.Data);
+        Assert.Equal(isPublished, shown.StatAfterString.Mzxid > added.Zxid);
+        Assert.Equal(shown.Data!.Split('\n')[..3], next.Data!.Split('\n')[..^1]);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Change_starts_from_the_logged_list_if_the_node_has_another_text(bool isPaired)
+    {
+        var ensemble = new TestEnsemble(3, Enabled);
+        var leader = ensemble.Leader;
+        ensemble.AddUnconfiguredServer();
+        var added = Ask(Super(leader), joining: Fourth).Zxid;
+        leader.Command(new StandbyCommand.SetRecord(isPaired ? leader.CreateRecord() : null));
+        var super = Super(leader);
+        var written = super.Ask(OpCode.SetData, Frames.SetData("/zookeeper/config", "server.x")).Zxid;
+
+        super.Write(9, OpCode.Reconfig, Body(leaving: "4", version: isPaired ? written : added));
+        foreach (var probe in leader.Asked<StandbyQuestion.Servers>())
+        {
+            leader.Fetch(leader.State.LastApplied);
+            leader.Answer(probe.Ticket, new StandbyAnswer.Permitted());
+        }
+
+        var reply = super.Received[^1];
+        Assert.Equal((9, ErrorCode.Ok), (reply.Xid, reply.Error));
+        Assert.Equal($"{Three}\nversion={Hex(reply.Zxid)}", reply.Data);
     }
 
     private static TestClient Super(TestServer server)

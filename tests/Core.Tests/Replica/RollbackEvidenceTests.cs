@@ -1,6 +1,10 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica.Clients;
+using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Tests.Standby;
 using GrainKeeper.Core.Tree;
+using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Replica;
 
@@ -132,6 +136,71 @@ public class RollbackEvidenceTests
         client.Get("/zookeeper/lost-7000000000000001");
 
         Assert.Equal(mayCreate ? true : null, Alarm?.Contains($"0x{client.SessionId:x}", StringComparison.Ordinal));
+    }
+
+    [Theory]
+    [InlineData(0, true)]
+    [InlineData(1, false)]
+    public void In_a_pair_a_later_epoch_is_no_sign_of_a_loss(long elections, bool isLost)
+    {
+        _ensemble.Leader.Join(_ensemble.Leader.CreateRecord());
+        var worker = new TestClient(_ensemble[2]).Connect();
+        worker.Create("/grainkeeper");
+        worker.Create("/grainkeeper/transactions");
+        var seen = new Zxid(_ensemble[1].State.LastApplied.Value + 9 + (elections << 32));
+
+        var client = Attach(_client, seen);
+        worker.Get($"/zookeeper/lost-{seen.Value:x}");
+
+        Assert.Equal(
+            (isLost, isLost, isLost),
+            (client.CloseReason is not null, Alarm is not null, _ensemble[2].Core.Status.Rollback is not null));
+    }
+
+    [Fact]
+    public void Read_only_client_raises_no_alarm()
+    {
+        var client = new TestClient(_ensemble[1])
+            .Connect(session: _client.SessionId, password: _client.Password, seen: _last.Value + 9, readOnly: true);
+
+        Assert.Equal((0, true, null), (client.SessionId, client.ConnectResponse.Length > 0, Alarm));
+    }
+
+    [Fact]
+    public void Own_client_learns_of_the_loss_although_its_session_has_nodes()
+    {
+        var client = new TestClient(_ensemble[1], keptResults: 8)
+            .Connect(session: _holder.SessionId, password: _holder.Password, seen: _last.Value + 9);
+
+        Assert.Equal((0, true), (client.SessionId, client.ConnectResponse.Length > 0));
+    }
+
+    [Theory]
+    [InlineData(1, true)]
+    [InlineData(2, false)]
+    public void Alarm_stays_until_a_later_loss_is_recorded(int endOfGap, bool stays)
+    {
+        var state = _ensemble[1].State;
+        var evidence = new RollbackEvidence(state);
+        evidence.NoteClient(_client.SessionId, _last.Next());
+
+        var record = LineageNode.Write(state.Tree, default, [new(Zxid.Zero, new Epoch(endOfGap))], 0);
+        state.Replay(new Txn(Zxid.Of(new Epoch(2), 1), TxnKind.Application, record));
+
+        Assert.Equal(stays, evidence.Alarm is not null);
+    }
+
+    [Fact]
+    public void Many_ended_sessions_displace_only_those_that_have_expired()
+    {
+        var evidence = new RollbackEvidence(_ensemble[1].State);
+        evidence.End(_holder.SessionId);
+        Enumerable.Range(1, 9_999).Append(1).ToList().ForEach(session => evidence.End(session));
+        Assert.True(evidence.HasEnded(1));
+
+        evidence.End(10_000);
+
+        Assert.Equal((true, false), (evidence.HasEnded(_holder.SessionId), evidence.HasEnded(1)));
     }
 
     private TestClient Attach(TestClient before, Zxid seen)

@@ -5,6 +5,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Tests.Reconfiguration;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Watches;
 using GrainKeeper.Core.Zab;
@@ -242,6 +243,49 @@ public class ServerWatchResumptionTests
             ["NodeCreated /n0", .. Enumerable.Repeat("NodeDataChanged /n0", 3), "NodeDeleted /n0"],
             watcher.Events().Select(e => e.Text));
         Assert.Equal((ErrorCode.Ok, 20), (empty.Error, empty.Body.Length));
+    }
+
+    [Fact]
+    public void Replay_has_the_events_of_containers_TTL_nodes_and_the_server_list()
+    {
+        var ensemble = ServerChanges.Start(ServerChanges.Options);
+        var writer = new TestClient(ensemble.Leader).Connect();
+        var before = WatchEventPosition.After(ensemble.Leader.State.LastApplied);
+        writer.Change(1, 2, 3, 4);
+        writer.Ask(OpCode.CreateContainer, Frames.Create("/c", flags: 4));
+        writer.Ask(OpCode.CreateTtl, Frames.Create("/t", flags: 5, ttl: 1));
+        writer.Ask(OpCode.Create2, Frames.Create("/n"));
+        ensemble.Advance(61_000);
+
+        var watcher = new ResumingWatcher(ensemble.Follower);
+
+        Assert.Equal(ResumeWatchesStatus.Live, watcher.CatchUp(before, 100));
+        Assert.Equal(
+            "NodeDataChanged /zookeeper/config, NodeCreated /c, NodeCreated /t, NodeCreated /n, NodeDeleted /t",
+            string.Join(", ", watcher.Events().Select(e => e.Text)));
+    }
+
+    [Theory]
+    [InlineData(2, false, 2)]
+    [InlineData(3, false, 1)]
+    [InlineData(3, true, 2)]
+    public void Cached_part_of_the_log_serves_only_later_positions_while_its_client_is_connected(
+        int seen, bool disconnects, int reads)
+    {
+        var ensemble = Ensemble(recent: 2);
+        var (first, second) = (new ResumingWatcher(ensemble.Follower), new ResumingWatcher(ensemble.Follower));
+        var writer = new TestClient(ensemble.Leader).Connect();
+        var created = Enumerable.Range(0, 12).Select(i => writer.Ask(OpCode.Create, Frames.Create($"/x{i}"))).ToList();
+        first.Ask(created[3].Zxid, WatchEventPosition.End, 1);
+        if (disconnects)
+        {
+            first.Client.Disconnect();
+        }
+
+        second.CatchUp(WatchEventPosition.After(new Zxid(created[seen].Zxid)), 100);
+
+        Assert.Equal(created.Skip(seen + 1).Select(r => $"NodeCreated {r.Path}"), second.Events().Select(e => e.Text));
+        Assert.Equal(reads, ensemble.Follower.LogReads);
     }
 
     private static ReplicaState Restored(ReplicaState state)

@@ -1,3 +1,4 @@
+using System.Buffers;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Start;
@@ -149,6 +150,30 @@ public class StartTests
         var listing = TreeListing.Of(new ReplicaEffect.TreesListed([Orders]), new TestEnsemble(1).Leader.Core, history);
 
         Assert.Equal((recovered, true), (listing.Recovered.Value, listing.IsCommitted));
+    }
+
+    [Fact]
+    public void State_for_a_witness_has_the_list_of_trees_and_no_data_of_clients()
+    {
+        var leader = new TestEnsemble(1, new ReplicaOptions { SkipAcl = true }).Leader;
+        var client = new TestClient(leader).Connect();
+        client.Create("/secret", "value");
+        client.Create("/zookeeper/trees/shop");
+        var (reader, witness) = (leader.State.OpenWitnessState(), new ReplicaState());
+        var writer = witness.BeginRestore();
+        for (var hasMore = true; hasMore;)
+        {
+            var slice = new ArrayBufferWriter<byte>();
+            hasMore = reader.ReadNext(slice, 1 << 20);
+            writer.Write(slice.WrittenSpan);
+        }
+
+        writer.Complete(reader.Zxid);
+
+        Assert.True(witness.Tree.TryFind("/zookeeper/trees/shop"u8, out var tree));
+        Assert.Equal(
+            (leader.State.LastApplied.Value, false, false),
+            (tree.Stat.Czxid, witness.HasNodes, witness.Sessions.Contains(client.SessionId)));
     }
 
     private static TreeSet After(params TreeListing[] listings)

@@ -88,6 +88,19 @@ public sealed class UpgradedJoinerTests
         Assert.Equal((Original, ZabPhase.Broadcast), (Joiner.Peer.HistoryId, Joiner.Peer.Phase));
     }
 
+    [Fact]
+    public void Leader_notes_the_origin_only_once()
+    {
+        Assert.True(_ensemble.TryElect(1, 2));
+        new TestClient(_ensemble[1]).Connect();
+        RestartJoiner(TestOptions.Version030, leader: 1);
+        var noted = Joiner.Peer.LastLogged;
+
+        RestartJoiner(TestOptions.Version030, leader: 1);
+
+        Assert.Equal((noted, Original), (Joiner.Peer.LastLogged, OriginNote.Read(Joiner.State).Noted));
+    }
+
     private void RestartJoiner(ZabOptions version, int leader)
     {
         _ensemble.Kill(Joiner);

@@ -152,6 +152,17 @@ public sealed class VisibilityTests
         }
     }
 
+    [Theory]
+    [InlineData(2, 0, 0, "have format 2")]
+    [InlineData(1, 1, 0, "that its slice lacks")]
+    [InlineData(1, 0, 1, "that its slice lacks")]
+    public void Malformed_former_ACLs_are_refused(byte format, byte sharedLength, byte acl, string problem)
+    {
+        byte[] slice = [format, .. new byte[sizeof(long)], 1, 0, sharedLength, 0, acl];
+
+        Expect.Refusal(problem, Assert.Throws<FormatException>(() => new AclHistory(Zxid.Zero).Read(slice)).Message);
+    }
+
     private static Credentials CredentialsOf(string user) =>
         AuthSchemes.Authenticate("digest", Encoding.UTF8.GetBytes(user + ":pw"), Credentials.None, null)!;
 

@@ -54,6 +54,12 @@ public class DeletedTreeFloorTests
         Assert.Equal(200_000_000 + chosen, LossEpoch.Choose(time, new Epoch(200_000_000 + ahead)).Value);
     }
 
+    [Theory]
+    [InlineData(true, 15)]
+    [InlineData(false, 1_005)]
+    public void Server_without_a_leader_allows_for_more_unseen_elections(bool hasLeader, int bound) =>
+        Assert.Equal(bound, DeletedTreeFloor.BoundOf(new Epoch(5), hasLeader).Value);
+
     private void Recreate(int? epoch)
     {
         var client = new TestClient(_root).Connect();

@@ -75,6 +75,18 @@ public class FullCopyMarkTests
         Assert.Equal(stays, mark.IsSet);
     }
 
+    [Fact]
+    public void Copy_that_may_be_newer_sets_the_mark_until_a_later_report_of_service()
+    {
+        var mark = new FullCopyMark(wasSet: false, 0);
+        mark.OnJudged("root", mayBeNewer: true, 100);
+
+        mark.Update([null], serves: true, 100);
+        Assert.True(mark.IsSet);
+        mark.Update([null], serves: true, 101);
+        Assert.False(mark.IsSet);
+    }
+
     private static StandbyStatus Tree(long? completeAt) => new(StandbyRecordTests.Record, StandbyMode.Following, false)
     {
         IsUnchecked = true, CompleteAt = completeAt, CompleteUntil = completeAt ?? 0,

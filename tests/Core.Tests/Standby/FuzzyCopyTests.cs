@@ -3,6 +3,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Tests.Reconfiguration;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Lab.World;
 
@@ -13,21 +14,14 @@ public sealed class FuzzyCopyTests
 {
     private readonly TestServer _active = new TestEnsemble(1).Leader;
     private readonly List<ReadOnlyMemory<byte>> _slices = [];
-    private readonly Zxid _begun;
+    private readonly TestClient _client;
+    private Zxid _begun;
 
     public FuzzyCopyTests()
     {
         _active.Command(new StandbyCommand.SetRecord(_active.CreateRecord()));
-        var client = new TestClient(_active).Connect();
-        var reader = _active.Core.OpenState();
-        _begun = reader.Zxid;
-        client.Create("/during");
-        for (var hasMore = true; hasMore;)
-        {
-            var data = new ArrayBufferWriter<byte>();
-            hasMore = reader.ReadNext(data, 1 << 20);
-            _slices.Add(data.WrittenMemory);
-        }
+        _client = new TestClient(_active).Connect();
+        ReadSlices("/during");
     }
 
     [Fact]
@@ -76,6 +70,60 @@ public sealed class FuzzyCopyTests
 
         var status = _active.Core.Status.Standby!;
         Assert.Equal((PairRole.Standby, !hasWrite), (status.Role, MixedHistories.IsDescribedBy(status.Inconsistency)));
+
+        _active.Command(new StandbyCommand.GiveTicket(9));
+        _active.Command(new StandbyCommand.CheckTrees(9));
+        _active.Command(new StandbyCommand.Promote(9, 2, IsStated: true));
+        Assert.Equal(hasWrite, _active.Core.Status.Serving);
+    }
+
+    [Fact]
+    public void Large_copy_is_stored_in_parts_after_the_last_of_several_writes_during_it()
+    {
+        var tree = new CopyingStandby().Shop;
+        Array.ForEach(["/a", "/b", "/c"], path => _client.Create(path, new string('x', 600_000)));
+        ReadSlices("/first", "/second");
+        SendSlices(tree);
+
+        SendWrite(tree, fromEnd: 2);
+        tree.Ensemble.Advance(10);
+        Assert.Equal(Zxid.Zero, tree.Image.Last);
+        SendWrite(tree);
+        tree.Ensemble.Advance(10);
+
+        AssertStored(tree);
+        Assert.Equal(_active.State.Tree.DataBytes, tree.State.Tree.DataBytes);
+    }
+
+    [Fact]
+    public void Copy_does_not_replace_the_server_list_of_the_standby()
+    {
+        var standby = ServerChanges.Start(ServerChanges.Options).Leader;
+        new TestClient(standby).Connect().Change(1, 2, 3, 4, 5);
+        var own = standby.CreateRecord().First with { Name = "us" };
+        standby.Command(new StandbyCommand.SetRecord(_active.State.Standby! with { IsSecond = true, Second = own }));
+        Array.ForEach(["/a", "/b", "/c"], path => _client.Create(path));
+        ReadSlices("/last");
+
+        SendSlices(standby);
+        SendWrite(standby);
+
+        AssertStored(standby);
+        Assert.Equal([1, 2, 3, 4, 5], standby.State.LatestMembership!.Quorum.Participants.Select(id => id.Value));
+    }
+
+    private void ReadSlices(params string[] created)
+    {
+        _slices.Clear();
+        var reader = _active.Core.OpenState();
+        _begun = reader.Zxid;
+        Array.ForEach(created, path => _client.Create(path));
+        for (var hasMore = true; hasMore;)
+        {
+            var data = new ArrayBufferWriter<byte>();
+            hasMore = reader.ReadNext(data, 1 << 20);
+            _slices.Add(data.WrittenMemory);
+        }
     }
 
     private void SendSlices(TestServer tree)
@@ -89,8 +137,9 @@ public sealed class FuzzyCopyTests
         }
     }
 
-    private void SendWrite(TestServer tree) => tree.Answer(
-        tree.LastAsked<StandbyQuestion.Fetch>(), new StandbyAnswer.Transactions(_active.Image.Last, [_active.Log[^1]]));
+    private void SendWrite(TestServer tree, int fromEnd = 1) => tree.Answer(
+        tree.LastAsked<StandbyQuestion.Fetch>(),
+        new StandbyAnswer.Transactions(_active.Image.Last, [_active.Log[^fromEnd]]));
 
     private void AssertStored(TestServer tree)
     {

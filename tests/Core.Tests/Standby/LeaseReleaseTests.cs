@@ -1,6 +1,8 @@
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
+using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Standby;
 
@@ -68,6 +70,60 @@ public class LeaseReleaseTests
 
         Assert.Contains("--stopped", Assert.Single(_server.Results(3)), StringComparison.Ordinal);
         Assert.Equal((true, false), (_server.Core.Status.Serving, _server.State.Standby!.IsEnding));
+    }
+
+    [Theory]
+    [InlineData(false, false, true)]
+    [InlineData(true, false, false)]
+    [InlineData(true, true, true)]
+    public void Announcement_that_is_applied_during_a_promotion_ends_it_unless_it_has_a_statement(
+        bool isEnding, bool isStated, bool isPromoted)
+    {
+        _server.Command(new StandbyCommand.SetRecord(_record with { IsSecond = true }));
+        _server.Answer(_server.LastAsked<StandbyQuestion.Position>(), new StandbyAnswer.Reached(default));
+        _server.Command(new StandbyCommand.GiveTicket(9));
+        _server.Ensemble.Advance(_record.LeaseWait);
+        var record = StandbyTranslation.Encode(_record with { IsEnding = isEnding }, 0);
+        var txn = new Txn(_server.Peer.LastLogged.Next(), TxnKind.Application, record);
+        _server.ConfirmsWrites = false;
+        _server.Answer(_server.LastAsked<StandbyQuestion.Fetch>(), new StandbyAnswer.Transactions(txn.Zxid, [txn]));
+        _server.ConfirmsWrites = true;
+
+        Assert.Null(_server.Try(new StandbyCommand.Promote(9, 2, isStated)));
+
+        Assert.Equal((isPromoted, isPromoted), (_server.Core.Status.Serving, _server.State.Standby!.IsActive));
+    }
+
+    [Theory]
+    [InlineData("left left", true)]
+    [InlineData("left busy busy", false)]
+    [InlineData("left silent silent", false)]
+    public void Ensemble_that_does_not_serve_leaves_only_if_most_servers_of_the_standby_have_left(
+        string answers, bool leaves)
+    {
+        var standby = new StandbyEnsemble("us", [new(new(1), "a"), new(new(2), "b"), new(new(3), "c")]);
+        _server.Command(new StandbyCommand.SetRecord(_record with { Second = standby }));
+        _server.Restart();
+        _server.Run(new ReplicaInput.Tick());
+        _server.Command(new StandbyCommand.LeavePair(7, PairRole.Active, PairRole.Alone), Detach);
+
+        foreach (var (ask, answer) in _server.Asked<StandbyQuestion.Position>()[^3..].Zip(answers.Split(' ')))
+        {
+            var refusal = answer == "left" ? StandbyAnswer.NotInPair : new StandbyAnswer.Refused(1, null, answer);
+            _server.Run(new ReplicaInput.RemoteAnswered(ask.Ticket, answer == "silent" ? default : refusal.Encode()));
+        }
+
+        Assert.Equal((leaves, leaves), (_server.State.Standby is null, _server.Core.Status.Serving));
+    }
+
+    [Fact]
+    public void Active_ensemble_leaves_a_standby_without_a_complete_copy_at_once()
+    {
+        _server.Command(new StandbyCommand.SetRecord(_record with { IsComplete = false }));
+
+        _server.Command(new StandbyCommand.SetRecord(null), Detach);
+
+        AssertAlone();
     }
 
     private void AssertAlone()

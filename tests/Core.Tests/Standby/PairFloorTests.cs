@@ -1,6 +1,7 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
@@ -29,5 +30,23 @@ public class PairFloorTests
         Assert.True(asked >= new Epoch(500_000));
         Assert.Equal((asked, true), (leader.Peer.CurrentEpoch, leader.Core.Status.Serving));
         Assert.False(leader.State.IsCutOff(new Zxid(leader.State.LastApplied.Value + 1)));
+    }
+
+    [Theory]
+    [InlineData(499_999, true, false)]
+    [InlineData(500_000, true, true)]
+    [InlineData(500_000, false, false)]
+    public void Other_tree_passes_its_floor_only_after_the_root_tree(int rootEpoch, bool isComplete, bool passes)
+    {
+        var shop = new TestEnsemble(1, new ReplicaOptions { Tree = "shop", SkipAcl = true }).Leader;
+        var root = new RootStandbyState(shop.CreateRecord() with { IsComplete = isComplete }, 1, long.MaxValue);
+        shop.Run(new ReplicaInput.RootStandbyChanged(root));
+        var before = shop.Peer.CurrentEpoch.Value;
+        new TestClient(shop).Connect().Create(EpochFloor.Path, "500000");
+
+        shop.Run(new ReplicaInput.RootStandbyChanged(root with { Epoch = new Epoch(rootEpoch) }));
+
+        Assert.Equal(passes ? rootEpoch : before, shop.Peer.CurrentEpoch.Value);
+        Assert.Empty(shop.Asked<StandbyQuestion.Permission>());
     }
 }

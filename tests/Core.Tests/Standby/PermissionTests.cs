@@ -288,6 +288,60 @@ public sealed class PermissionTests
         Expect.Refusal("not closed for this switch", shop.Try(new StandbyCommand.Reopen(5)));
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Ensemble_whose_voters_differ_from_the_record_neither_permits_nor_switches(bool isStandby)
+    {
+        var server = new TestEnsemble(3)[3];
+        server.Command(new StandbyCommand.SetRecord(server.CreateRecord() with { Generation = isStandby ? 2 : 1 }));
+        server.Ensemble.Kill(server);
+        server.Committed = new QuorumConfiguration(Zxid.Zero, [new Member(server.Id, MemberRole.Participant)]);
+        server.Restart();
+        server.Run(new ReplicaInput.Tick());
+        if (!isStandby)
+        {
+            server.Permit();
+        }
+
+        Expect.Refusal("servers 3 vote, but the pair began with 1, 2, 3", isStandby
+            ? server.Request(new StandbyQuestion.Permission(7, 2, Latest, 0))
+            : server.Try(new StandbyCommand.Switch(5)));
+    }
+
+    [Fact]
+    public void Ensemble_that_has_the_permission_and_waits_for_its_lease_permits_nothing()
+    {
+        _server.Join(_server.CreateRecord() with { Lease = 4_000 });
+        _server.Ensemble.Advance(4_000);
+        _server.Run(new ReplicaInput.Tick());
+        Assert.False(_server.Core.Status.Serving);
+
+        Assert.Equal("this ensemble is active", _server.Request(new StandbyQuestion.Permission(7, 2, Latest, 2)));
+    }
+
+    [Theory]
+    [InlineData(false, false)]
+    [InlineData(true, true)]
+    public void Switch_needs_a_standby_with_a_complete_copy_of_the_present_history(bool isComplete, bool awaitsReturn)
+    {
+        _server.Command(new StandbyCommand.SetRecord(
+            _server.CreateRecord() with { IsComplete = isComplete, AwaitsReturn = awaitsReturn }));
+
+        Expect.Refusal("has no complete copy yet", _server.Try(new StandbyCommand.Switch(5)));
+    }
+
+    [Theory]
+    [InlineData(8, PairRole.Alone)]
+    [InlineData(7, PairRole.Active)]
+    public void Standby_leaves_only_its_own_pair_and_does_not_become_active_by_that(long pair, PairRole role)
+    {
+        _server.Command(new StandbyCommand.SetRecord(_server.CreateRecord() with { IsSecond = true }));
+
+        Expect.Refusal("not belong", _server.Try(new StandbyCommand.LeavePair(pair, PairRole.Standby, role)));
+        Assert.Equal(PairRole.Standby, Status.Role);
+    }
+
     private static StandbyQuestion.Fetch Fetch(int generation) => new(7, generation, default, default, false, 1, 0);
 
     private void Restart()

@@ -222,6 +222,25 @@ public class RestoreTests
         Assert.Equal(isLost, lineage.MayHaveLost(_last.Epoch.Value));
     }
 
+    [Theory]
+    [InlineData(59_999, null)]
+    [InlineData(60_000, "the machines' clocks differ")]
+    public void Restore_waits_while_the_clock_of_an_emptied_server_differs(long ahead, string? obstacle)
+    {
+        _ensemble.Servers[1..].ForEach(s => s.Empty(EmptyReason.Unknown));
+        _ensemble.Servers.ForEach(s => s.Restart());
+        foreach (var (id, clock) in new[] { (2, _ensemble.Now.Wall + ahead), (3, 0) })
+        {
+            var report = _ensemble[id].Core.Summary with { Clock = clock };
+            _ensemble[1].Step(new ReplicaInput.Zab(new ZabInput.PeerSurveyed(report.Server, report)));
+        }
+
+        _ensemble[1].Run(new ReplicaInput.Tick());
+
+        Expect.Refusal(obstacle, _ensemble[1].Core.Status.LeadershipObstacle);
+        Assert.Equal(obstacle is null, _ensemble[1].Core.Status.Serving);
+    }
+
     private static void BeginTransaction(TestClient program, int id)
     {
         program.Create($"/shop/grainkeeper/transactions/{id}");

@@ -209,6 +209,18 @@ public sealed class StandbyCopierTests
         string? Receiver() => _standby.Asked<StandbyQuestion.Fetch>()[^1].FindReceiver(Status.Record)?.Address;
     }
 
+    [Fact]
+    public void Divergence_after_transactions_that_are_not_logged_yet_replaces_nothing()
+    {
+        Send(_last.Next(), [new Txn(_last.Next(), TxnKind.Application, StandbyEnsembleTests.EncodeDecision())]);
+        _standby.Ensemble.Advance(10);
+        Assert.Equal(_last, _standby.Peer.LastLogged);
+
+        AnswerFetch(Unknown);
+
+        Assert.Equal((0, 0), (Saves.Count(), _standby.Asked<StandbyQuestion.Copy>().Length));
+    }
+
     private static Txn Nothing(Zxid zxid) =>
         new(zxid, TxnKind.Application, TestTransactions.Make(OpCode.Multi, _ => { }));
 

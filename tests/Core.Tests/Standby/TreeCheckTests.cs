@@ -158,6 +158,18 @@ public class TreeCheckTests
         Assert.Equal(!isMarked, learner.StandbyEffects.Contains(new ReplicaEffect.CopyJudged(MayBeNewer: false)));
     }
 
+    [Fact]
+    public void Tree_that_has_copied_nothing_needs_no_consent()
+    {
+        var empty = new CopyingStandby().Shop;
+        var promoted = _standby.Record.Promote(2, Zxid.Zero) with { ChecksTrees = true };
+        var input = new ReplicaInput.RootStandbyChanged(new(promoted, 2, long.MaxValue) { HasCopyMark = true });
+
+        Array.ForEach([empty, Shop], tree => tree.Run(input));
+
+        Assert.Equal((true, false), (empty.Core.Status.Serving, Serving.Shop));
+    }
+
     private static void Receive(TestServer tree, byte[] payload)
     {
         var last = tree.Peer.LastLogged;

@@ -139,6 +139,26 @@ public sealed class BarrierCollectorTests
         Assert.Equal([.. Enumerable.Repeat("1505 delete", 64), "1510 delete"], RunUntil(1_510).Split(", "));
     }
 
+    [Theory]
+    [InlineData(Running, false, 1_000, true)]
+    [InlineData(Running, false, 999, false)]
+    [InlineData(Running, true, 1_000, false)]
+    [InlineData("'databases':[]", false, 1_000, false)]
+    public void Inspection_names_a_barrier_that_only_a_recovery_worker_can_release(
+        string record, bool hasOwner, int age, bool isNamed)
+    {
+        _client.Create($"{Holder}{(hasOwner ? 1 : 2)}", "host", flags: 1);
+        Create($"/app/l/{Name}1", WithRecord);
+        Create(Record, record);
+        Create($"{Record}/owner", hasOwner ? "" : null);
+        _server.Ensemble.Jump(age);
+
+        var scan = _server.Core.Queries.Inspect(Credentials.None)!.ScanLocks("/"u8.ToArray(), 5, _server.Ensemble.Now);
+
+        Assert.False(scan.Step());
+        Expect.Refusal(isNamed ? $"finish transaction {RecordId}" : null, Assert.Single(scan.GetResult()).Warning);
+    }
+
     private static string Json(string members) => $"{{{members.Replace('\'', '"')}}}";
 
     private void Create(string path, string? members) =>

@@ -502,6 +502,43 @@ public class TreeResourceManagerTests
         Expect.Refusal("is already known to this tree", server.VoteOf(server.Prepare(2, operations)));
     }
 
+    [Fact]
+    [Trait("Tier", "Full")]
+    public void Tree_refuses_further_transactions_while_10_000_hold_locks()
+    {
+        var tickets = Enumerable.Range(1, 10_001)
+            .Select(n => Leader.Prepare(n, TransactionLogProbe.Operations(Operation("check /b")))).ToList();
+
+        Assert.Equal("Yes", Leader.VoteOf(tickets[^2]));
+        Expect.Refusal("10000 transactions hold locks", Leader.VoteOf(tickets[^1]));
+    }
+
+    [Fact]
+    public void Vote_is_recorded_only_once()
+    {
+        Leader.MustPrepare(1, Operation("set /a"));
+
+        var again = Leader.WritePrepared(1, TransactionLogProbe.Operations(Operation("set /a")));
+        _ensemble.Run();
+
+        Expect.Refusal("is not prepared here", Leader.AnswerTo(again));
+    }
+
+    [Fact]
+    public void Locks_of_a_recorded_vote_outlast_the_limit_for_unrecorded_ones()
+    {
+        Leader.Prepare(1, TransactionLogProbe.Operations(Operation("set /a")));
+        Leader.Finish(1, commit: false);
+        Leader.MustPrepare(1, Operation("set /a"));
+        Leader.MustPrepare(2, Operation("set /b"));
+        Leader.MustFinish(2);
+
+        _ensemble.Advance(61_000);
+
+        Leader.MustFinish(1);
+        Assert.Equal("t", new TestClient(Leader).Connect().Get("/a").Data);
+    }
+
     private static (OpCode Type, byte[] Body) Operation(string text)
     {
         var parts = text.Split(' ');
