@@ -1,5 +1,8 @@
+using System.Net;
 using System.Text;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Tests.Replica;
@@ -96,6 +99,26 @@ public sealed class HistoryTests
         Assert.Equal(
             ["Create /c 1", "Create /c/n 2", "Create /c/t 3", "Delete /c/n ", "Delete /c/t ", "Delete /c "],
             Page.Read(reply).Changes);
+    }
+
+    [Theory]
+    [InlineData(64, 0, true)]
+    [InlineData(65, 0, false)]
+    [InlineData(2, 30, true)]
+    [InlineData(2, 40, false)]
+    public void Former_name_is_hidden_if_its_ancestors_have_too_many_ACLs_to_examine(
+        int depth, int changes, bool isVisible)
+    {
+        var client = new TestClient(_ensemble[1]).Connect();
+        var parent = Enumerable.Range(1, depth - 1).Aggregate("", (path, _) => client.Create($"{path}/a"));
+        foreach (var bits in Enumerable.Range(0, changes).Select(i => 8 + (i % 2)))
+        {
+            client.Ask(OpCode.SetAcl, Frames.SetAcl(parent, Frames.Acl(Permissions.All, "ip", $"10.0.0.0/{bits}")));
+        }
+
+        var caller = new Visibility(Credentials.OfAddress(IPAddress.Parse("10.0.0.1")));
+
+        Assert.Equal(isVisible, caller.MaySeeName(_ensemble[1].State, Encoding.UTF8.GetBytes($"{parent}/former")));
     }
 
     private sealed record Page(long Position, long Last, IReadOnlyList<string> Changes)

@@ -187,6 +187,18 @@ public class InspectionTests
         Assert.Equal(["/own", "/shared"], locks.Select(found => found.Path).Order());
     }
 
+    [Fact]
+    [Trait("Tier", "Full")]
+    public void Scans_of_many_nodes_pause_for_other_requests_and_still_find_the_last_lock()
+    {
+        CreateMany("/member-", 5_000, flags: 3);
+        Enter("a/l/1-lock- b/l/2-lock-");
+        TreeScan[] scans = [Inspect().ScanLocks("/"u8.ToArray(), 5, _ensemble.Now), Inspect().ScanProtection(null)];
+
+        Assert.All(scans, scan => Assert.True(scan.Step()));
+        Assert.Equal("/l Ab", Locks());
+    }
+
     private static T Run<T>(T scan)
         where T : TreeScan => scan.Step() ? Run(scan) : scan;
 

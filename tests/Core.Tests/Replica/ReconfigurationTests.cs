@@ -388,6 +388,43 @@ public class ReconfigurationTests
         Assert.Equal($"{Three}\nversion={Hex(reply.Zxid)}", reply.Data);
     }
 
+    [Theory]
+    [InlineData(true, "witness", true, ErrorCode.Ok)]
+    [InlineData(true, "witness", false, ErrorCode.BadArguments)]
+    [InlineData(true, "participant", true, ErrorCode.BadArguments)]
+    [InlineData(false, "witness", true, ErrorCode.BadArguments)]
+    public void Only_a_server_that_runs_as_a_witness_becomes_one_and_only_if_all_support_it(
+        bool isWitness, string role, bool isSupported, ErrorCode expected)
+    {
+        var two = Three[..Three.LastIndexOf('\n')];
+        var ensemble = new TestEnsemble(2, Enabled with { Membership = System.Text.Encoding.ASCII.GetBytes(two) });
+        var options = ensemble.Options with { Zab = ensemble.Options.Zab with { IsWitness = isWitness } };
+        ensemble.Servers.Add(new TestServer(ensemble, new ServerId(3)) { Options = options });
+        ensemble[3].Restart();
+        ensemble[3].Step(new ReplicaInput.Zab(new ZabInput.Elected(ensemble.Leader.Id)));
+        ensemble.Leader.Run(new ReplicaInput.PeersChanged(
+            isSupported ? PeerFeatures.Complete : new PeerFeatures(new PeerFeatures.Peer(new ServerId(1), 0))));
+
+        Assert.Equal(expected, Ask(Super(ensemble.Leader), joining: $"server.3=h3:1:2:{role};0.0.0.0:3").Error);
+    }
+
+    [Theory]
+    [InlineData("h4", false, "h4:3")]
+    [InlineData("[fd00::4]", true, "[fd00::4]:2")]
+    public void Pair_records_the_address_at_which_the_standby_reaches_a_new_voter(
+        string host, bool usesTls, string address)
+    {
+        var leader = new TestEnsemble(3, Enabled).Leader;
+        var record = leader.CreateRecord();
+        leader.Join(record with { First = record.First with { UsesTls = usesTls } });
+        leader.Ensemble.AddUnconfiguredServer();
+
+        Super(leader).Write(9, OpCode.Reconfig, Body(joining: $"server.4={host}:1:2;3"));
+        leader.Answer(leader.LastAsked<StandbyQuestion.Servers>(), new StandbyAnswer.Permitted());
+
+        Assert.Equal(new StandbyServer(new(4), address), leader.State.Standby!.Own.Servers[^1]);
+    }
+
     private static TestClient Super(TestServer server)
     {
         var client = new TestClient(server).Connect();

@@ -82,6 +82,9 @@ public sealed class UpgradedJoinerTests
         Assert.True(_ensemble.TryElect(1, 2));
         new TestClient(_ensemble[1]).Connect().Create("/kept");
         RestartJoiner(TestOptions.Version030 with { IsWitness = true }, leader: 1);
+        var noted = Joiner.Peer.LastLogged;
+        RestartJoiner(TestOptions.Version030 with { IsWitness = true }, leader: 1);
+        Assert.Equal(noted, Joiner.Peer.LastLogged);
 
         RestartJoiner(_ensemble.Options.Zab with { IsWitness = true }, leader: 1);
 

@@ -295,4 +295,28 @@ public sealed class PairStateTests
         var counts = (_server.State.Standby!.Remote.Servers.Count, standby.State.Standby!.Remote.Servers.Count);
         Assert.Equal((isRecorded ? 2 : 1, 1), counts);
     }
+
+    [Theory]
+    [InlineData(null, false, false)]
+    [InlineData(false, true, false)]
+    [InlineData(true, true, true)]
+    public void Report_for_a_recovery_states_the_role_in_a_pair(bool? isSecond, bool isPaired, bool isStandby)
+    {
+        _server.Command(new StandbyCommand.SetRecord(
+            isSecond is { } side ? _server.CreateRecord() with { IsSecond = side } : null));
+
+        Assert.Equal((isPaired, isStandby), (_server.Core.Summary.IsPaired, _server.Core.Summary.IsStandby));
+    }
+
+    [Fact]
+    public void Gaps_are_the_valid_fields_of_the_lineage_and_the_promotions_of_the_pair()
+    {
+        var data = "0 0 0 0 5:2 x:3 6:x 7:4:4"u8.ToArray();
+        var promoted = (_server.CreateRecord() with { IsSecond = true }).Promote(2, new Zxid(8));
+        var create = TestTransactions.Create(_server.State.Tree, Lineage.StoredPath, data);
+        _server.State.Replay(new Txn(Zxid.Of(new(9), 1), TxnKind.Application, create));
+        _server.State.Replay(new Txn(Zxid.Of(new(9), 2), TxnKind.Application, StandbyTranslation.Encode(promoted, 0)));
+
+        Assert.Equal([5L, 8], _server.Core.Gaps.Select(gap => gap.Last.Value));
+    }
 }

@@ -113,6 +113,28 @@ public class ArrivalOrderTests
         Assert.Equal("Yes", Leader.VoteOf(later));
     }
 
+    [Fact]
+    public void Write_keeps_its_turn_while_the_leader_cannot_propose()
+    {
+        var leader = new TestEnsemble(1, new() { Zab = new() { MaxOutstanding = 1 } }).Leader;
+        var (writer, other) = (new TestClient(leader).Connect(), new TestClient(leader).Connect());
+        other.Create("/a");
+        leader.MustPrepare(1, Check("/a", version: 0));
+        leader.Prepare(2, TransactionLogProbe.Operations(Check("/a", version: 0)));
+        writer.Send(OpCode.SetData, Frames.SetData("/a", "new"));
+        var later = leader.Prepare(3, TransactionLogProbe.Operations(Check("/a", version: 1)));
+        leader.ConfirmsWrites = false;
+        other.Send(OpCode.Create, Frames.Create("/outstanding"));
+
+        leader.Finish(2, commit: false);
+        leader.Ensemble.Run();
+        Assert.Null(leader.VoteOf(later));
+        leader.ConfirmsWrites = true;
+        leader.MustFinish(1);
+
+        Assert.Equal(("1:Ok", "Yes"), (Assert.Single(writer.TakeReceived()), leader.VoteOf(later)));
+    }
+
     private static (OpCode, byte[]) Set(string path, int version = -1) =>
         (OpCode.SetData, Frames.SetData(path, "new", version));
 

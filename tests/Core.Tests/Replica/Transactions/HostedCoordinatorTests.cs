@@ -273,6 +273,16 @@ public sealed class HostedCoordinatorTests
         Assert.Equal("Send Abort", _log.Receive(key, Inquiry, Grain));
     }
 
+    [Fact]
+    public void Repeated_submission_gets_the_commit_of_an_earlier_leader()
+    {
+        var key = new TransactionRoleKey(new("root", 6, 1), TransactionRole.Coordinator);
+        var request = Request(ThreePhase);
+        _log.Host.Start([new(key, [new TransactionRecord.Decided(Decision.Commit, request.Descriptor, "")])]);
+
+        Assert.EndsWith("Complete Committed", _log.Do(() => Submit(key.Id, request)), StringComparison.Ordinal);
+    }
+
     private static TransactionRequest Request(
         CommitProtocol protocol = TwoPhase, string participants = "account.a", int[]? sites = null) => new(
         protocol, participants.Split(' ').ToDictionary(p => new ParticipantId(p), _ => ReadOnlyMemory<byte>.Empty),

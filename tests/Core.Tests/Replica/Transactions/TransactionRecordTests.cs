@@ -463,6 +463,20 @@ public class TransactionRecordTests
         Assert.Throws<FormatException>(() => new ReplicaState().BeginRestore().Write([(byte)'A', 9, .. slice.WrittenSpan[2..]]));
     }
 
+    [Fact]
+    [Trait("Tier", "Full")]
+    public void Role_has_at_most_4_096_records()
+    {
+        var leader = new TestEnsemble(1).Leader;
+        var last = Enumerable.Range(0, 4_096).Select(_ => leader.Write(TransactionLogProbe.Entry())).ToList()[^1];
+        leader.Ensemble.Advance(100);
+
+        var refused = leader.Write(TransactionLogProbe.Entry());
+
+        Assert.Equal("Done", leader.AnswerTo(last));
+        Expect.Refusal("has 4096 records, at most 4096", leader.AnswerTo(refused));
+    }
+
     private static TransactionRecord.Prepared Prepared(int bytes) =>
         new(new TransactionDescriptor(CommitProtocol.TwoPhase, [new ParticipantId("pg.a")], 0), new byte[bytes], default);
 }
