@@ -267,6 +267,21 @@ public sealed class TrustStoreTests : IDisposable
     }
 
     [Fact]
+    public void Only_a_present_or_lost_list_of_its_own_authority_admits_a_certificate_whose_download_fails()
+    {
+        Create();
+        var address = $"http://127.0.0.1:{LoopbackPorts.Take()}/list";
+        using var client = _authority.Issue("client", options: $" -addext crlDistributionPoints=URI:{address}");
+        Write(_authority.Pem, Authority("ca").List());
+        Assert.NotNull(Load().Trust.Validate(client, null));
+
+        Write(_authority.Pem, _authority.List());
+        using var server = new RunningServer(_file.Load(Settings));
+        Write(_authority.Pem);
+        Assert.Null(server.Trust.Validate(client, null));
+    }
+
+    [Fact]
     public void Refusal_for_the_lack_of_a_list_is_reported_until_the_list_arrives()
     {
         Create();

@@ -26,7 +26,7 @@ public static class DefaultSeeds
     public const int Client = 160;
 
     /// <summary>Applications with locks and transactions.</summary>
-    public const int Applications = 400;
+    public const int Applications = 620;
 
     /// <summary>A bank of participant grains.</summary>
     public const int Grains = 150;

@@ -282,6 +282,18 @@ public sealed class FileFaultTests
     }
 
     [Fact]
+    public void Abandoned_history_stays_lost_if_a_log_without_an_extent_may_be_the_right_one()
+    {
+        var files = Stopped();
+        files.Overwrite(StorageHarness.Path($"damaged-1.{FileNames.LogSegment(Z(1, 1))}"), [1]);
+        OriginFiles.WriteLoss(files, StorageHarness.Directory, new(Id, new Epoch(9), LossStage.Abandoned));
+
+        using var storage = Open(files);
+
+        Assert.Equal((true, Zxid.Zero), (storage.History.IsLost, storage.History.LastLogged));
+    }
+
+    [Fact]
     public void Root_tree_without_log_and_extent_is_refused()
     {
         var files = new SimFileSystem();

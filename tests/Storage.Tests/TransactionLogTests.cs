@@ -2,6 +2,7 @@ using System.Text;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
+using GrainKeeper.Storage.Log;
 using GrainKeeper.Storage.Tests.Fakes;
 using static GrainKeeper.Storage.Tests.Fakes.StorageHarness;
 
@@ -251,5 +252,31 @@ public sealed class TransactionLogTests
 
         using var third = Open(_files);
         Assert.Equal(Z(1, 3), third.History.LastLogged);
+    }
+
+    [Fact]
+    public void Each_segment_is_four_times_as_large_as_the_last_up_to_the_limit()
+    {
+        using var storage = Open(_files, Options with { SegmentBytes = 32 * 1024 });
+        storage.WriteEpochs(1, 1);
+
+        storage.Append(1, 1, 20, size: 4_000 - LogFormat.RecordSize(0));
+
+        Assert.Equal([1u, 2, 6, 14], storage.Storage.Log.Catalog.All.Select(s => s.Segment.Header.First.Counter));
+    }
+
+    [Theory]
+    [InlineData(null, false)]
+    [InlineData(1L << 30, true)]
+    public void Preallocation_continues_after_a_full_disk_only_if_the_free_space_is_known(long? free, bool continues)
+    {
+        using var spare = new SegmentPreallocator(_files, Options, new SegmentPool(_files, Options));
+        _files.Free = free;
+        _files.InjectFault(new SimFault(2, SimFault.NoSpace));
+        Assert.True(spare.TryBegin());
+
+        Assert.Throws<DiskFullException>(() => spare.Prepare(4_096));
+
+        Assert.Equal((continues, 0), (spare.TryBegin(), _files.List(StorageHarness.Directory).Count));
     }
 }

@@ -2,10 +2,11 @@ using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Testing;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
-/// <summary>Tests which reads must catch up with the leader because of a lock.</summary>
+/// <summary>Tests which reads must catch up with the leader because of a lock or a commit.</summary>
 public sealed class FreshReadsTests
 {
     [Fact]
@@ -25,6 +26,20 @@ public sealed class FreshReadsTests
         await transaction.Require(held).Enlist(new Database()).CommitOrThrowAsync();
         Assert.Equal((true, false), (await CatchesUpAsync(reader), await CatchesUpAsync(reader)));
         await replica.StopAsync();
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Second_session_of_a_process_catches_up_after_a_commit_that_waits_for_its_participants()
+    {
+        await using var server = await GrainKeeperTestServer.StartAsync();
+        await using var writer = await server.ConnectAsync();
+        await using var reader = await server.ConnectAsync();
+        await using var transaction = await writer.Transactions.BeginAsync(new() { WaitForParticipants = true });
+
+        await transaction.Tree("root", TreeOperation.CreateText("/order", "paid")).CommitOrThrowAsync();
+
+        Assert.True(await CatchesUpAsync(reader));
     }
 
     private static async Task<bool> CatchesUpAsync(GrainKeeperClient client)

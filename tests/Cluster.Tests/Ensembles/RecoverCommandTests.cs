@@ -8,7 +8,6 @@ using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Silo.Admin;
 using GrainKeeper.Silo.Configuration;
-using GrainKeeper.Silo.Hosting;
 using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
@@ -379,14 +378,21 @@ public sealed class RecoverCommandTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public async Task Secret_that_is_derived_from_the_cluster_id_authorizes_no_order()
     {
-        await using var cluster = new MiniCluster(3);
+        await using var cluster = await Ensemble.StartAsync(3, c =>
+        {
+            var derived = EnsembleSecret.Derive(c.ClusterId);
+            var open = c with { Secret = derived, Replica = c.Replica with { Secret = derived } };
+            return Configure(open, isExplicit: true);
+        });
         var own = cluster.ConfigurationOf(1);
-        var derived = EnsembleSecret.Derive(own.ClusterId);
-        var open = own with { Secret = derived, Replica = own.Replica with { Secret = derived } };
-        Assert.True(GrainKeeperServer.OptionsOf(own).HasPrivateSecret);
-        Assert.False(GrainKeeperServer.OptionsOf(open).HasPrivateSecret);
+        var secret = Path.Combine(own.DataDirectory, "guessed secret");
+        await File.WriteAllBytesAsync(secret, own.Secret);
+
+        await ExpectAsync(cluster, 1, "only the administrator", "init", "--secret-file", secret);
+        await ExpectAsync(cluster, 0, "is founded", ["init", .. Administrator]);
     }
 
     private static Task<MiniCluster> StartAsync(bool isExplicit, int size = 3) =>

@@ -359,6 +359,16 @@ public sealed class LeaderProxyTests
         Assert.Equal("zk Ping 5.3", Receive(Ping, Z(3)));
     }
 
+    [Fact]
+    public void Observer_acknowledges_the_new_leader_only_once()
+    {
+        Connect(Z(3));
+        Receive(Diff, Z(3));
+
+        Assert.Equal("NewLeader 5 5.3; zk Ack 5.0; Commit 5.3", Receive(NewLeader, Z(0), OldServers));
+        Assert.Empty(Answer(new ZabMessage.AckNewLeader(Z(3))));
+    }
+
     private static Zxid Z(uint counter, int epoch = 5) => Zxid.Of(new Epoch(epoch), counter);
 
     private static IndependentJuteWriter Node(IndependentJuteWriter state, string path, int bytes) =>

@@ -199,6 +199,15 @@ public class InspectionTests
         Assert.Equal("/l Ab", Locks());
     }
 
+    [Fact]
+    public void Lock_with_only_the_barrier_of_a_crashed_holder_is_listed()
+    {
+        A.Ask(OpCode.CreateContainer, Frames.Create("/l", flags: 4));
+        A.Create($"/l/_tx_{KazooId}1-lock-0000000001");
+
+        Assert.Equal(["/l"], Scan().Select(found => found.Path));
+    }
+
     private static T Run<T>(T scan)
         where T : TreeScan => scan.Step() ? Run(scan) : scan;
 

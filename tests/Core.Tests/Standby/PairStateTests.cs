@@ -319,4 +319,46 @@ public sealed class PairStateTests
 
         Assert.Equal([5L, 8], _server.Core.Gaps.Select(gap => gap.Last.Value));
     }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Restarted_tree_with_the_record_of_a_pair_waits_for_the_root_tree(bool wasPaired)
+    {
+        var shop = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }).Leader;
+        shop.Run(new ReplicaInput.RootStandbyChanged(new(wasPaired ? shop.CreateRecord() : null, 1, long.MaxValue)));
+        shop.Restart();
+        shop.Run(new ReplicaInput.Tick());
+
+        shop.Ensemble.Advance(StandbyPermission.Lifetime - 1);
+        Assert.Equal(!wasPaired, shop.Core.Status.Serving);
+        shop.Ensemble.Advance(1);
+        shop.Run(new ReplicaInput.Tick());
+        Assert.True(shop.Core.Status.Serving);
+    }
+
+    [Fact]
+    public void Tree_is_not_closed_for_a_switch_while_its_leader_cannot_propose()
+    {
+        var shop = new TestEnsemble(1, new ReplicaOptions { Tree = "shop", Zab = new() { MaxOutstanding = 1 } }).Leader;
+        shop.Run(new ReplicaInput.RootStandbyChanged(new(shop.CreateRecord(), 1, long.MaxValue)));
+        shop.ConfirmsWrites = false;
+        new TestClient(shop).Connect();
+
+        Assert.Equal("the tree cannot be closed now", shop.Try(new StandbyCommand.Close(5)));
+        shop.Confirm();
+        Assert.Equal("pending", shop.Try(new StandbyCommand.Close(5)));
+    }
+
+    [Fact]
+    public void Only_the_leader_steps_down_for_a_new_lineage()
+    {
+        var shop = new TestEnsemble(3, new ReplicaOptions { Tree = "shop" });
+        var input = new ReplicaInput.RootStandbyChanged(new(null, 0, 0) { Lineage = new(new Epoch(1), default, 0) });
+
+        shop[1].Step(input);
+        shop[3].Step(input);
+
+        Assert.Equal((true, false), (shop[1].Core.Status.Serving, shop[3].Core.Status.Serving));
+    }
 }

@@ -221,6 +221,23 @@ public sealed class StandbyCopierTests
         Assert.Equal((0, 0), (Saves.Count(), _standby.Asked<StandbyQuestion.Copy>().Length));
     }
 
+    [Fact]
+    public void Standby_that_leaves_copies_nothing_further_and_counts_that_as_lost()
+    {
+        var (copied, late) = (_last.Next(), _last.Next().Next());
+        _standby.ConfirmsWrites = false;
+        Send(copied, [Nothing(copied)]);
+        _standby.Ensemble.Advance(10);
+        _standby.Command(new StandbyCommand.LeavePair(7, PairRole.Standby, PairRole.Alone));
+
+        Send(late, [Nothing(late)]);
+        _standby.ConfirmsWrites = true;
+        _standby.Run(new ReplicaInput.Tick());
+
+        Assert.Null(_standby.State.Standby);
+        Assert.Equal([copied], _standby.Core.Gaps.Select(gap => gap.Last));
+    }
+
     private static Txn Nothing(Zxid zxid) =>
         new(zxid, TxnKind.Application, TestTransactions.Make(OpCode.Multi, _ => { }));
 

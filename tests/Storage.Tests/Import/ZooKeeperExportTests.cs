@@ -5,6 +5,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;
+using GrainKeeper.Storage.Snapshots;
 using GrainKeeper.Storage.Tests.Fakes;
 using GrainKeeper.Storage.ZooKeeper;
 
@@ -116,6 +117,28 @@ public sealed class ZooKeeperExportTests : IDisposable
         var error = Assert.Throws<ExportException>(() => ZooKeeperExport.Write(_history.State, new Epoch(1), Target));
 
         Assert.StartsWith("1 transactions over several trees", error.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Snapshot_without_the_writes_during_it_is_not_exported()
+    {
+        var replica = Store(witness: false);
+        var reader = _history.State.OpenState();
+        _history.Create("/during");
+        var path = Path.Combine(replica, FileNames.Snapshot(reader.Zxid));
+        using (var writer = new SnapshotFileWriter(DiskFileSystem.Instance, path, reader.Zxid))
+        {
+            for (var hasMore = true; hasMore;)
+            {
+                var slice = new ArrayBufferWriter<byte>();
+                hasMore = reader.ReadNext(slice, 1 << 20);
+                writer.Append(slice.WrittenSpan);
+            }
+
+            writer.Finish(reader.Zxid);
+        }
+
+        await AssertRefusedAsync("does not have the whole history", replica);
     }
 
     private async Task AssertRefusedAsync(string reason, string replica)
