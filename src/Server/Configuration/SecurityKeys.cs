@@ -148,11 +148,17 @@ internal static class EnsembleSecret
     /// <exception cref="IOException">The file cannot be written, or it already exists.</exception>
     public static void Create(string path)
     {
-        var options = new FileStreamOptions { Mode = FileMode.CreateNew, Access = FileAccess.Write };
-        using var file = PrivateFiles.Open(path, options);
-        file.Write(Encoding.ASCII.GetBytes(Convert.ToHexStringLower(RandomNumberGenerator.GetBytes(32)) + "\n"));
-        DiskFile.Flush(file);
-        DiskFileSystem.FlushDirectory(Path.GetDirectoryName(file.Name)!, mayBeUnreadable: true);
+        // The file gets its name only when it is complete, so that no crash leaves an empty secret.
+        var temporary = Path.GetFullPath(path + ".tmp");
+        File.Delete(temporary);
+        using (var file = PrivateFiles.Open(temporary, new() { Mode = FileMode.CreateNew, Access = FileAccess.Write }))
+        {
+            file.Write(Encoding.ASCII.GetBytes(Convert.ToHexStringLower(RandomNumberGenerator.GetBytes(32)) + "\n"));
+            DiskFile.Flush(file);
+        }
+
+        BusyFiles.Change(() => File.Move(temporary, path));
+        DiskFileSystem.FlushDirectory(Path.GetDirectoryName(temporary)!, mayBeUnreadable: true);
     }
 
     /// <summary>Reads the secret from a file. After an error the result is shorter than <see cref="MinBytes"/>.</summary>

@@ -3,6 +3,8 @@ using System.Text;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
+using GrainKeeper.Storage;
+using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Silo.Commands.Dev;
 
@@ -71,7 +73,7 @@ internal sealed class DevDirectory : IDisposable
         var path = Path.Combine(_path, CountFile);
         if (!File.Exists(path))
         {
-            File.WriteAllText(path, servers.ToString(CultureInfo.InvariantCulture));
+            AtomicFile.Replace(DiskFileSystem.Instance, _path, CountFile, $"{servers}");
             return;
         }
 
@@ -86,15 +88,14 @@ internal sealed class DevDirectory : IDisposable
 
     private void Write(DevOptions options)
     {
-        var secret = Path.Combine(_path, SecretName);
-        if (!File.Exists(secret))
+        foreach (var path in new[] { Path.Combine(_path, SecretName), AdministratorFile })
         {
-            EnsembleSecret.Create(secret);
-        }
-
-        if (!File.Exists(AdministratorFile))
-        {
-            EnsembleSecret.Create(AdministratorFile);
+            // A crash of a version up to 0.8.0 can leave an empty file, which must not count as a password.
+            if (!File.Exists(path) || new FileInfo(path).Length == 0)
+            {
+                File.Delete(path);
+                EnsembleSecret.Create(path);
+            }
         }
 
         var text = new StringBuilder("# Written by: dev. Changes are overwritten at its next start; pass --set key=value instead.\n");
