@@ -1,8 +1,12 @@
 using System.IO.Pipelines;
 using System.Net;
+using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Ensembles;
+using GrainKeeper.Grains.Standby;
+using GrainKeeper.Grains.Transactions.Participants;
+using GrainKeeper.Silo.Endpoint;
 using GrainKeeper.Silo.Membership;
 using GrainKeeper.Silo.Transport;
 using Orleans.Runtime;
@@ -179,6 +183,62 @@ public sealed class HelloFactsTests : IAsyncLifetime, IAsyncDisposable
         Assert.Equal(Role(2).Proof(true, hello, own), proof);
         Assert.Equal(FactsOf(1) with { Features = null }, OlderHello.ReadNonce(hello.AsSpan(^32)));
         Assert.Equal((Served with { Features = null }, false), ((await dialed).Facts, (await dialed).ExchangesFacts));
+    }
+
+    [Fact]
+    public async Task Listener_refuses_its_own_proof()
+    {
+        var (dialer, listener) = CreatePipes();
+        var accepting = HelloHandshake.AcceptGrainCallsAsync(listener, Role(2), _limit.Token);
+        await dialer.WriteAsync(HelloFrameType.Hello, new byte[HelloProtocol.NonceBytes], _limit.Token);
+        var (_, welcome) = (await dialer.ReadAsync(_limit.Token))!.Value;
+
+        await dialer.WriteAsync(HelloFrameType.Proof, welcome.AsMemory(HelloProtocol.NonceBytes), _limit.Token);
+
+        Assert.Contains("another ensemble secret", (await Assert.ThrowsAsync<HelloException>(() => accepting)).Message);
+    }
+
+    [Fact]
+    public async Task No_challenge_is_used_twice()
+    {
+        var (role, limit) = (Role(1), _limit.Token);
+        var sasl = new DigestMd5Mechanism(new(new Dictionary<string, string> { ["bob"] = "secret" }));
+
+        Assert.Empty((await CreateAsync()).Intersect(await CreateAsync()));
+
+        async Task<string[]> CreateAsync()
+        {
+            var ((dialer, nearDialer), (listener, nearListener)) = (CreatePipes(), CreatePipes());
+            _ = HelloHandshake.DialGrainCallsAsync(dialer, role, role.Silo.Endpoint, limit);
+            _ = HelloHandshake.AcceptGrainCallsAsync(listener, role, limit);
+            await nearDialer.TryReadPrefaceAsync(limit);
+            await nearListener.WriteAsync(HelloFrameType.Hello, new byte[HelloProtocol.NonceBytes], limit);
+            ReadOnlyMemory<byte>[] challenges =
+            [
+                (await nearDialer.ReadAsync(limit))!.Value.Body, (await nearListener.ReadAsync(limit))!.Value.Body,
+                role.IdentityFor(new(2)).Nonce, role.IdentityFor(new(2), exchangesFacts: true).Nonce,
+                sasl.Begin().Answer([]).Token!.Value,
+            ];
+            return Array.ConvertAll(challenges, c => Convert.ToHexString(c.Span));
+        }
+    }
+
+    [Fact]
+    public void Signature_depends_on_the_secret_and_on_each_field()
+    {
+        byte[][] signatures =
+        [
+            Call(1, "c", "p", "t"), Call(2, "c", "p", "t"), Call(1, "x", "p", "t"), Call(1, "c", "x", "t"),
+            Call(1, "c", "p", "x"),
+            RecoveryOrder.Sign([1], [1]), RecoveryOrder.Sign([2], [1]), RecoveryOrder.Sign([1], [2]),
+            StandbyEnvelope.SignRequest([1], "t", 1, 1), StandbyEnvelope.SignRequest([1], "x", 1, 1),
+            StandbyEnvelope.SignRequest([1], "t", 2, 1), StandbyEnvelope.SignRequest([1], "t", 1, 2),
+        ];
+
+        Assert.Distinct(signatures.Select(s => Convert.ToHexString(s)));
+
+        static byte[] Call(byte secret, string cluster, string participant, string transaction) =>
+            new ParticipantCallSigner(new[] { secret }, cluster).Call(participant, transaction).Proof;
     }
 
     public Task InitializeAsync() => Task.CompletedTask;

@@ -5,11 +5,13 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Cluster.Tests.Ensembles;
 using GrainKeeper.Contracts;
+using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Watches;
+using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.DependencyInjection;
@@ -159,6 +161,16 @@ public sealed class TreeTransactionTests
             Assert.All(l.First, t => Assert.Equal([account], t.Paths));
         });
         Assert.All(await bank.Monitor(1).ListInDoubt(100, [new TransactionProof("digest", Encoding.ASCII.GetBytes("super:guess"))]), t => Assert.Empty(t.Paths));
+        var signer = bank.Cluster[1].Services.GetRequiredService<DelegatedCredentialsSigner>();
+        var monitor = bank.Cluster[1].Grains.GetGrain<IServerMonitorGrain>("root/1");
+        LoggedTransactions[] logged =
+        [
+            await bank.Monitor(1).ListLogged(100, TreeBankCluster.Administrator),
+            await bank.Monitor(1).ListLogged(100, []),
+            (await monitor.ListTransactions(signer.Create(new(1), Credentials.Server), 100))!.Logged,
+            (await monitor.ListTransactions(signer.Create(new(1), Credentials.None), 100))!.Logged,
+        ];
+        Assert.Equal([true, false, true, false], logged.Select(l => l.Parties.Any(p => p.Locks.Contains(account))));
         var leader = await bank.Cluster.WaitForLeaderAsync(TreeBankCluster.Left);
         await Eventually.Is(
             async () => (await bank.Monitor(leader).ListTransactions(100)).Any(t => t is { InDoubt: true, Finished: false, Party: "tree.left" } && t.Transaction == id),

@@ -178,6 +178,14 @@ public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<
             Assert.All(answers, answer => Assert.Equal(
                 seal == ticket.Seal, JsonSerializer.Serialize(answer).Contains("/private", StringComparison.Ordinal)));
         }
+
+        var signer = restricted.Server.Services.GetRequiredService<DelegatedCredentialsSigner>();
+        foreach (var who in new[] { User, Credentials.Server })
+        {
+            var lines = await restricted.Grains.GetGrain<IServerMonitorGrain>("root/1")
+                .ShowTransaction(signer.Create(new(1), who), submission.Transaction);
+            Assert.Equal(who.IsSuper, JsonSerializer.Serialize(lines).Contains("/private", StringComparison.Ordinal));
+        }
     }
 
     [Fact]

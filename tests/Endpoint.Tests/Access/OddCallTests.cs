@@ -14,8 +14,8 @@ using GrainKeeper.Endpoint.Tests.Hosting;
 namespace GrainKeeper.Endpoint.Tests.Access;
 
 /// <summary>
-/// Sends a user's odd and damaged calls to two servers. The simulation has no such calls, because grains answer them. A
-/// server that stops ends the process of this test.
+/// Sends odd and damaged calls of a user and of the administrator to two servers. The simulation has no such calls,
+/// because grains answer them. A server that stops ends the process of this test.
 /// </summary>
 [Trait("Tier", "Full")]
 public sealed class OddCallTests(RestrictedServer restricted) : IClassFixture<RestrictedServer>
@@ -24,11 +24,13 @@ public sealed class OddCallTests(RestrictedServer restricted) : IClassFixture<Re
 
     private readonly Random _random = new(1);
     private readonly Dictionary<string, HashSet<TransactionStatus>> _outcomes = [];
+    private int _leader = 1;
 
     [Fact]
     public async Task Servers_survive_odd_calls_and_apply_exactly_the_committed_transactions()
     {
         await using var link = await restricted.OpenForCallsAsync();
+        var answered = new HashSet<OpCode>();
         for (var round = 0; round < TestDepth.Of(gate: 40, whole: 400); round++)
         {
             TransactionAnswer? ticket = null;
@@ -49,10 +51,13 @@ public sealed class OddCallTests(RestrictedServer restricted) : IClassFixture<Re
 
             foreach (var type in Calls.Where((_, i) => (i + round) % 3 == 0))
             {
-                await link.AskAsync(type, w => w.WriteRaw(Damage(BodyOf(type, ticket))));
+                var (header, _) = await link.AskAsync(type, w => w.WriteRaw(Damage(BodyOf(type, ticket))));
+                answered.UnionWith(header.Error == ErrorCode.Ok ? [type] : []);
             }
         }
 
+        // That call needs the key of a pair.
+        Assert.Equal([OpCode.AskStandby], Calls.Except(answered));
         var ended = _outcomes.Where(o => o.Value.Count > 0).ToDictionary(o => o.Key, o => Assert.Single(o.Value));
         Assert.Equal([TransactionStatus.Committed, TransactionStatus.Aborted], ended.Values.Distinct().Order());
         var committed = ended.Where(o => o.Value == TransactionStatus.Committed).Select(o => o.Key).ToHashSet();
@@ -70,10 +75,14 @@ public sealed class OddCallTests(RestrictedServer restricted) : IClassFixture<Re
         }
     }
 
-    private static async Task<TransactionAnswer?> CallAsync(WireClient link, OpCode type, Action<CallWriter> write)
+    private async Task<TransactionAnswer?> CallAsync(WireClient link, OpCode type, Action<CallWriter> write)
     {
-        var (header, body) = await link.AskAsync(type, RestrictedServer.CallOf(write));
-        return header.Error == ErrorCode.Ok ? new CallReader(body).Record(TransactionCallCodec.ReadAnswer) : null;
+        var (header, body) = await link.AskAsync(type, RestrictedServer.CallOf(write, _leader));
+        var answer = header.Error == ErrorCode.Ok ? new CallReader(body).Record(TransactionCallCodec.ReadAnswer) : null;
+
+        // The administrator's calls can move the leadership.
+        _leader = answer is { Status: TransactionStatus.NotLeader } ? 1 - _leader : _leader;
+        return answer;
     }
 
     private T One<T>(params T[] values) => values[_random.Next(values.Length)];
@@ -103,7 +112,7 @@ public sealed class OddCallTests(RestrictedServer restricted) : IClassFixture<Re
     private void Write(OpCode type, TransactionAnswer ticket, CallWriter writer)
     {
         var proofs = Rarely(
-            Caller.User.Proofs,
+            One(Caller.User, Caller.Administrator).Proofs,
             [],
             [.. Caller.User.Proofs, .. Enumerable.Range(1, One(63, 64)).Select(LongProof)],
             [.. Caller.User.Proofs, new("x509", new byte[TransactionProof.MaxLength + One(0, 1)])]);
@@ -143,7 +152,8 @@ public sealed class OddCallTests(RestrictedServer restricted) : IClassFixture<Re
                 writer.Texts([Text(), Text()]);
                 break;
             case OpCode.Migrate:
-                writer.Record(new MigrationRequest { Action = (MigrationAction)Number() }, MigrationCallCodec.Write);
+                var migration = new MigrationRequest { Action = (MigrationAction)Number(), Proofs = proofs };
+                writer.Record(migration, MigrationCallCodec.Write);
                 return;
             case OpCode.ManageStandby or OpCode.AskStandby:
                 var action = One(Enum.GetValues<StandbyAction>());

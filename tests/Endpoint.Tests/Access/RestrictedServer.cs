@@ -66,11 +66,11 @@ public sealed class RestrictedServer : IAsyncLifetime
             .Configure<ClusterOptions>(o => (o.ClusterId, o.ServiceId) = ("endpoint", GrainKeeperServer.ServiceId)))
         .StartAsync();
 
-    /// <summary>Creates the body of a call to the root tree of server 1.</summary>
-    internal static WireClient.BodyWriter CallOf(Action<CallWriter> write)
+    /// <summary>Creates the body of a call to the root tree of a server.</summary>
+    internal static WireClient.BodyWriter CallOf(Action<CallWriter> write, int server = 1)
     {
         var body = new CallWriter();
-        body.Int(1);
+        body.Int(server);
         body.Text("root");
         write(body);
         return w => w.WriteRaw(body.Written.Span);

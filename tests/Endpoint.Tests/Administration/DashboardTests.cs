@@ -243,4 +243,16 @@ public sealed class DashboardTests
         Assert.Equal((200, """{"since":"0x4","position":"0x6","share":0.5,"changes":[]}"""), await port.GetAsync("api/node/history?path=/a&after=0x6"));
         Assert.Equal((403, "The node's ACL does not allow you to read it.\n"), await port.GetAsync("api/node/history?path=/secret"));
     }
+
+    [Fact]
+    public async Task Public_figures_are_refused_to_the_pages_of_other_sites()
+    {
+        await using var port = await AdminServerHarness.OpenAsync();
+        port.Client.DefaultRequestHeaders.Add("Sec-Fetch-Site", "cross-site");
+
+        foreach (var route in new[] { "api/load", "api/elections", "api/messages", "api/trees" })
+        {
+            Assert.Equal((route, 403), (route, (await port.GetAsync(route)).Status));
+        }
+    }
 }
