@@ -20,7 +20,7 @@ public static class DefaultSeeds
     public const int Combined = 400;
 
     /// <summary>Atomic commit. Each protocol runs this number of seeds.</summary>
-    public const int Commit = 2_000;
+    public const int Commit = 3_700;
 
     /// <summary>The .NET client with its recipes.</summary>
     public const int Client = 160;
