@@ -438,5 +438,92 @@ public sealed class DamageDecisionTests : IDisposable
         Assert.Equal(found, _verifier.Found);
     }
 
+    [Theory]
+    [InlineData(1, 1, 1)]
+    [InlineData(1, 2, null)]
+    [InlineData(0, 0, null)]
+    public void Promise_that_is_older_than_the_log_or_the_current_epoch_is_not_trusted(
+        int accepted, int current, int? promised)
+    {
+        EpochFile.Write(_files, Data, FileNames.AcceptedEpoch, new Epoch(accepted));
+        EpochFile.Write(_files, Data, FileNames.CurrentEpoch, new Epoch(current));
+
+        Assert.Equal(promised, DamagedReplicaQuarantine.FindPromisedEpoch(_files, Options)?.Value);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void History_with_the_mark_of_a_loss_counts_only_with_its_current_epoch(bool hasEpoch)
+    {
+        _storage.Dispose();
+        SmallFiles.Lost.Write(_files, Data, "\n");
+        SmallFiles.CurrentEpoch.Write(_files, Data, hasEpoch ? "2" : null);
+
+        using var storage = Open(_files);
+
+        Assert.Equal((!hasEpoch, hasEpoch), (storage.History.IsLost, _files.FileExists(Segment(5))));
+    }
+
+    [Theory]
+    [InlineData(FileNames.AcceptedEpoch)]
+    [InlineData("damaged-1.acceptedEpoch")]
+    public void Directory_with_only_a_promise_or_files_that_were_set_aside_is_not_new(string name)
+    {
+        var files = new SimFileSystem();
+        files.Overwrite(Path(name), _files.ReadAll(Path(FileNames.AcceptedEpoch)));
+
+        Assert.Throws<WrongDirectoryException>(() => Open(files));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Witness_keeps_its_damaged_log_only_if_the_operator_has_ordered_the_repair(bool isOrdered)
+    {
+        var options = Options with { IsWitness = true };
+        _storage.Dispose();
+        ServerIdentity.Write(_files, options);
+
+        DamagedReplicaQuarantine.SetAside(_files, options, new Epoch(2), NullLogger.Instance, isOrdered);
+
+        Assert.Equal(isOrdered, _files.FileExists(Path($"damaged-1.{FileNames.LogSegment(Z(1, 5))}")));
+    }
+
+    [Fact]
+    public void Files_that_were_set_aside_for_damage_are_not_deleted_for_space()
+    {
+        _storage.Dispose();
+        DamagedReplicaQuarantine.SetAside(_files, Options, new Epoch(2), NullLogger.Instance);
+        var before = _files.List(Data);
+
+        new SetAsideRecords(_files, Data, NullLogger.Instance).Review(Id, [], space: 0, []);
+
+        Assert.Equal(before, _files.List(Data));
+    }
+
+    [Fact]
+    public void Damaged_segment_stays_if_a_truncation_has_removed_the_snapshot_that_replaces_it()
+    {
+        var engine = _storage.Storage;
+        var replacement = engine.Snapshots.All[0];
+        _storage.Truncate(Z(1, 3));
+
+        Assert.False(engine.TryRemoveDamaged(engine.Log.Catalog.All[0].Segment, replacement));
+        Assert.True(_files.FileExists(Segment(1)));
+    }
+
+    [Fact]
+    public void Installed_snapshot_replaces_all_earlier_files()
+    {
+        _files.Overwrite(Snapshot + FileNames.DamagedSuffix, [1]);
+
+        _storage.Install(Z(1, 6), _storage.State);
+
+        Assert.Equal(
+            [FileNames.Snapshot(Z(1, 6))],
+            _files.List(Data).Where(name => name.Split('.')[0] is "log" or "snapshot"));
+    }
+
     private static string Segment(uint first) => Path(FileNames.LogSegment(Z(1, first)));
 }

@@ -4,6 +4,7 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Tests.Replica.Transactions;
 using GrainKeeper.Core.Zab;
@@ -340,6 +341,21 @@ public class ChangeWithTreesTests
         _tree.Advance(100);
 
         Assert.NotNull(_tree[1].Core.DescribeLeadership(Zxid.Zero));
+    }
+
+    [Fact]
+    public void Survey_counts_each_server_once_and_no_answer_to_an_earlier_one()
+    {
+        var peer = new TestEnsemble(1).Leader.Peer;
+        var survey = new LeaderSurvey(peer, number: 1);
+        survey.Begin();
+
+        foreach (var (number, tree) in new[] { (1, 10), (2, 20), (2, 30) })
+        {
+            survey.OnDescribed(peer.Self, number, [new LedTree(new Zxid(tree), default, [], [])], []);
+        }
+
+        Assert.Equal(20, Assert.Single(survey.Trees).Created.Value);
     }
 
     private static ReplicaOptions OptionsOfFourVoters(string lastHost) => ServerChanges.Options with

@@ -271,6 +271,20 @@ public class LinearizableReadTests
         Assert.Throws<FormatException>(() => reads.Confirm(4, new Zxid(11)));
     }
 
+    [Fact]
+    public void Reads_of_several_servers_that_share_a_confirmation_are_all_answered()
+    {
+        var ensemble = new TestEnsemble(5);
+        var clients = ensemble.Servers.ConvertAll(server => new TestClient(server).Connect());
+        ensemble.Servers[..4].ForEach(server => ensemble.Hold(ensemble[5], server));
+        clients.ForEach(client => client.SendLinearizableGet("/"));
+        ensemble.Run();
+
+        ensemble.Servers[..4].ForEach(server => ensemble.Release(ensemble[5], server));
+
+        Assert.All(clients, client => Assert.Equal(["1:Ok"], client.TakeReceived()));
+    }
+
     private static Reply AnswerTo(TestClient client, int xid) => Assert.Single(client.Received, r => r.Xid == xid);
 
     private static void Set(TestClient client, string data) => Assert.Equal(ErrorCode.Ok, client.Error(OpCode.SetData, Frames.SetData("/a", data)));

@@ -115,6 +115,24 @@ public class OverloadTests
         Assert.Equal(["first", "last", "zookeeper"], late.Children("/").Order());
     }
 
+    [Fact]
+    public void Waiting_requests_of_other_servers_survive_the_loss_of_a_learner()
+    {
+        var options = new ReplicaOptions { ThrottleAbove = 1, ThrottleAfter = 100, Zab = new() { MaxOutstanding = 1 } };
+        var ensemble = new TestEnsemble(3, options);
+        var (lost, other) = (new TestClient(ensemble[1]).Connect(), new TestClient(ensemble[2]).Connect());
+        ensemble.Servers.ForEach(s => s.ConfirmsWrites = false);
+        Array.ForEach([1, 2, 3], xid => other.Write(xid, OpCode.Create, Frames.Create($"/n{xid}")));
+        lost.Write(1, OpCode.Create, Frames.Create("/lost"));
+
+        ensemble.Kill(ensemble[1]);
+        ensemble.Servers.ForEach(s => s.ConfirmsWrites = true);
+        ensemble.Advance(10);
+
+        Assert.Equal(["1:Ok", "2:Ok", "3:Ok"], other.TakeReceived());
+        Assert.Equal(["n1", "n2", "n3", "zookeeper"], other.Children("/"));
+    }
+
     /// <summary>Sends more transactions than a server may lack before it is far behind.</summary>
     private static void Flood(TestEnsemble ensemble, TestClient client)
     {

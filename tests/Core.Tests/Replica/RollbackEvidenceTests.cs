@@ -203,6 +203,20 @@ public class RollbackEvidenceTests
         Assert.Equal((true, false), (evidence.HasEnded(_holder.SessionId), evidence.HasEnded(1)));
     }
 
+    [Fact]
+    public void Unknown_session_of_an_earlier_epoch_expires_and_raises_the_alarm_on_running_servers()
+    {
+        var fresh = new TestEnsemble(3);
+        new TestClient(fresh[2]).Connect();
+        fresh.Kill(fresh[3]);
+        fresh.Elect(2);
+
+        var client = new TestClient(fresh[1]).Connect(4_000, _client.SessionId, _client.Password, _last.Value + 9);
+
+        Assert.Equal((0, true), (client.SessionId, client.ConnectResponse.Length > 0));
+        Assert.NotNull(fresh[1].Core.Status.Rollback);
+    }
+
     private TestClient Attach(TestClient before, Zxid seen)
     {
         var client = new TestClient(_ensemble[1]);

@@ -209,4 +209,20 @@ public class ServerWatchTests
         Assert.All(requests, request => Assert.Equal(ErrorCode.Throttled, client.Error(request.Type, request.Body)));
     }
 
+
+    [Fact]
+    public void Recursive_watch_on_an_ancestor_reports_each_node_of_a_large_removal()
+    {
+        var client = new TestClient(new TestEnsemble(1).Leader).Connect();
+        string[] paths = ["/a/b", .. Enumerable.Range(0, 2_000).Select(i => $"/a/b/{i}")];
+        client.Create("/a");
+        client.Ask(OpCode.Multi, Frames.Multi([.. paths.Select(path => (OpCode.Create, Frames.Create(path)))]));
+        client.Ask(OpCode.AddWatch, Frames.PathMode("/a", 1));
+
+        client.Ask(OpCode.RemoveRecursive, Frames.PathLimit("/a/b", 3_000));
+
+        Assert.Equal(
+            paths.Select(path => $"NodeDeleted {path}").Order(),
+            client.Received.Where(reply => reply.IsEvent).Select(reply => reply.Event).Order());
+    }
 }

@@ -1,10 +1,13 @@
 using System.Text;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sessions;
 using GrainKeeper.Core.Tests.Standby;
+using GrainKeeper.Core.Tests.Tree;
+using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Replica;
 
@@ -390,6 +393,24 @@ public class SessionTests
 
             Assert.StartsWith("malformed ConnectRequest", client.CloseReason);
         }
+    }
+
+    [Theory]
+    [InlineData("root", "accept", true)]
+    [InlineData("root", "refuse", false)]
+    [InlineData("shop", "accept", false)]
+    public void Guessable_password_of_ZooKeeper_counts_only_by_the_exact_policy_of_the_root_tree(
+        string tree, string verb, bool isAccepted)
+    {
+        var server = new TestEnsemble(1, new ReplicaOptions { Tree = tree }).Leader;
+        var policy = Encoding.ASCII.GetBytes($"{verb} ZooKeeper's session passwords");
+        var txn = TestTransactions.Make(
+            OpCode.SetData, w => w.SetData(OpCode.SetData, SystemPaths.Trees, policy, false, 1));
+        server.State.Replay(new Txn(Zxid.Of(new Epoch(9), 1), TxnKind.Application, txn));
+        var password = new byte[16];
+        ZooKeeperSessionPassword.Derive(7, password);
+
+        Assert.Equal(isAccepted, new SessionPasswordPolicy(server.Ensemble.Options, server.State).Accepts(7, password));
     }
 
     private static void Use(TestEnsemble ensemble, ZooKeeperPasswordUse use)

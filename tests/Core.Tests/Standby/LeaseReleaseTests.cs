@@ -1,3 +1,4 @@
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
@@ -124,6 +125,17 @@ public class LeaseReleaseTests
         _server.Command(new StandbyCommand.SetRecord(null), Detach);
 
         AssertAlone();
+    }
+
+    [Fact]
+    public void Writes_and_switches_wait_while_the_ensemble_leaves()
+    {
+        _server.Join(_record);
+        var client = new TestClient(_server).Connect();
+        _server.Command(new StandbyCommand.SetRecord(null), Detach);
+
+        Assert.Null(client.Write(1, OpCode.Create, Frames.Create("/a")));
+        Assert.Equal("another change is in progress", _server.Try(new StandbyCommand.Switch(5)));
     }
 
     private void AssertAlone()

@@ -361,4 +361,44 @@ public sealed class PairStateTests
 
         Assert.Equal((true, false), (shop[1].Core.Status.Serving, shop[3].Core.Status.Serving));
     }
+
+    [Theory]
+    [InlineData(3, "participant", 1, true)]
+    [InlineData(4, "participant", 1, false)]
+    [InlineData(3, "participant", 2, false)]
+    [InlineData(3, "witness", 1, false)]
+    public void Voters_match_the_record_only_with_its_ids_and_equal_votes(
+        int third, string role, int weight, bool matches)
+    {
+        var record = new TestEnsemble(3).Leader.CreateRecord();
+        var lines = $"{ServerChanges.Lines(1, 2)},server.{third}=h:1:2:{role}"
+            + (weight == 1 ? "" : $",group.1=1:2:3,weight.3={weight}");
+
+        var problem = record.FindServerListProblem(MembershipListFormat.Parse(lines.Replace(',', '\n')).ToQuorum());
+
+        Expect.Refusal(matches ? null : "but the pair began with 1, 2, 3", problem);
+    }
+
+    [Fact]
+    public void Restore_does_not_leave_the_epochs_of_the_active_ensemble()
+    {
+        var record = _server.CreateRecord();
+        var (end, late) = (record.FollowingEpoch(1).Value, new Epoch(record.FollowingEpoch(1).Value - 2_048));
+
+        Assert.Equal(end - 1, record.EpochAfterRestore(new Epoch(late.Value - 1)).Value);
+        Assert.Equal(Epoch.None, record.EpochAfterRestore(late));
+    }
+
+    [Theory]
+    [InlineData(true, true)]
+    [InlineData(true, false)]
+    [InlineData(false, true)]
+    public void Tree_issues_the_passwords_of_a_complete_pair_only_with_its_second_record(bool isComplete, bool hasOne)
+    {
+        var root = _server.CreateRecord() with { IsComplete = isComplete };
+
+        var own = StandbyRecordRules.ForTree(root, hasOne ? root : null, 1, default);
+
+        Assert.Equal(isComplete && hasOne, own.IsComplete);
+    }
 }

@@ -3,6 +3,7 @@ using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
+using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Standby;
 
@@ -340,6 +341,164 @@ public sealed class PermissionTests
 
         Expect.Refusal("not belong", _server.Try(new StandbyCommand.LeavePair(pair, PairRole.Standby, role)));
         Assert.Equal(PairRole.Standby, Status.Role);
+    }
+
+    [Theory]
+    [InlineData(0, 0)]
+    [InlineData(8, 9)]
+    public void Promotion_needs_the_last_ticket_of_the_server(long given, long shown)
+    {
+        _server.Command(new StandbyCommand.SetRecord(_server.CreateRecord() with { IsSecond = true }));
+        _server.Command(new StandbyCommand.GiveTicket(given));
+
+        Expect.Refusal("no longer valid", _server.Try(new StandbyCommand.Promote(shown, 2, IsStated: true)));
+    }
+
+    [Theory]
+    [InlineData(0, false)]
+    [InlineData(4_000, true)]
+    public void Promotion_needs_a_statement_if_the_active_ensemble_obeys_no_lease(int lease, bool awaitsReturn)
+    {
+        _server.Command(new StandbyCommand.SetRecord(
+            _server.CreateRecord() with { IsSecond = true, Lease = lease, AwaitsReturn = awaitsReturn }));
+        _server.Answer(_server.LastAsked<StandbyQuestion.Position>(), new StandbyAnswer.Reached(Zxid.Zero));
+        _server.Command(new StandbyCommand.GiveTicket(9));
+        _server.Ensemble.Advance(13_000);
+
+        Expect.Refusal("--stopped", _server.Try(new StandbyCommand.Promote(9, 2, IsStated: false)));
+    }
+
+    [Theory]
+    [InlineData(false, 9_000, true)]
+    [InlineData(false, 10_000, false)]
+    [InlineData(true, 10_000, true)]
+    public void Permission_ends_after_ten_seconds_without_a_leader_unless_the_ensemble_was_promoted(
+        bool awaitsReturn, int pause, bool serves)
+    {
+        _server.Command(new StandbyCommand.SetRecord(_server.CreateRecord() with { AwaitsReturn = awaitsReturn }));
+        _server.Step(new ReplicaInput.Zab(new ZabInput.StepDown("the test elects")));
+        _server.Ensemble.Advance(pause);
+
+        _server.Run(new ReplicaInput.Tick());
+
+        Assert.Equal((serves, serves), (_server.Core.Status.Serving, Status.IsPermitted));
+    }
+
+    [Theory]
+    [InlineData(1, "its data is older")]
+    [InlineData(3, "Permitted")]
+    public void Standby_permits_older_data_only_after_a_later_promotion(int promotion, string expected)
+    {
+        _server.Command(new StandbyCommand.SetRecord(_server.CreateRecord() with { IsSecond = true }));
+
+        Expect.Refusal(expected, _server.Request(new StandbyQuestion.Permission(7, 3, Zxid.Zero, promotion)));
+    }
+
+    [Fact]
+    public void Replaced_ensemble_without_the_permission_permits_its_successor()
+    {
+        _server.Join(_server.CreateRecord());
+        Restart();
+
+        Expect.Refusal("its data is older", _server.Request(new StandbyQuestion.Permission(7, 2, Zxid.Zero, 0)));
+        Assert.Equal(1, _server.State.Standby!.Generation);
+        Assert.Equal("Permitted", _server.Request(new StandbyQuestion.Permission(7, 2, Zxid.Zero, 2)));
+        Assert.Equal(PairRole.Standby, Status.Role);
+    }
+
+    [Fact]
+    public void Ensemble_without_the_permission_neither_switches_nor_records_servers()
+    {
+        _server.Join(_server.CreateRecord());
+        Restart();
+        var last = _server.Peer.LastLogged;
+
+        Expect.Refusal("is not active", _server.Try(new StandbyCommand.Switch(5)));
+        _server.Request(new StandbyQuestion.Servers(7, 1, [.. Three.Servers.Take(2)]));
+
+        Assert.Equal(last, _server.Peer.LastLogged);
+    }
+
+    [Fact]
+    public void Active_ensemble_reports_its_position_only_for_its_own_generation()
+    {
+        _server.Command(new StandbyCommand.SetRecord(_server.CreateRecord() with { Generation = 3 }));
+
+        Assert.Equal("Reached", _server.Request(new StandbyQuestion.Position(7, 3)));
+        Assert.Equal("this ensemble is not active", _server.Request(new StandbyQuestion.Position(7, 2)));
+    }
+
+    [Fact]
+    public void Server_that_has_promised_the_epoch_of_a_promotion_permits_nothing_even_after_a_restart()
+    {
+        var record = _server.CreateRecord() with { IsSecond = true };
+        _server.Command(new StandbyCommand.SetRecord(record));
+        _server.Image.AcceptedEpoch = record.PromotionEpoch(2);
+        _server.Restart();
+        var question = new StandbyQuestion.Permission(7, 1, Latest, 0);
+
+        // The first request also elects a leader with an ordinary epoch.
+        Assert.Equal("this ensemble is being promoted", _server.Request(question));
+        Assert.Equal("Permitted", _server.Request(question));
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Ensemble_obeys_the_lease_once_it_has_one_and_the_standby_has_caught_up(bool wasPromoted)
+    {
+        _server.Command(new StandbyCommand.SetRecord(
+            _server.CreateRecord() with { Lease = 4_000, IsComplete = wasPromoted, AwaitsReturn = wasPromoted }));
+        _server.Fetch(_server.State.LastApplied);
+        Assert.True(_server.Core.Status.Serving);
+
+        _server.Permit();
+        _server.Ensemble.Advance(4_000);
+
+        Assert.Equal((true, false), (Status.Record.IsComplete, _server.Core.Status.Serving));
+    }
+
+    [Theory]
+    [InlineData(2)]
+    [InlineData(1)]
+    public void Other_tree_loses_its_permission_when_the_other_ensemble_becomes_active(int recorded)
+    {
+        var shop = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }).Leader;
+        var record = shop.CreateRecord();
+        shop.Run(new ReplicaInput.RootStandbyChanged(new(record, 1, long.MaxValue)));
+
+        shop.Run(new ReplicaInput.RootStandbyChanged(new(record with { Generation = recorded }, 2, 0)));
+        shop.Run(new ReplicaInput.RootStandbyChanged(new(record with { Generation = 3 }, 3, long.MaxValue)));
+
+        Assert.False(shop.Core.Status.Serving);
+        shop.Permit();
+        Assert.True(shop.Core.Status.Serving);
+    }
+
+    [Fact]
+    public void Tree_that_is_closed_for_a_switch_does_not_serve_under_its_next_leader()
+    {
+        var shop = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }).Leader;
+        shop.Run(new ReplicaInput.RootStandbyChanged(new(shop.CreateRecord(), 1, long.MaxValue)));
+        shop.Command(new StandbyCommand.Close(5));
+
+        shop.Run(new ReplicaInput.Zab(new ZabInput.StepDown("the test elects")));
+
+        Assert.Equal((ZabPhase.Broadcast, false), (shop.Peer.Phase, shop.Core.Status.Serving));
+    }
+
+    [Fact]
+    public void Other_tree_continues_in_a_later_epoch_after_a_promotion_and_is_not_copied_before()
+    {
+        var standby = new CopyingStandby();
+        var promoted = standby.Record.Promote(2, Zxid.Zero);
+        Expect.Refusal("does not serve generation 1", standby.Shop.Request(Fetch(1)));
+        Expect.Refusal("has no complete copy", standby.Shop.Try(new StandbyCommand.GiveTicket(9)));
+
+        standby.Shop.Run(new ReplicaInput.RootStandbyChanged(new(promoted, 2, long.MaxValue)));
+
+        Assert.True(standby.Shop.Core.Status.Serving);
+        Assert.All(standby.Shop.Log, txn => Assert.True(txn.Zxid.Epoch >= promoted.PromotionEpoch(2)));
     }
 
     private static StandbyQuestion.Fetch Fetch(int generation) => new(7, generation, default, default, false, 1, 0);

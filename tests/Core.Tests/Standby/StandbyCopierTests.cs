@@ -44,17 +44,18 @@ public sealed class StandbyCopierTests
     }
 
     [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public void Standby_reports_a_complete_copy_only_if_the_other_trees_have_one(bool areCopied)
+    [InlineData(true, false)]
+    [InlineData(true, true)]
+    [InlineData(false, false)]
+    public void Standby_reports_a_complete_copy_only_if_all_trees_have_one(bool areCopied, bool isBehind)
     {
         Assert.Null(_standby.Try(new StandbyCommand.SetTreesCopied(areCopied)));
 
-        Send(_last, []);
+        Send(isBehind ? _last.Next() : _last, []);
         _standby.Ensemble.Advance(10);
 
         var fetch = StandbyQuestion.Decode(_standby.Asked<StandbyQuestion.Fetch>()[^1].Question.Span);
-        Assert.Equal(areCopied, ((StandbyQuestion.Fetch)fetch).IsComplete);
+        Assert.Equal(areCopied && !isBehind, ((StandbyQuestion.Fetch)fetch).IsComplete);
     }
 
     [Fact]

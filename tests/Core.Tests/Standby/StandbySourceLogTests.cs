@@ -137,6 +137,18 @@ public sealed class StandbySourceLogTests
         Assert.Equal((0, 400), (effects.Count, source.NextDeadline));
     }
 
+    [Fact]
+    public void Transaction_after_the_end_of_an_earlier_epoch_shows_a_divergence()
+    {
+        var lost = Z(13);
+        _leader.Run(new ReplicaInput.Zab(new ZabInput.StepDown("the test elects")));
+        new TestClient(_leader).Connect();
+
+        _source.Fetch(1, new StandbyQuestion.Fetch(7, 1, lost, lost, true, 1_000, 0), 0);
+
+        Assert.Equal(("diverged, unknown", Zxid.Zero), (Flush(0), _source.StandbyCommitted));
+    }
+
     private Zxid Z(uint counter) => counter == 0 ? Zxid.Zero : Zxid.Of(_leader.Peer.CurrentEpoch, counter);
 
     private string Fetch(uint after, int maxBytes = 1_000_000, int maxTxns = 0)

@@ -170,6 +170,17 @@ public class TreeCheckTests
         Assert.Equal((true, false), (empty.Core.Status.Serving, Serving.Shop));
     }
 
+    [Fact]
+    public void Tree_is_checked_only_when_it_knows_of_the_detachment()
+    {
+        Shop.Command(new StandbyCommand.Seal(), 5);
+        Assert.Equal((0, false), (Shop.Results(5).Length, Shop.State.Standby!.IsDetached));
+
+        Assert.Null(Send(new StandbyCommand.LeavePair(Remote.Pair, PairRole.Standby, PairRole.Detached)));
+
+        Assert.Equal((null, true), (Assert.Single(Shop.Results(5)), Shop.State.Standby.IsDetached));
+    }
+
     private static void Receive(TestServer tree, byte[] payload)
     {
         var last = tree.Peer.LastLogged;

@@ -41,6 +41,8 @@ public sealed class HostedCoordinatorTests
         Assert.Equal("Send Done", _log.Receive(key, Done, Grain));
         Assert.Equal("Forget 1", _log.Advance(20) + _log.Advance(ScriptedRoleHost.Retention));
         Assert.Equal(key.Id, _log.Host.Remembered.LastForgotten);
+        _log.Answer("Forget", [new[] { true }]);
+        Assert.Equal(SubmissionRefusal.Unknown, Submit(key.Id).Refusal);
     }
 
     [Fact]
@@ -281,6 +283,58 @@ public sealed class HostedCoordinatorTests
         _log.Host.Start([new(key, [new TransactionRecord.Decided(Decision.Commit, request.Descriptor, "")])]);
 
         Assert.EndsWith("Complete Committed", _log.Do(() => Submit(key.Id, request)), StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData(8, 0, SubmissionRefusal.NotLeader)]
+    [InlineData(6, (ScriptedRoleHost.Retention / 2) - 1, null)]
+    [InlineData(6, ScriptedRoleHost.Retention / 2, SubmissionRefusal.TooLate)]
+    public void Transaction_of_another_leader_runs_only_while_this_one_would_know_its_outcome(
+        long incarnation, int time, SubmissionRefusal? expected)
+    {
+        _log.Advance(time);
+
+        Assert.Equal(expected, Submit(new("root", incarnation, 1)).Refusal);
+    }
+
+    [Fact]
+    public void Transaction_of_an_earlier_leader_starts_after_a_read_although_its_number_is_allocated_again()
+    {
+        var id = new TransactionId("root", 6, _log.Host.Admission!.AllocateId()!.Value.Sequence);
+
+        Assert.Equal("Read", _log.Do(() => Submit(id)));
+        Assert.Contains("Complete Aborted", _log.AnswerRead(), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Transaction_of_another_protocol_does_not_take_over_a_coordinator_that_still_reads()
+    {
+        var id = new TransactionId("root", 6, 1);
+        Submit(id);
+
+        Assert.Equal(SubmissionRefusal.OtherTransaction, Submit(id, Request(ThreePhase)).Refusal);
+    }
+
+    [Fact]
+    public void Coordinator_does_not_decide_from_votes_that_a_loss_may_have_taken()
+    {
+        _log = new(lineage: new(new(7), new(7), 1));
+
+        var result = Submit(new("root", 6, 1), Request(ThreePhase));
+
+        Assert.Equal((true, 0), (result.Outcome is SubmissionOutcome.InDoubt, _log.Host.RoleCount));
+    }
+
+    [Fact]
+    public void New_transaction_of_a_pair_runs_by_2PC_and_counts_for_the_limit()
+    {
+        _log = new(maxRoles: 1);
+        var admission = _log.Host.Admission!;
+
+        admission.Submit(admission.AllocateId()!.Value, Request(ThreePhase), long.MaxValue, isPaired: true, _log);
+
+        Assert.Equal(TwoPhase, Assert.Single(_log.Host.Roles).Protocol);
+        Assert.Equal(SubmissionRefusal.Overloaded, Submit(admission.AllocateId()!.Value).Refusal);
     }
 
     private static TransactionRequest Request(

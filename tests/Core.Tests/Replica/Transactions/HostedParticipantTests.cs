@@ -355,6 +355,27 @@ public sealed class HostedParticipantTests
         Assert.Equal(("", "Write Prepared"), (_log.Vote(TransactionVote.Yes), _log.Vote(TransactionVote.Yes)));
     }
 
+    [Fact]
+    public void Resource_is_released_if_the_call_that_prepares_it_fails()
+    {
+        Prepare(First);
+        var vote = new TransactionInput.ResourcePrepared(TransactionVote.No("timeout"), default, default);
+
+        Assert.Equal("Release; Write Decided", _log.Answer("Prepare", vote, true));
+    }
+
+    [Fact]
+    public void Participant_prepares_for_a_coordinator_with_a_later_epoch_unless_it_lacks_memory()
+    {
+        var key = First with { Id = new("shop", 8, 1) };
+        _log.FullFor = TransactionStage.Join;
+        Assert.Equal("", Prepare(key));
+
+        _log.FullFor = null;
+
+        Assert.Equal("Prepare within 5000", Prepare(key));
+    }
+
     private static TransactionDescriptor Terms(TransactionRoleKey key) =>
         new(CommitProtocol.TwoPhase, [key.Role.Participant], 0);
 

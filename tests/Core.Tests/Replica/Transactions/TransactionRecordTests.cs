@@ -477,6 +477,41 @@ public class TransactionRecordTests
         Expect.Refusal("has 4096 records, at most 4096", leader.AnswerTo(refused));
     }
 
+    [Theory]
+    [InlineData(false, false, "the log lacks a vote")]
+    [InlineData(true, false, "Done")]
+    [InlineData(true, true, "the log lacks a vote")]
+    public void Decision_needs_an_early_vote_that_is_still_in_the_log(bool isYes, bool isWithdrawn, string expected)
+    {
+        var (leader, voter) = (new TestEnsemble(1).Leader, TransactionLogProbe.Key());
+        var yes = new TransactionRecord.Prepared(TransactionLogProbe.Descriptor, default, default);
+        leader.Write(new(voter.Id, voter.Role, isYes ? yes : TransactionLogProbe.Entry().Record) { MayWait = true });
+        if (isWithdrawn)
+        {
+            leader.Forget(voter);
+            leader.Ensemble.Advance(1_000);
+        }
+
+        var commit = new TransactionRecord.Decided(Decision.Commit, TransactionLogProbe.Descriptor, "");
+        var decision = leader.Write(new(voter.Id, TransactionRole.Coordinator, commit) { EarlyVoters = [voter] });
+        leader.Ensemble.Advance(100);
+
+        Expect.Refusal(expected, leader.AnswerTo(decision));
+    }
+
+    [Fact]
+    public void Record_that_exceeds_the_largest_transaction_is_not_proposed()
+    {
+        var (leader, key) = (new TestEnsemble(1, new() { MaxTxnBytes = 3 << 20 }).Leader, TransactionLogProbe.Key());
+        var (before, part) = (leader.Peer.LastLogged, new byte[3 << 19]);
+
+        var ticket = leader.Write(
+            new(key.Id, key.Role, new TransactionRecord.Prepared(TransactionLogProbe.Descriptor, part, part)));
+
+        Expect.Refusal("exceeds the largest transaction", leader.AnswerTo(ticket));
+        Assert.Equal(before, leader.Peer.LastProposed);
+    }
+
     private static TransactionRecord.Prepared Prepared(int bytes) =>
         new(new TransactionDescriptor(CommitProtocol.TwoPhase, [new ParticipantId("pg.a")], 0), new byte[bytes], default);
 }

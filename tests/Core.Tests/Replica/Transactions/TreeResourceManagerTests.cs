@@ -539,6 +539,36 @@ public class TreeResourceManagerTests
         Assert.Equal("t", new TestClient(Leader).Connect().Get("/a").Data);
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Transaction_is_not_prepared_a_second_time(bool isCommitted)
+    {
+        Leader.Prepare(1, TransactionLogProbe.Operations(Operation("set /a")));
+        if (isCommitted)
+        {
+            Leader.WritePrepared(1, TransactionLogProbe.Operations(Operation("set /a")));
+            Leader.MustFinish(1);
+        }
+
+        var again = Leader.Prepare(1, TransactionLogProbe.Operations(Operation("set /b")));
+
+        Expect.Refusal("is already known to this tree", Leader.VoteOf(again));
+    }
+
+    [Fact]
+    public void Commit_needs_the_record_of_the_operations_that_were_prepared()
+    {
+        Leader.Prepare(1, TransactionLogProbe.Operations(Operation("set /a")));
+        var empty = Leader.WritePrepared(1, TransactionLogProbe.Operations());
+        Leader.MustFinish(1, commit: false);
+
+        var commit = Leader.Finish(1, commit: true);
+        _ensemble.Run();
+
+        Assert.All([empty, commit], ticket => Expect.Refusal("is not prepared here", Leader.AnswerTo(ticket)));
+    }
+
     private static (OpCode Type, byte[] Body) Operation(string text)
     {
         var parts = text.Split(' ');
