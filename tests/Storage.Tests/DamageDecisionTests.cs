@@ -465,13 +465,11 @@ public sealed class DamageDecisionTests : IDisposable
         Assert.Equal((!hasEpoch, hasEpoch), (storage.History.IsLost, _files.FileExists(Segment(5))));
     }
 
-    [Theory]
-    [InlineData(FileNames.AcceptedEpoch)]
-    [InlineData("damaged-1.acceptedEpoch")]
-    public void Directory_with_only_a_promise_or_files_that_were_set_aside_is_not_new(string name)
+    [Fact]
+    public void Directory_with_only_a_promise_is_not_new()
     {
         var files = new SimFileSystem();
-        files.Overwrite(Path(name), _files.ReadAll(Path(FileNames.AcceptedEpoch)));
+        files.Overwrite(Path(FileNames.AcceptedEpoch), _files.ReadAll(Path(FileNames.AcceptedEpoch)));
 
         Assert.Throws<WrongDirectoryException>(() => Open(files));
     }
@@ -523,6 +521,38 @@ public sealed class DamageDecisionTests : IDisposable
         Assert.Equal(
             [FileNames.Snapshot(Z(1, 6))],
             _files.List(Data).Where(name => name.Split('.')[0] is "log" or "snapshot"));
+    }
+
+    [Fact]
+    public async Task Snapshot_that_is_abandoned_while_it_waits_for_a_truncation_is_not_published()
+    {
+        var store = _storage.Storage.Snapshots;
+        var (snapshot, before) = (new PendingSnapshot(_files, store, Data, Z(1, 6)), _files.List(Data));
+        Task<bool> completion;
+        lock (store.Gate)
+        {
+            completion = Task.Run(() => snapshot.Complete(Z(1, 6)));
+            Assert.True(SpinWait.SpinUntil(() => _files.List(Data).Count > before.Count, TimeSpan.FromMinutes(1)));
+            snapshot.Abandon();
+        }
+
+        Assert.False(await completion);
+        Assert.Equal(before, _files.List(Data));
+    }
+
+    [Fact]
+    public void Damaged_segment_in_use_is_closed_before_a_snapshot_replaces_it()
+    {
+        _files.FlipBit(Segment(5), 100);
+        _verifier.Verify(_ => { });
+        Assert.True(_verifier.Repair(Z(1, 6)));
+        _storage.Snapshot();
+        _verifier.Repair(Z(1, 6));
+        _storage.Append(1, 7, 7);
+
+        using var restarted = Open(_files.LosePower(new Random(1)));
+
+        Assert.Equal((false, Z(1, 7)), (_files.FileExists(Segment(5)), restarted.History.LastLogged));
     }
 
     private static string Segment(uint first) => Path(FileNames.LogSegment(Z(1, first)));

@@ -1,3 +1,4 @@
+using System.Runtime.Versioning;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Storage.Files;
 using GrainKeeper.Storage.Tests.Fakes;
@@ -93,6 +94,21 @@ public sealed class ReplicaCopyTests : IDisposable
         Assert.False(File.Exists($"{_directory.Below("copy")}/install"));
         Assert.EndsWith("has no valid file 'server'", anonymous.Message, StringComparison.Ordinal);
         Assert.EndsWith("header is truncated: 5 of 64 bytes", damaged.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    [Trait("Needs", "Linux")]
+    [SupportedOSPlatform("linux")]
+    public void Copy_keeps_private_files_private_and_omits_unusable_ones()
+    {
+        const UnixFileMode Private = UnixFileMode.UserRead | UnixFileMode.UserWrite;
+        var copy = new DirectoryInfo(_directory.Below("copy"));
+        Array.ForEach(["secret", "a.tmp", "a.damaged", "damaged-1.a"], n => File.WriteAllText(_directory.Below(n), ""));
+        File.SetUnixFileMode(_directory.Below("secret"), Private);
+
+        ReplicaCopy.CopyOtherFiles(_directory.Path, copy.FullName);
+
+        Assert.Equal([("secret", Private)], copy.GetFiles().Select(file => (file.Name, file.UnixFileMode)));
     }
 
     private StorageHarness OpenAt(string name)

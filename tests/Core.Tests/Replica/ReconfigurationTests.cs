@@ -425,6 +425,25 @@ public class ReconfigurationTests
         Assert.Equal(new StandbyServer(new(4), address), leader.State.Standby!.Own.Servers[^1]);
     }
 
+    [Fact]
+    public void Snapshot_keeps_the_changed_list_although_the_file_of_the_server_is_older()
+    {
+        var ensemble = new TestEnsemble(3, Enabled);
+        var server = ensemble[1];
+        ensemble.AddUnconfiguredServer();
+        var version = Ask(Super(ensemble.Leader), joining: Fourth).Zxid;
+
+        // Only a later transaction proves to a restarted server that the change is committed.
+        new TestClient(server).Connect();
+        server.SaveSnapshot();
+        ensemble.Kill(server);
+        server.Committed = ensemble.Configuration;
+
+        server.Restart();
+
+        Assert.Equal(version, server.Peer.Configuration.Version.Value);
+    }
+
     private static TestClient Super(TestServer server)
     {
         var client = new TestClient(server).Connect();

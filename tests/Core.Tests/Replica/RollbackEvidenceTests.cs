@@ -1,5 +1,6 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Tests.Standby;
@@ -215,6 +216,17 @@ public class RollbackEvidenceTests
 
         Assert.Equal((0, true), (client.SessionId, client.ConnectResponse.Length > 0));
         Assert.NotNull(fresh[1].Core.Status.Rollback);
+    }
+
+    [Fact]
+    public void Read_only_server_confirms_no_loss()
+    {
+        var ensemble = new TestEnsemble(3, new ReplicaOptions { ReadOnlyMode = true });
+        ensemble.Servers[1..].ForEach(ensemble.Kill);
+
+        var worker = new TestClient(ensemble[1]).Connect(readOnly: true);
+
+        Assert.Equal(ErrorCode.NoNode, worker.Get($"/zookeeper/lost-{_last.Value:x}").Error);
     }
 
     private TestClient Attach(TestClient before, Zxid seen)

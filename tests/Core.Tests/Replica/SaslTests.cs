@@ -126,6 +126,24 @@ public sealed class SaslTests
         Assert.Equal(["ip:10.0.0.1"], WhoIs(client));
     }
 
+    [Fact]
+    public void Request_behind_a_failed_authentication_is_not_executed()
+    {
+        var server = new TestEnsemble(1, new ReplicaOptions { Sasl = true }).Leader;
+        var client = new TestClient(server).Connect();
+        server.ConfirmsWrites = false;
+        client.Send(OpCode.Create, Frames.Create("/before"));
+        client.Send(OpCode.Sasl, Frames.Path("token"));
+        client.Send(OpCode.Create, Frames.Create("/behind"));
+
+        server.Step(new ReplicaInput.Authenticated(client.Id, new SaslAnswer(null, Failure: "wrong password")));
+        server.ConfirmsWrites = true;
+        server.Ensemble.Run();
+
+        Assert.Equal(["1:Ok", "2:AuthFailed"], client.TakeReceived());
+        Assert.Equal(["before", "zookeeper"], new TestClient(server).Connect().Children("/"));
+    }
+
     private static TestClient Authenticate(TestServer server, TestClient client, SaslAnswer answer)
     {
         client.Send(OpCode.Sasl, Frames.Bytes(w => w.WriteBuffer([])));

@@ -225,4 +225,16 @@ public class ServerWatchTests
             paths.Select(path => $"NodeDeleted {path}").Order(),
             client.Received.Where(reply => reply.IsEvent).Select(reply => reply.Event).Order());
     }
+
+    [Fact]
+    public void Listing_without_the_flag_sets_no_watch()
+    {
+        var client = new TestClient(new TestEnsemble(1).Leader).Connect();
+        client.Children("/");
+        client.Ask(OpCode.FilteredList, Frames.FilteredList("/"));
+
+        client.Create("/a");
+
+        Assert.Equal(["1:Ok", "2:Ok", "3:Ok"], client.TakeReceived());
+    }
 }

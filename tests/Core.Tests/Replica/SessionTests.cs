@@ -413,6 +413,16 @@ public class SessionTests
         Assert.Equal(isAccepted, new SessionPasswordPolicy(server.Ensemble.Options, server.State).Accepts(7, password));
     }
 
+    [Fact]
+    public void Policy_for_passwords_in_an_ordinary_node_disconnects_no_client()
+    {
+        var client = new TestClient(new TestEnsemble(1).Leader).Connect();
+
+        client.Ask(OpCode.SetData, Frames.SetData(client.Create("/a"), "issue ZooKeeper's session passwords"));
+
+        Assert.Null(client.CloseReason);
+    }
+
     private static void Use(TestEnsemble ensemble, ZooKeeperPasswordUse use)
     {
         var administrator = new TestClient(ensemble.Leader).Connect();

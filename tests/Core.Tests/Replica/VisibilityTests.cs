@@ -163,6 +163,60 @@ public sealed class VisibilityTests
         Expect.Refusal(problem, Assert.Throws<FormatException>(() => new AclHistory(Zxid.Zero).Read(slice)).Message);
     }
 
+    [Theory]
+    [InlineData(Permissions.All, Permissions.All, true)]
+    [InlineData(Permissions.Read, Permissions.All, false)]
+    [InlineData(Permissions.All, Permissions.Read, false)]
+    public void History_shows_the_hash_of_a_password_only_with_the_permission_Admin_then_and_now(
+        Permissions then, Permissions now, bool isShown)
+    {
+        _writer.Ask(OpCode.Create, Frames.Create("/n", acl: SharedBy("bob", then)));
+        Assert.Equal(ErrorCode.Ok, _writer.Error(OpCode.SetAcl, Frames.SetAcl("/n", SharedBy("anna", now))));
+
+        var history = TextOf(Connect().Ask(OpCode.GetHistory, Frames.History("/n")).Frame);
+
+        Assert.Contains("bob:", history, StringComparison.Ordinal);
+        Assert.Equal(isShown, history.Contains(AclOf("bob")[0].Id, StringComparison.Ordinal));
+
+        static AclList SharedBy(string owner, Permissions others) =>
+            new([.. AclOf(owner), new(others, "world", "anyone")]);
+    }
+
+    [Fact]
+    public void Names_from_a_time_when_an_ancestor_was_protected_stay_hidden_after_visible_ones()
+    {
+        Array.ForEach(["/a", "/a/b", "/a/b/open"], path => _writer.Create(path));
+        _writer.Ask(OpCode.SetAcl, Frames.SetAcl("/a/b", AclOf("bob")));
+        _writer.Ask(OpCode.Delete, Frames.PathVersion(_writer.Create("/a/b/secret")));
+        _writer.Ask(OpCode.SetAcl, Frames.SetAcl("/a/b", AclList.Open));
+
+        var history = TextOf(Connect().Ask(OpCode.GetHistory, Frames.History("/a", isRecursive: true)).Frame);
+
+        Assert.Contains("/a/b/open", history, StringComparison.Ordinal);
+        Assert.DoesNotContain("secret", history, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("/a/b", false, "/a/b", true)]
+    [InlineData("/a/b", true, "/a/b", true)]
+    [InlineData("/a", true, "/a", true)]
+    [InlineData("/a", true, "/a/b", false)]
+    [InlineData("/c", false, "/", false)]
+    public void History_may_have_gaps_if_the_node_or_an_ancestor_in_the_request_was_protected(
+        string path, bool isOpened, string requested, bool hasGaps)
+    {
+        Array.ForEach(["/a", "/a/b", "/c"], node => _writer.Create(node));
+        _writer.Ask(OpCode.SetAcl, Frames.SetAcl(path, AclOf("bob")));
+        if (isOpened)
+        {
+            _writer.Ask(OpCode.SetAcl, Frames.SetAcl(path, AclList.Open));
+        }
+
+        var past = new PastVisibility(Server.State, new Visibility(Credentials.None));
+
+        Assert.Equal(hasGaps, past.MayHaveGaps("/a/b"u8.ToArray(), requested.Length));
+    }
+
     private static Credentials CredentialsOf(string user) =>
         AuthSchemes.Authenticate("digest", Encoding.UTF8.GetBytes(user + ":pw"), Credentials.None, null)!;
 

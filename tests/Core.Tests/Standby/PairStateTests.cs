@@ -318,6 +318,7 @@ public sealed class PairStateTests
         _server.State.Replay(new Txn(Zxid.Of(new(9), 2), TxnKind.Application, StandbyTranslation.Encode(promoted, 0)));
 
         Assert.Equal([5L, 8], _server.Core.Gaps.Select(gap => gap.Last.Value));
+        Assert.True(_server.State.IsCutOff(Zxid.Of(new Epoch(10), 1)));
     }
 
     [Theory]
@@ -400,5 +401,51 @@ public sealed class PairStateTests
         var own = StandbyRecordRules.ForTree(root, hasOne ? root : null, 1, default);
 
         Assert.Equal(isComplete && hasOne, own.IsComplete);
+    }
+
+    [Fact]
+    public void Password_of_an_ended_pair_is_valid_after_a_start_from_a_snapshot()
+    {
+        _server.Join(_server.CreateRecord() with { SessionKey = Enumerable.Repeat((byte)1, 32).ToArray() });
+        var before = new TestClient(_server).Connect();
+        before.Create("/a");
+        Assert.Null(before.CloseReason ?? _server.Try(new StandbyCommand.SetRecord(null)));
+        _server.SaveSnapshot();
+        _server.Restart();
+        _server.Run(new ReplicaInput.Tick());
+
+        var after = new TestClient(_server).Connect(session: before.SessionId, password: before.Password);
+
+        Assert.Equal(before.SessionId, after.SessionId);
+    }
+
+    [Fact]
+    public void Server_that_has_the_permission_gives_no_ticket_during_an_election()
+    {
+        _server.Join(_server.CreateRecord());
+        _server.Step(new ReplicaInput.Zab(new ZabInput.StepDown("the test elects")));
+        Assert.Equal("this ensemble is active", _server.Try(new StandbyCommand.GiveTicket(9)));
+
+        _server.Restart();
+
+        Assert.Null(_server.Try(new StandbyCommand.GiveTicket(9)));
+    }
+
+    [Theory]
+    [InlineData(7, 0)]
+    [InlineData(8, 1)]
+    public void First_copy_saves_the_nodes_of_a_tree_unless_they_are_of_the_same_pair(long pair, int saves)
+    {
+        var shop = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }).Leader;
+        var record = shop.CreateRecord();
+        shop.Run(new ReplicaInput.RootStandbyChanged(new(record, 1, long.MaxValue)));
+        new TestClient(shop).Connect().Create("/own");
+
+        shop.Run(new ReplicaInput.RootStandbyChanged(
+            new(record with { Pair = pair, IsSecond = true, NeedsCopy = true }, 1, 0)));
+
+        Assert.Equal(
+            (saves, 1 - saves),
+            (shop.StandbyEffects.OfType<ReplicaEffect.SaveAlone>().Count(), shop.Asked<StandbyQuestion.Copy>().Length));
     }
 }

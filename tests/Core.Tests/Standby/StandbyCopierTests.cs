@@ -3,7 +3,9 @@ using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Tests.Reconfiguration;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Tests.Tree;
 using GrainKeeper.Core.Zab;
@@ -237,6 +239,37 @@ public sealed class StandbyCopierTests
 
         Assert.Null(_standby.State.Standby);
         Assert.Equal([copied], _standby.Core.Gaps.Select(gap => gap.Last));
+    }
+
+    [Fact]
+    public void Decision_waits_for_the_answer_to_its_own_question()
+    {
+        Send(_last.Next(), [new Txn(_last.Next(), TxnKind.Application, StandbyEnsembleTests.EncodeDecision())]);
+        var wait = Assert.Single(_standby.StandbyEffects.OfType<ReplicaEffect.AwaitTransactions>());
+
+        _standby.Run(new ReplicaInput.TransactionsReached(wait.Ticket - 1, DependencyResult.Reached));
+        Assert.Equal(_last, _standby.Peer.LastLogged);
+        _standby.Run(new ReplicaInput.TransactionsReached(wait.Ticket, DependencyResult.Reached));
+        Assert.Equal(_last.Next(), _standby.Peer.LastLogged);
+    }
+
+    [Fact]
+    public void Server_list_of_the_other_ensemble_is_copied_neither_from_its_log_nor_from_its_state()
+    {
+        var source = ServerChanges.Start(ServerChanges.Options).Leader;
+        new TestClient(source).Connect().Change(1, 2, 3, 4);
+        source.SaveSnapshot();
+        var copy = new ReplicaState();
+        var writer = copy.BeginRestore();
+
+        Send(_last.Next(), [source.Log[^1] with { Zxid = _last.Next() }]);
+        source.Chunks.Select(chunk => StandbyTranslation.Of(chunk.Data)).OfType<ReadOnlyMemory<byte>>().ToList()
+            .ForEach(slice => writer.Write(slice.Span));
+        writer.Complete(source.State.LastApplied);
+
+        Assert.Equal(
+            (_last.Next(), null, null),
+            (_standby.State.LastApplied, _standby.State.LatestMembership, copy.LatestMembership));
     }
 
     private static Txn Nothing(Zxid zxid) =>

@@ -135,6 +135,18 @@ public class ArrivalOrderTests
         Assert.Equal(("1:Ok", "Yes"), (Assert.Single(writer.TakeReceived()), leader.VoteOf(later)));
     }
 
+    [Fact]
+    public void Waiting_write_survives_the_loss_of_another_learner()
+    {
+        Leader.MustPrepare(1, Set("/a"));
+        var write = Send(Set("/a", version: 1));
+
+        _ensemble.Kill(_ensemble[2]);
+        Leader.MustFinish(1);
+
+        Assert.Equal([$"{write}:Ok"], _client.TakeReceived());
+    }
+
     private static (OpCode, byte[]) Set(string path, int version = -1) =>
         (OpCode.SetData, Frames.SetData(path, "new", version));
 

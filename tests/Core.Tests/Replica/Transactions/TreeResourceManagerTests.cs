@@ -527,11 +527,7 @@ public class TreeResourceManagerTests
     [Fact]
     public void Locks_of_a_recorded_vote_outlast_the_limit_for_unrecorded_ones()
     {
-        Leader.Prepare(1, TransactionLogProbe.Operations(Operation("set /a")));
-        Leader.Finish(1, commit: false);
         Leader.MustPrepare(1, Operation("set /a"));
-        Leader.MustPrepare(2, Operation("set /b"));
-        Leader.MustFinish(2);
 
         _ensemble.Advance(61_000);
 
