@@ -25,7 +25,8 @@ command -v flock >/dev/null || refuse "The tests run on Linux, and need flock fr
 # build WHAT OPTION...: builds with one shared compiler process for all projects. By default, an environment with UseSharedCompilation=false starts a new compiler for each project, which takes more than twice as long. There, the shared process is stopped after the build.
 build() {
   local status=0
-  dotnet build "$1" -c Release -v q -p:UseSharedCompilation=true "${@:2}" || status=$?
+  # The compiler and MSBuild recompile only their methods with 1,024 (0x400) calls. Others do not repay it.
+  DOTNET_TC_CallCountThreshold=400 dotnet build "$1" -c Release -v q -p:UseSharedCompilation=true "${@:2}" || status=$?
   [ "${UseSharedCompilation:-}" != false ] || dotnet build-server shutdown --vbcscompiler >/dev/null 2>&1
   return $status
 }

@@ -39,6 +39,7 @@ public class OverloadTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Leader_proposes_only_in_every_other_interval_while_a_follower_is_far_behind()
     {
         var ensemble = new TestEnsemble(3);
@@ -60,6 +61,7 @@ public class OverloadTests
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
     public void Leader_does_not_slow_down_for_a_follower_whose_disk_hangs()
     {
         var ensemble = new TestEnsemble(3);

@@ -28,9 +28,9 @@ public sealed class VisibilityTests
 
     public VisibilityTests() => _writer = Connect(Users);
 
-    public static TheoryData<int> Seeds => [.. Enumerable.Range(0, 6)];
+    public static TheoryData<int> Seeds => [.. Enumerable.Range(0, 2)];
 
-    public static TheoryData<int> FurtherSeeds => [.. Enumerable.Range(6, 24)];
+    public static TheoryData<int> FurtherSeeds => [.. Enumerable.Range(2, 28)];
 
     private TestServer Server => _ensemble[1];
 
