@@ -182,6 +182,22 @@ public sealed class PaxosCommitTests
     }
 
     [Fact]
+    public void Leader_repeats_Forget_only_when_all_acceptors_have_the_decision()
+    {
+        var l = new TransactionStateMachineProbe(
+            new PaxosLeader(FailureFreeTransaction.Id, 3, 4, FailureFreeTransaction.Options, mayBegin: false));
+        var done = new TransactionMessage.Done(Decision.Abort, All);
+        l.Receive("acceptor3", done);
+        l.Receive("acceptor2", new TransactionMessage.Ack());
+        l.Receive("acceptor3", new TransactionMessage.Ack());
+        Assert.Empty(l.Receive("acceptor3", done));
+
+        l.Receive("acceptor1", new TransactionMessage.Ack());
+
+        Assert.Equal(["acceptor 3 ← Forget"], l.Receive("acceptor3", done));
+    }
+
+    [Fact]
     public void Leader_aborts_immediately_after_a_No_vote()
     {
         var l = Leader();

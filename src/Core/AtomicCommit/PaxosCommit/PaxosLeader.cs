@@ -311,6 +311,11 @@ public sealed class PaxosLeader : CoordinatorStateMachine
             AssumeAcknowledged();
             Finish(message.Decision, "an acceptor knows the decision");
         }
+        else if (_noted.Count == Descriptor?.Acceptors)
+        {
+            // The first Forget was lost.
+            Send(from, new TransactionMessage.Forget());
+        }
     }
 
     private void SendDone()
