@@ -802,6 +802,7 @@ public sealed class ReplicaCore : IZabApplication
 
         _clients.Service = service;
         _clients.SetLineage(_lineage.Lineage);
+        _host.Lineage = _lineage.Lineage;
         _clients.CopyAge = _standby.CopyAge;
         _leader?.Hold(_standby.IsHolding);
     }

@@ -104,7 +104,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         _logSpace = new LogSpaceWait(host.DataCapacity, state);
         _expiry = new SessionExpiry(_sessions, options.TickTime, this, _since);
         _collector = new ExpiredNodeCollector(options, state, this, now.Monotonic);
-        _barriers = new BarrierCollector(_resourceManager.Self, state, this, effects, _since);
+        _barriers = new BarrierCollector(_resourceManager.Self, state, () => host.Lineage, this, effects, _since);
         TransactionLogWriter = new(options, state, _proposals, _resourceManager, _barriers, _votes, effects);
 
         // Clients had no leader until now, so each session gets its whole timeout to reach the new leader.

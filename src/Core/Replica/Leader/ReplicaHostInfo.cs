@@ -2,6 +2,7 @@ using System.Net;
 using System.Text;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica.Leader;
 
@@ -19,6 +20,9 @@ internal sealed class ReplicaHostInfo
 
     /// <summary>In a tree other than the root tree: the server list, if it has changed since the load.</summary>
     public ReadOnlyMemory<byte> AdoptedList { get; private set; }
+
+    /// <summary>What the history may lack. Another tree learns that from the root tree.</summary>
+    public Lineage Lineage { get; set; }
 
     /// <summary>How much more data is accepted.</summary>
     public DataCapacityTracker DataCapacity { get; } = new();

@@ -5,9 +5,9 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Leader;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Wire;
 
@@ -19,11 +19,17 @@ namespace GrainKeeper.Core.Replica.Transactions;
 /// </summary>
 /// <param name="self">The tree's role in transactions.</param>
 /// <param name="state">The nodes.</param>
+/// <param name="readLineage">Returns the present lineage. In a pair, the tree's node lacks the promotions.</param>
 /// <param name="requests">Processes the deletions.</param>
 /// <param name="effects">Receives the events for the host.</param>
 /// <param name="since">Monotonic ms at which the leadership began.</param>
 internal sealed class BarrierCollector(
-    TransactionRole self, ReplicaState state, IInternalRequestProcessor requests, List<Effect> effects, long since)
+    TransactionRole self,
+    ReplicaState state,
+    Func<Lineage> readLineage,
+    IInternalRequestProcessor requests,
+    List<Effect> effects,
+    long since)
 {
     private const int Interval = 250;
     private const int UnreadablePause = 60_000;
@@ -113,7 +119,7 @@ internal sealed class BarrierCollector(
 
     private bool IsOver(Sighting barrier, NodeRef node, long now)
     {
-        var wait = BarrierWait.Read(state.Tree, node);
+        var wait = BarrierWait.Read(state.Tree, node, readLineage());
         if (wait is not { IsOpen: false })
         {
             barrier.IgnoredUntil = wait is null ? now + UnreadablePause : null;
@@ -186,7 +192,8 @@ internal sealed partial record BarrierWait(
     private const int MaxData = 64 * 1024;
 
     /// <summary>Reads a barrier and its record. Returns null if the .NET client has not written them.</summary>
-    public static BarrierWait? Read(DataTree tree, NodeRef node)
+    /// <remarks>Only <see cref="IsAborted"/> depends on the lineage.</remarks>
+    public static BarrierWait? Read(DataTree tree, NodeRef node, Lineage lineage = default)
     {
         try
         {
@@ -206,7 +213,7 @@ internal sealed partial record BarrierWait(
             var recordPath = $"{path[..^data.Path.Length]}/grainkeeper/transactions/{data.Record}";
             var wait = new BarrierWait(data.Transaction is null ? null : id, record);
             return data.Record is not null && tree.TryFind(Encoding.UTF8.GetBytes(recordPath), out var found)
-                ? wait.WithRecord(tree, node, found)
+                ? wait.WithRecord(tree, node, found, lineage)
                 : wait;
         }
         catch (JsonException)
@@ -229,7 +236,7 @@ internal sealed partial record BarrierWait(
         return false;
     }
 
-    private BarrierWait? WithRecord(DataTree tree, NodeRef barrier, NodeRef node)
+    private BarrierWait? WithRecord(DataTree tree, NodeRef barrier, NodeRef node, Lineage lineage)
     {
         if (node.Data.Length is 0 or > MaxData
             || JsonSerializer.Deserialize(node.Data, Json.Default.RecordData) is not { Databases: { } all } record)
@@ -239,7 +246,7 @@ internal sealed partial record BarrierWait(
 
         // A decision to commit needs the record's owner and the holder's node.
         var isOpen = tree.TryFind([.. node.Path, .. "/owner"u8], out _) && HasHolder(barrier);
-        var mayBeLost = LineageNode.Read(tree).MayHaveLost(new Zxid(node.Stat.Czxid).Epoch.Value);
+        var mayBeLost = lineage.MayHaveLost(new Zxid(node.Stat.Czxid).Epoch.Value);
         return this with
         {
             HasDatabases = all.Any(d => d?.Finished != true),

@@ -1,8 +1,10 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Leader;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Tests.Standby;
 
 namespace GrainKeeper.Core.Tests.Replica.Transactions;
 
@@ -26,7 +28,8 @@ public sealed class BarrierCollectorTests
     public BarrierCollectorTests()
     {
         _client = new TestClient(_server).Connect();
-        _collector = new(TransactionLogProbe.TreeKey().Role, _server.State, _deletions, _effects, since: 0);
+        var role = TransactionLogProbe.TreeKey().Role;
+        _collector = new(role, _server.State, () => default, _deletions, _effects, since: 0);
         Array.ForEach(["/app", "/app/l", "/app/grainkeeper", "/app/grainkeeper/transactions"], p => _client.Create(p));
     }
 
@@ -52,6 +55,25 @@ public sealed class BarrierCollectorTests
         Create("/app/l/short", "");
 
         Assert.Equal(expected, RunUntil(11_000));
+    }
+
+    [Theory]
+    [InlineData(Running, false, true)]
+    [InlineData(Running, true, true)]
+    [InlineData($"'decision':'abort',{Running}", false, false)]
+    public void Barrier_stays_if_a_promotion_may_have_lost_the_decision(string record, bool endsPair, bool stays)
+    {
+        Create($"/app/l/{Name}1", WithRecord);
+        Create(Record, record);
+        var pair = _server.CreateRecord();
+        Assert.Null(_server.Try(new StandbyCommand.SetRecord(pair with { IsSecond = true, Second = pair.First })));
+        Assert.Null(_server.Try(new StandbyCommand.GiveTicket(9)));
+        Assert.Null(_server.Try(new StandbyCommand.Promote(9, 2, IsStated: true)));
+        Assert.Null(endsPair ? _server.Try(new StandbyCommand.SetRecord(null)) : null);
+
+        _server.Ensemble.Advance(11_000);
+
+        Assert.Equal((true, stays ? 1 : 0), (_server.Core.Status.Serving, _server.State.Tree.Store.Barriers.Count));
     }
 
     [Theory]
