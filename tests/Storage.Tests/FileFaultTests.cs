@@ -166,6 +166,22 @@ public sealed class FileFaultTests
             Assert.Throws<StorageCorruptException>(() => Open(disk)).What);
     }
 
+    [Theory]
+    [InlineData(0)]
+    [InlineData(1)]
+    public void Damaged_slot_does_not_restore_the_extent_from_before_a_truncation(int slot)
+    {
+        var files = new SimFileSystem();
+        var file = new ExtentFile(files, StorageHarness.Directory);
+        var extent = new DurableExtent(new Epoch(1), Z(1, 9), Zxid.Zero, default);
+        file.Replace(extent);
+        file.Lower(extent with { Last = Z(1, 5) });
+
+        files.FlipBit(StorageHarness.Path(FileNames.Extent), (slot * SmallFile.SlotSize) + 1);
+
+        Assert.Equal(Z(1, 5), DurableExtent.Find(files, StorageHarness.Directory)?.Last);
+    }
+
     [Fact]
     public void Write_needs_one_flush()
     {

@@ -1,4 +1,5 @@
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Log;
 using GrainKeeper.Storage.Tests.Fakes;
 using Microsoft.Extensions.Logging.Abstractions;
@@ -88,6 +89,28 @@ public sealed class PowerFailureTests
         }
 
         Assert.Subset(afterKills, afterFailures);
+    }
+
+    [Theory]
+    [InlineData("accepted epoch")]
+    [InlineData("history")]
+    [InlineData("loss")]
+    public void Token_of_a_small_file_also_confirms_the_transactions_before_it(string file)
+    {
+        var files = new SimFileSystem();
+        using var replica = Fill(files);
+        replica.AppendUnsynced(1, 19, 19);
+        var (id, token) = (new HistoryId(0xabc), replica.NextToken());
+
+        replica.Execute(file switch
+        {
+            "history" => new ZabEffect.WriteHistoryId(id, token),
+            "loss" => new ZabEffect.WriteLoss(new LossRecord(id, new Epoch(900), LossStage.Declared), token),
+            _ => new ZabEffect.WriteAcceptedEpoch(new Epoch(3), token),
+        });
+
+        using var started = Open(files.LosePower(new Random(1)));
+        Assert.Equal((token, Z(1, 19)), (replica.Storage.DurableToken, started.History.LastLogged));
     }
 
     private static string Segment(uint first) => Path(FileNames.LogSegment(Z(1, first)));
