@@ -70,6 +70,22 @@ public sealed class DashboardAuthenticationTests
     }
 
     [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Certificate_identifies_the_caller_except_in_a_sign_in(bool isSignIn)
+    {
+        await using var port = await AdminServerHarness.OpenAsync();
+        var request = CreateRequest(isAuthorized: false, authorization: null);
+        request.Features.Set(new ClientSubjectFeature("CN=operator"));
+        bool? isIdentified = null;
+
+        await port.Authentication.Authenticate(
+            (_, caller) => Task.FromResult(isIdentified = caller.Has("x509")), isSignIn)(request);
+
+        Assert.Equal(!isSignIn, isIdentified);
+    }
+
+    [Theory]
     [InlineData("ops.example", null, 200, "false")]
     [InlineData("ops.example", "Bearer a token of this test", 200, "true")]
     [InlineData("ops.example", "Bearer wrong", 401, "admin.tokenFile")]

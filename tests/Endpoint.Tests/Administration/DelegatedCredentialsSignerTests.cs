@@ -17,15 +17,17 @@ public sealed class DelegatedCredentialsSignerTests
         Assert.True(Signer(2).Verify(call)!.IsSuper);
         Assert.Null(Signer(3).Verify(call));
         Assert.Null(Signer(2, "another secret than theirs").Verify(call));
+        Assert.Null(Signer(2, cluster: "other").Verify(call));
         Assert.Null(Signer(2).Verify(Signer(1).Create(new ServerId(2), Credentials.None) with { EncodedCredentials = call.EncodedCredentials }));
         Assert.Null(Signer(2).Verify(call with { Proof = [] }));
         Assert.Null(Signer(2).Verify(null));
     }
 
-    private static DelegatedCredentialsSigner Signer(int server, string secret = "a secret of this test") => new(new GrainKeeperServerOptions
+    private static DelegatedCredentialsSigner Signer(
+        int server, string secret = "a secret of this test", string cluster = "admin") => new(new()
     {
         Self = new ServerId(server),
-        ClusterId = "admin",
+        ClusterId = cluster,
         Configuration = AdminServerHarness.Configuration.Quorum,
         DataDirectory = "/nowhere",
         Replica = new() { Secret = System.Text.Encoding.UTF8.GetBytes(secret) },
