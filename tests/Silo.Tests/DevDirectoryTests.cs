@@ -1,4 +1,5 @@
 using GrainKeeper.Silo.Commands.Dev;
+using GrainKeeper.Silo.Hosting;
 
 namespace GrainKeeper.Silo.Tests;
 
@@ -35,5 +36,19 @@ public sealed class DevDirectoryTests : IDisposable
         Assert.Equal(secret, File.ReadAllText(_directory.Below(name)));
     }
 
-    private void Start() => DevDirectory.Open(new(3, _directory.Path, DevOptions.DefaultBasePort, null, [])).Dispose();
+    [Theory]
+    [InlineData(1)]
+    [InlineData(5)]
+    public void Data_is_refused_to_an_ensemble_of_another_size(int servers)
+    {
+        Start();
+
+        var error = Assert.Throws<ServerStartException>(() => Start(servers));
+
+        Assert.Contains($"an ensemble of 3 servers, not {servers}", error.Message, StringComparison.Ordinal);
+        Start();
+    }
+
+    private void Start(int servers = 3) =>
+        DevDirectory.Open(new(servers, _directory.Path, DevOptions.DefaultBasePort, null, [])).Dispose();
 }

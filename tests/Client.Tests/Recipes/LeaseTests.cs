@@ -31,6 +31,33 @@ public sealed class LeaseTests : RecipeTest
     }
 
     [Fact]
+    public void Attachment_during_the_close_begins_no_lease()
+    {
+        var lease = new SessionLease(TimeProvider.System, _ => { });
+
+        lease.Close();
+        lease.Attached(TimeProvider.System.GetTimestamp(), TimeSpan.FromHours(1));
+
+        Assert.False(lease.IsValid);
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Renewed_session_does_not_continue_the_lease_of_the_expired_one()
+    {
+        using var holder = new CancellationTokenSource();
+        await using var client = await Replica.ConnectAsync(LoopbackReplica.Options() with { RenewSession = true });
+        var session = client.SessionId;
+        client.Session.Scheduler.Run(() => client.Session.Lease.Add(holder));
+        await client.SyncAsync();
+
+        Replica.EndSession(session);
+
+        await Eventually.Is(() => client.SessionId != 0 && client.SessionId != session, "the new session");
+        Assert.True(holder.IsCancellationRequested);
+    }
+
+    [Fact]
     [Trait("Tier", "Full")]
     public async Task Closing_marks_all_tokens_before_any_callback_and_before_the_release()
     {

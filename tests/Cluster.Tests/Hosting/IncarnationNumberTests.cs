@@ -1,4 +1,6 @@
+using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Transactions.Acceptors;
 using GrainKeeper.Silo.Membership;
 using Microsoft.Extensions.Time.Testing;
 
@@ -40,6 +42,23 @@ public sealed class IncarnationNumberTests : IDisposable
     [Fact]
     public void Next_incarnation_is_greater_than_the_given_minimum() =>
         Assert.InRange(IncarnationFile.Next(_directory, 1_000, atLeast: 5_000_000), 5_000_001, long.MaxValue);
+
+    [Fact]
+    public void First_incarnation_of_an_acceptor_is_greater_than_that_of_the_root_tree()
+    {
+        var root = Directory.CreateDirectory(Path.Combine(_directory, "root")).FullName;
+        var used = IncarnationFile.Next(root, Clocks[4].ToUnixTimeMilliseconds());
+        Directory.CreateDirectory(Path.Combine(_directory, ".acceptor"));
+        var acceptor = new AcceptorDirectory(new()
+        {
+            Self = new ServerId(1),
+            ClusterId = "test",
+            Configuration = new QuorumConfiguration(Zxid.Zero, [new Member(new ServerId(1), MemberRole.Participant)]),
+            DataDirectory = _directory,
+        });
+
+        AssertGrow([used, acceptor.NextIncarnation()]);
+    }
 
     private static void AssertGrow(IReadOnlyList<long> numbers) => Assert.All(numbers.Zip(numbers.Skip(1)), n => Assert.True(n.First < n.Second, $"{n.Second} follows {n.First}"));
 }

@@ -46,6 +46,19 @@ public sealed class PlannedSwitchTests
     }
 
     [Fact]
+    public void Linearizable_read_is_not_confirmed_during_a_switch()
+    {
+        _root.Join(_root.CreateRecord());
+        var client = new TestClient(_root).Connect();
+        var before = client.SendLinearizableGet("/");
+
+        _root.Command(new StandbyCommand.Switch(5), ticket: 2);
+        client.SendLinearizableGet("/");
+
+        Assert.Equal([$"{before}:Ok"], client.TakeReceived());
+    }
+
+    [Fact]
     public void Switch_that_times_out_releases_the_writes()
     {
         _root.Join(_root.CreateRecord());

@@ -1,3 +1,4 @@
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
@@ -239,6 +240,24 @@ public class RestoreTests
 
         Expect.Refusal(obstacle, _ensemble[1].Core.Status.LeadershipObstacle);
         Assert.Equal(obstacle is null, _ensemble[1].Core.Status.Serving);
+    }
+
+    [Fact]
+    public void Held_connection_with_an_open_transaction_does_not_continue_after_a_restore()
+    {
+        _ensemble.Servers.ForEach(s => s.Restart());
+        _ensemble.Elect(3);
+        _ensemble.Servers.ForEach(s => s.Step(new ReplicaInput.PeersChanged(PeerFeatures.Complete)));
+        var (idle, program) = (new TestClient(_ensemble[1]).Connect(), new TestClient(_ensemble[1]).Connect());
+        BeginTransaction(program, 2);
+
+        _ensemble.Servers[1..].ForEach(_ensemble.Kill);
+        _ensemble.Servers[1..].ForEach(s => s.Empty(EmptyReason.Unknown));
+        _ensemble.Servers[1..].ForEach(s => s.Restart());
+        _ensemble[1].Run(new ReplicaInput.Tick());
+
+        Assert.Equal(ErrorCode.Ok, idle.Exists("/shop").Error);
+        Assert.Equal("its session cannot continue here after an election", program.CloseReason);
     }
 
     private static void BeginTransaction(TestClient program, int id)

@@ -157,6 +157,18 @@ public sealed class AcceptorLogTests
         Assert.Null(AcceptorHorizonFile.Read(files, Directory).Root);
     }
 
+    [Theory]
+    [InlineData("7\n", 7L)]
+    [InlineData("7\nan unknown line\n", null)]
+    public void Horizon_counts_only_if_all_its_lines_are_understood(string text, long? root)
+    {
+        var files = new SimFileSystem();
+
+        SmallFiles.Horizon.Write(files, Directory, text);
+
+        Assert.Equal(root, AcceptorHorizonFile.Read(files, Directory).Root?.Value);
+    }
+
     [Fact]
     public async Task Disk_error_is_reported_and_no_later_write_is_confirmed()
     {
