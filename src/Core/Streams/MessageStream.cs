@@ -18,6 +18,7 @@ public sealed class MessageStream
     private int _partSent;
     private byte[]? _part;
     private int _partReceived;
+    private long _largest;
 
     internal MessageStream(string name, long created, object owner) => (Name, Created, Owner) = (name, created, owner);
 
@@ -52,7 +53,18 @@ public sealed class MessageStream
     /// <summary>Whether this stream is in the multiplexer's queue of streams that have data to send.</summary>
     internal bool IsScheduled { get; set; }
 
-    internal void Add<T>(T message, Action<IBufferWriter<byte>, T> encode) => _filling.Add(message, encode);
+    /// <summary>
+    /// The waiting bytes, less the largest message since the stream was last empty. One large message does not show
+    /// that the peer is slow, and no retry could deliver it if it counted.
+    /// </summary>
+    internal long Backlog => Waiting - _largest;
+
+    internal void Add<T>(T message, Action<IBufferWriter<byte>, T> encode)
+    {
+        var before = Waiting;
+        _filling.Add(message, encode);
+        _largest = Math.Max(before == 0 ? 0 : _largest, Waiting - before);
+    }
 
     /// <summary>Discards the messages that wait to be sent.</summary>
     internal void DiscardUnsent()

@@ -169,7 +169,7 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
         }
 
         stream.Add(message, encode);
-        if (stream.Waiting > limits.MaxWaiting)
+        if (stream.Backlog > limits.MaxWaiting)
         {
             stream.DiscardUnsent();
             return false;
@@ -512,7 +512,7 @@ public sealed record StreamLimits
     /// <summary>The time for which messages wait for the peer to open its end, while a connection exists.</summary>
     public int OpenTimeout { get; init; } = 2_500;
 
-    /// <summary>Bytes that may wait in one stream.</summary>
+    /// <summary>Bytes that may wait in one stream, beside its largest message.</summary>
     public long MaxWaiting { get; init; } = 256L * 1024 * 1024;
 
     /// <summary>The maximum size of a message.</summary>

@@ -194,7 +194,7 @@ public sealed class StreamMultiplexerTests
         var pair = Connected("slow", "other");
         var (slow, other) = (pair.Opened[0], pair.Opened[1]);
         pair.Ends.Send(other, 1);
-        for (var i = 0; i < 4; i++)
+        for (var i = 0; i < 5; i++)
         {
             pair.Ends.Send(slow, i, 900_000);
         }
@@ -206,6 +206,20 @@ public sealed class StreamMultiplexerTests
         pair.Ends.Send(slow, 7);
         pair.Ends.DeliverAll();
         Assert.Equal([1, 6, 7], Values(pair.Ends));
+    }
+
+    [Fact]
+    public void Largest_waiting_message_does_not_count_towards_the_limit()
+    {
+        var end = new StreamMultiplexer(new StreamLimits { MaxWaiting = 100 }, choosesConnection: true);
+        var stream = end.Open("a", 1, "a");
+
+        // Each message has a prefix of four bytes. An overflow empties the stream.
+        Assert.Equal([true, true, true, false], Send(46, 1_000, 46, 0));
+        Assert.Equal([true, true, true, false], Send(46, 46, 46, 0));
+
+        bool[] Send(params int[] sizes) => Array.ConvertAll(
+            sizes, size => end.Send(stream, new byte[size], static (output, bytes) => output.Write(bytes), now: 0));
     }
 
     [Fact]
