@@ -156,7 +156,9 @@ internal static class ServerLock
                 $"add the lines [Service] and ReadWritePaths={ExistingPart(directory)}, and restart it. Otherwise mount the file system for writing",
                 e);
         }
-        catch (IOException e) when (e is not (DirectoryNotFoundException or PathTooLongException) && File.Exists(path))
+        catch (IOException e)
+            when (e is not (DirectoryNotFoundException or PathTooLongException or StorageException)
+                && File.Exists(path))
         {
             throw new ServerStartException(ExitCodes.CannotStart, $"{subject} cannot lock {path}: another process uses this data; stop it, or choose another directory", e);
         }

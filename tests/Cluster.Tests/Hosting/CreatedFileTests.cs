@@ -1,9 +1,11 @@
 using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Console.Certificates;
 using GrainKeeper.Console.Transfer;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Silo.Membership;
+using GrainKeeper.Storage;
 
 namespace GrainKeeper.Cluster.Tests.Hosting;
 
@@ -34,6 +36,27 @@ public sealed class CreatedFileTests : IDisposable
 
         EnsembleSecret.Create(_directory.Below("secret"));
         Assert.Empty(_disk.FindLosses());
+    }
+
+    [Fact]
+    public void Failed_flush_of_the_data_directory_is_not_reported_as_its_use_by_another_process()
+    {
+        var (data, thread) = (_directory.Below("data"), Environment.CurrentManagedThreadId);
+        ServerLock.Take(data, "server.lock", "server 1").Dispose();
+
+        Libc.Flushed += Fail;
+        var error = Record.Exception(() => ServerLock.Take(data, "server.lock", "server 1"));
+        Libc.Flushed -= Fail;
+
+        Assert.Contains($"cannot use the directory {data}: the disk failed", error?.Message, StringComparison.Ordinal);
+
+        void Fail(nint descriptor)
+        {
+            if (Environment.CurrentManagedThreadId == thread)
+            {
+                throw new StorageException("the disk failed");
+            }
+        }
     }
 
     [Fact]
