@@ -33,7 +33,10 @@ public sealed record StorageOptions
     /// <summary>Whether the log is written with direct I/O, which bypasses the page cache, if the system supports it. Default true.</summary>
     public bool DirectIo { get; init; } = true;
 
-    /// <summary>The maximum payload of one transaction. Default 32 MiB.</summary>
+    /// <summary>
+    /// The maximum payload of one transaction. Default 32 MiB. On a server only the leader's
+    /// <see cref="Core.Replica.ReplicaOptions.MaxTxnBytes"/> applies.
+    /// </summary>
     public int MaxTxnBytes { get; init; } = 32 * 1024 * 1024;
 
     /// <summary>

@@ -1,5 +1,6 @@
 using System.Security.Cryptography;
 using System.Text;
+using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
@@ -9,6 +10,7 @@ using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
+using GrainKeeper.Storage.Log;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Replicas;
@@ -302,6 +304,9 @@ internal sealed record LoadedReplica(ReplicaStorage Storage, ReplicaState State,
             IsNew = tree.IsNew,
             JoinedLater = tree.JoinedLater,
             HadData = tree.HadData,
+
+            // Only the leader can refuse a transaction. A log that refuses one ends its server.
+            MaxTxnBytes = LogFormat.MaxPayload,
         };
 
     /// <summary>Creates the core, which has taken no step yet. Call it once, after subscribing to changes of the ensemble.</summary>
@@ -320,7 +325,13 @@ internal sealed record LoadedReplica(ReplicaStorage Storage, ReplicaState State,
     // Only the root tree has reconfigurations of its own. Other trees publish those of the root tree.
     private static ReplicaOptions OptionsOf(TreeLoadContext tree)
     {
-        var options = tree.Options.Replica with { Standby = tree is TreeContext { OutsideLeader.IsActive: true } };
+        // Between servers, a transaction must fit into one message with a batch of smaller ones.
+        var largest = tree.Ensemble.Quorum.Members.Count == 1 ? LogFormat.MaxPayload : PeerBatch.MaxPayload - (2 << 20);
+        var options = tree.Options.Replica with
+        {
+            Standby = tree is TreeContext { OutsideLeader.IsActive: true },
+            MaxTxnBytes = Math.Min(tree.Options.Replica.MaxTxnBytes, largest),
+        };
         var newId = HistoryId.From(RandomNumberGenerator.GetBytes(sizeof(long)));
         options = ShippedOptions.For(options, tree.Tree, newId);
         return tree.Ensemble.Text.IsEmpty ? options : options with { Membership = Encoding.UTF8.GetBytes(MembershipListFormat.Format(tree.Ensemble.List.Servers)) };
