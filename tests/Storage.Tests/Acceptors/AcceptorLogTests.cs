@@ -301,6 +301,35 @@ public sealed class AcceptorLogTests
     }
 
     [Fact]
+    public void File_of_a_killed_rewrite_is_durable_before_the_old_one_is_deleted()
+    {
+        AcceptorLogOperation[] promise = [AcceptorLogOperation.Write(Entry(1, 1))];
+        var files = new SimFileSystem();
+        for (var call = 1; call == 1 || files.FaultTriggered; call++)
+        {
+            files = new SimFileSystem();
+            using var old = AcceptorLogFile.Open(files, Directory, "owner", _ => 0);
+            Assert.True(old.TryWrite(promise));
+            files.InjectFault(new SimFault(call));
+            var error = Record.Exception(
+                () => AcceptorLogFile.Replace(files, Directory, "owner", old, promise).Dispose());
+            Assert.True(error is null or SimulatedCrashException);
+
+            files.KillProcess();
+
+            Assert.Equal(1, Read(files));
+            Assert.All(Enumerable.Range(0, 64), seed => Assert.Equal(1, Read(files.LosePower(new Random(seed)))));
+        }
+
+        static int Read(SimFileSystem files)
+        {
+            var operations = 0;
+            AcceptorLogFile.Open(files, Directory, "owner", _ => operations++).Dispose();
+            return operations;
+        }
+    }
+
+    [Fact]
     public async Task Rejected_frame_and_log_that_is_set_aside_do_not_return_after_a_power_failure()
     {
         var files = new SimFileSystem();
