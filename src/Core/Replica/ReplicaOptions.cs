@@ -40,7 +40,7 @@ public sealed record ReplicaOptions
 
     /// <summary>
     /// The largest transaction in bytes. Default 32 MiB. It must be at least <see cref="MaxFrame"/> plus 64 KiB.
-    /// Servers use at most 62 MiB, and a standalone server 256 MiB. A multi fails if its transaction
+    /// Servers use at most 64 MiB less 47 bytes, and a standalone server 256 MiB. A multi fails if its transaction
     /// would exceed it. If a session's ephemeral nodes do not fit into a quarter of this size, the end of the session is split into several transactions.
     /// </summary>
     public int MaxTxnBytes { get; init; } = 32 * 1024 * 1024;

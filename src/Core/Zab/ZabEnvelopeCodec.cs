@@ -30,6 +30,9 @@ public static class ZabEnvelopeCodec
     /// <summary>The maximum length of a reason in characters. Longer ones are truncated.</summary>
     public const int MaxReasonLength = 200;
 
+    /// <summary>The length of a message with one transaction, without its payload. A large one is sent alone.</summary>
+    internal const int LengthAroundTxn = HeaderLength + ProposalsHeaderLength + TxnHeaderLength;
+
     private enum Tag : byte
     {
         FollowerInfo = 1,

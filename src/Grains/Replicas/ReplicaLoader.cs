@@ -325,8 +325,10 @@ internal sealed record LoadedReplica(ReplicaStorage Storage, ReplicaState State,
     // Only the root tree has reconfigurations of its own. Other trees publish those of the root tree.
     private static ReplicaOptions OptionsOf(TreeLoadContext tree)
     {
-        // Between servers, a transaction must fit into one message with a batch of smaller ones.
-        var largest = tree.Ensemble.Quorum.Members.Count == 1 ? LogFormat.MaxPayload : PeerBatch.MaxPayload - (2 << 20);
+        // Between servers, a transaction must fit into one message, which a batch precedes with its length.
+        var largest = tree.Ensemble.Quorum.Members.Count == 1
+            ? LogFormat.MaxPayload
+            : PeerBatch.MaxPayload - sizeof(int) - ZabEnvelopeCodec.LengthAroundTxn;
         var options = tree.Options.Replica with
         {
             Standby = tree is TreeContext { OutsideLeader.IsActive: true },

@@ -18,7 +18,8 @@ public sealed class LargeTransactionTests
     [InlineData(1, 32, 40, ErrorCode.BadArguments)]
     [InlineData(1, 1_024, 80, ErrorCode.Ok)]
     [InlineData(1, 1_024, 310, ErrorCode.BadArguments)]
-    [InlineData(3, 1_024, 80, ErrorCode.BadArguments)]
+    [InlineData(3, 1_024, 73, ErrorCode.Ok)]
+    [InlineData(3, 1_024, 74, ErrorCode.BadArguments)]
     public async Task Large_multi_is_stored_or_refused(int servers, int limitMiB, int nodes, ErrorCode expected)
     {
         await using var ensemble = await GrainKeeperTestEnsemble.StartAsync(servers, new()
