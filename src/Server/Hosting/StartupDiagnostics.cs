@@ -139,13 +139,13 @@ internal static class ServerLock
     public static IDisposable Take(string directory, string name, string subject)
     {
         var path = Path.Combine(directory, name);
+        FileStream? file = null;
         try
         {
             DiskFileSystem.CreateDurably(directory);
-            var file = new FileStream(path, FileMode.OpenOrCreate, FileAccess.ReadWrite, FileShare.None);
+            file = new FileStream(path, FileMode.OpenOrCreate, FileAccess.ReadWrite, FileShare.None, bufferSize: 0);
             file.SetLength(0);
             file.Write(System.Text.Encoding.ASCII.GetBytes(Environment.ProcessId.ToString(CultureInfo.InvariantCulture) + "\n"));
-            file.Flush();
             return file;
         }
         catch (IOException e) when (e.HResult == ReadOnlyFileSystem)
@@ -158,12 +158,13 @@ internal static class ServerLock
         }
         catch (IOException e)
             when (e is not (DirectoryNotFoundException or PathTooLongException or StorageException)
-                && File.Exists(path))
+                && file is null && File.Exists(path))
         {
             throw new ServerStartException(ExitCodes.CannotStart, $"{subject} cannot lock {path}: another process uses this data; stop it, or choose another directory", e);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
+            file?.Dispose();
             throw new ServerStartException(
                 ExitCodes.CannotStart,
                 $"{subject} cannot use the directory {directory}: {e.Message.TrimEnd('.')}; check its path, owner and permissions{(IsHome(directory) ? ", and ProtectHome= of its systemd unit, which hides home directories" : string.Empty)}",

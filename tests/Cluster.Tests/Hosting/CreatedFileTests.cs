@@ -60,6 +60,17 @@ public sealed class CreatedFileTests : IDisposable
     }
 
     [Fact]
+    public void Failed_write_of_the_lock_file_is_not_reported_as_its_use_by_another_process()
+    {
+        var data = Directory.CreateDirectory(_directory.Below("data")).FullName;
+        File.CreateSymbolicLink(Path.Combine(data, "server.lock"), "/dev/full");
+
+        var error = Record.Exception(() => ServerLock.Take(data, "server.lock", "server 1"));
+
+        Assert.Contains($"cannot use the directory {data}: ", error?.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Export_is_durable()
     {
         await using var file = await OutputFile.OpenAsync(null!, _directory.Below("export"), force: false, default);
