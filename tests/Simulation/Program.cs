@@ -23,8 +23,8 @@ if (options.Hashes)
 
 if (options.Explored is { } world)
 {
-    var explored = world.Explore(options.Bound, options.Threads, parts: options.Sample);
-    Console.WriteLine(options.Sample > 1 ? $"{explored} (a sample: one of {options.Sample} runs)" : $"{explored}");
+    var explored = world.Explore(options.Bound, options.Threads, options.Part - 1, options.Sample);
+    Console.WriteLine(options.Sample > 1 ? $"{explored} (sample {options.Part} of {options.Sample})" : $"{explored}");
     return explored.Holds ? 0 : 1;
 }
 

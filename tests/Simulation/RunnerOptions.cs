@@ -35,6 +35,7 @@ public sealed record RunnerOptions
           --explore W    all runs of a small world: TwoPhase, ThreePhase, PaxosCommit, Founding, Election or Failover
           --deviations N with --explore: the most deviations from the normal run (default: as in the gate)
           --sample N     with --explore: try only about one of N runs
+          --part P       with --sample N: which of the N samples, from 1. Together they have every run once
           --keep-going   do not stop at the first failure
         """;
 
@@ -127,6 +128,9 @@ public sealed record RunnerOptions
     /// <summary>One of this many runs of that world is tried.</summary>
     internal int Sample { get; private init; } = 1;
 
+    /// <summary>The number of the sample, from 1.</summary>
+    internal int Part { get; private init; } = 1;
+
     private long? Wanted { get; init; }
 
     /// <summary>Parses the command line.</summary>
@@ -163,6 +167,7 @@ public sealed record RunnerOptions
                 "--explore" => options with { Explored = World() },
                 "--deviations" => options with { Bound = (int)Math.Min(Number(0), int.MaxValue) },
                 "--sample" => options with { Sample = (int)Math.Min(Number(1), int.MaxValue) },
+                "--part" => options with { Part = (int)Math.Min(Number(1), int.MaxValue) },
                 "--commit" => options with { Commit = Protocol() },
                 _ => throw new ArgumentException($"unknown option {name}"),
             };
@@ -185,6 +190,8 @@ public sealed record RunnerOptions
                     : throw new ArgumentException($"{name} needs a whole number of at least {min}");
         }
 
-        return options;
+        return options.Part <= options.Sample
+            ? options
+            : throw new ArgumentException($"--part {options.Part} needs --sample with at least that number");
     }
 }
