@@ -19,6 +19,9 @@ public static class ShippedOptions
     {
         // Other trees are also created during an upgrade, when servers of 0.3.0 receive them without their identity.
         var id = random.WithOriginal(tree == "root");
-        return options with { Tree = tree, Zab = options.Zab with { NewHistoryId = id } };
+
+        // A batch must fit into one message with the headers of its transactions.
+        var batch = Math.Min(options.Zab.MaxBatchBytes, ZabEnvelopeCodec.MaxTxnPayload / 4);
+        return options with { Tree = tree, Zab = options.Zab with { NewHistoryId = id, MaxBatchBytes = batch } };
     }
 }

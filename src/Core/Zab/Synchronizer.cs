@@ -245,7 +245,8 @@ internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, Proposal
         }
 
         link.BytesRead += bytes;
-        if (link.BytesRead > Options.MaxDiffBytes && !link.SnapshotSent)
+        if ((link.BytesRead > Options.MaxDiffBytes || txns[0].Payload.Length > ZabEnvelopeCodec.MaxTxnPayload)
+            && !link.SnapshotSent)
         {
             SendState(link, now, effects);
             return;

@@ -30,8 +30,12 @@ public static class ZabEnvelopeCodec
     /// <summary>The maximum length of a reason in characters. Longer ones are truncated.</summary>
     public const int MaxReasonLength = 200;
 
-    /// <summary>The length of a message with one transaction, without its payload. A large one is sent alone.</summary>
-    internal const int LengthAroundTxn = HeaderLength + ProposalsHeaderLength + TxnHeaderLength;
+    /// <summary>
+    /// The largest payload that servers can exchange. It is sent alone, and then fills 64 MiB together with the length
+    /// of its message. Only a standalone server commits larger ones; others receive them as a part of its state.
+    /// </summary>
+    internal const int MaxTxnPayload =
+        (64 << 20) - sizeof(int) - HeaderLength - ProposalsHeaderLength - TxnHeaderLength;
 
     private enum Tag : byte
     {

@@ -48,7 +48,10 @@ public sealed record ZabOptions
     /// </summary>
     public long MaxOutstandingBytes { get; init; } = 64 * 1024 * 1024;
 
-    /// <summary>The maximum size in bytes of the transactions in one message to a learner. Default 1 MiB.</summary>
+    /// <summary>
+    /// The maximum size in bytes of the transactions in one message to a learner. Default 1 MiB. Servers use less than
+    /// 16 MiB.
+    /// </summary>
     public int MaxBatchBytes { get; init; } = 1024 * 1024;
 
     /// <summary>The maximum size of a DIFF in bytes. A learner that lacks more gets a snapshot. Default 64 MiB.</summary>

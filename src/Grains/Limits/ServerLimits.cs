@@ -1,5 +1,6 @@
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Storage;
 
@@ -59,6 +60,10 @@ public sealed record ServerLimits
     /// <param name="treeBytes">The size of all trees in memory.</param>
     public long GetClientMemory(long treeBytes) => Math.Max(8L * LargestRequest, ClientMemory ?? GetDefaultClientMemory(treeBytes));
 
+    /// <summary>Bytes that may wait for a learner. It can get two large transactions at once, and one counts.</summary>
+    internal long GetStreamBytes(ReplicaOptions replica, PeerLinkOptions peers) =>
+        Math.Clamp(Math.Max(Heap / 8, replica.MaxTxnBytes), MinQueuedBytes, peers.MaxQueuedBytes);
+
     /// <summary>Reduces the limits of queues and of remembered transactions on a server with little memory.</summary>
     internal static GrainKeeperServerOptions FitToMemory(GrainKeeperServerOptions options)
     {
@@ -72,7 +77,7 @@ public sealed record ServerLimits
         return options with
         {
             MaxQueuedPeerBytes = Math.Clamp(heap / 8, MinQueuedBytes, options.MaxQueuedPeerBytes),
-            Peers = options.Peers with { MaxQueuedBytes = Math.Clamp(heap / 8, MinQueuedBytes, options.Peers.MaxQueuedBytes) },
+            Peers = options.Peers with { MaxQueuedBytes = limits.GetStreamBytes(replica, options.Peers) },
             Storage = storage with { MaxQueuedBytes = Math.Clamp(heap / 16, MinQueuedBytes, storage.MaxQueuedBytes) },
             Transactions = transactions with
             {

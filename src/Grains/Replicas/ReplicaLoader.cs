@@ -1,6 +1,5 @@
 using System.Security.Cryptography;
 using System.Text;
-using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
@@ -325,10 +324,7 @@ internal sealed record LoadedReplica(ReplicaStorage Storage, ReplicaState State,
     // Only the root tree has reconfigurations of its own. Other trees publish those of the root tree.
     private static ReplicaOptions OptionsOf(TreeLoadContext tree)
     {
-        // Between servers, a transaction must fit into one message, which a batch precedes with its length.
-        var largest = tree.Ensemble.Quorum.Members.Count == 1
-            ? LogFormat.MaxPayload
-            : PeerBatch.MaxPayload - sizeof(int) - ZabEnvelopeCodec.LengthAroundTxn;
+        var largest = tree.Ensemble.Quorum.Members.Count == 1 ? LogFormat.MaxPayload : ZabEnvelopeCodec.MaxTxnPayload;
         var options = tree.Options.Replica with
         {
             Standby = tree is TreeContext { OutsideLeader.IsActive: true },

@@ -212,6 +212,51 @@ public sealed class StandbyCopierTests
         string? Receiver() => _standby.Asked<StandbyQuestion.Fetch>()[^1].FindReceiver(Status.Record)?.Address;
     }
 
+    [Theory]
+    [InlineData(3_000)]
+    [InlineData(9_500)]
+    public void Transaction_arrives_over_a_slow_link_while_followers_refuse_at_once(int transferTime)
+    {
+        var standby = new TestEnsemble(1).Leader;
+        var servers = Enumerable.Range(1, 3).Select(n => new StandbyServer(new ServerId(n), $"eu:{n}"));
+        var record = standby.CreateRecord() with { IsSecond = true, First = new("eu", [.. servers]) };
+        Assert.Null(standby.Try(new StandbyCommand.SetRecord(record)));
+        var next = standby.Peer.LastLogged.Next();
+        var (seen, transfers) = (0, new Queue<(long Ticket, int At)>());
+
+        for (var now = 0; now < 60_000 && standby.Peer.LastLogged < next; now += 50)
+        {
+            standby.Ensemble.Advance(50);
+            for (; seen < standby.StandbyEffects.Count; seen++)
+            {
+                if (standby.StandbyEffects[seen] is not ReplicaEffect.AskRemote ask)
+                {
+                    continue;
+                }
+
+                if (ask.FindReceiver(record)?.Address != "eu:1")
+                {
+                    standby.Answer(ask.Ticket, new StandbyAnswer.Refused(1, new ServerId(1), "it does not lead"));
+                }
+                else if (StandbyQuestion.Decode(ask.Question.Span) is StandbyQuestion.Fetch)
+                {
+                    transfers.Enqueue((ask.Ticket, now + transferTime));
+                }
+                else
+                {
+                    standby.Answer(ask.Ticket, new StandbyAnswer.Reached(next));
+                }
+            }
+
+            while (transfers.TryPeek(out var transfer) && transfer.At <= now)
+            {
+                standby.Answer(transfers.Dequeue().Ticket, new StandbyAnswer.Transactions(next, [Nothing(next)]));
+            }
+        }
+
+        Assert.Equal((next, ""), (standby.Peer.LastLogged, standby.Core.Status.Standby!.Problem));
+    }
+
     [Fact]
     public void Divergence_after_transactions_that_are_not_logged_yet_replaces_nothing()
     {

@@ -80,6 +80,24 @@ public sealed class StandbySourceLogTests
         Assert.Equal((expected, Zxid.Zero), (Read(isPurged ? null : 0..0), _source.StandbyCommitted));
     }
 
+    [Theory]
+    [InlineData(0, 2, "sends 3")]
+    [InlineData(1, 2, "diverged")]
+    [InlineData(1, 0, "diverged")]
+    [InlineData(1, 1, "sends")]
+    public void Standby_that_has_reached_a_transaction_beyond_the_limit_of_a_message_needs_a_copy(
+        int excess, uint committed, string expected)
+    {
+        _source.Fetch(1, new StandbyQuestion.Fetch(7, 1, Z(2), Z(committed), true, 1_000, 0), 0);
+        Flush(0);
+        Read(1..2);
+
+        var large = new Txn(Z(3), TxnKind.Application, new byte[ZabEnvelopeCodec.MaxTxnPayload + excess]);
+        _source.OnLogRead(new ZabInput.LogRead(_read, [large]), 0);
+
+        Assert.Equal(expected, Flush(0));
+    }
+
     [Fact]
     public void Log_is_not_kept_for_a_standby_that_is_silent_or_makes_no_progress()
     {

@@ -49,5 +49,27 @@ public class TransactionFetcherTests
         Assert.InRange(max, 4, 16);
     }
 
+    [Theory]
+    [InlineData(499, "1000 2000 4000 8000 8000 1000")]
+    [InlineData(4_000, "1000 1000 1000 1000 1000 1000")]
+    public void Timeout_grows_until_a_response_arrives_unless_the_leader_is_silent(int silence, string expected)
+    {
+        var (fetcher, now, timeouts) = (new TransactionFetcher(rangeBytes: 3_000), 0L, new List<long>());
+        for (var i = 0; i < 6; i++)
+        {
+            var range = Assert.Single(fetcher.Plan(At(0), At(0), now, now - silence));
+            if (i == 5)
+            {
+                fetcher.Take(range, [], At(0), now);
+                fetcher.Plan(At(0), At(0), now, now);
+            }
+
+            timeouts.Add(fetcher.NextDeadline!.Value - now);
+            now += timeouts[^1];
+        }
+
+        Assert.Equal(expected, string.Join(' ', timeouts));
+    }
+
     private static Zxid At(int counter) => Zxid.Of(new Epoch(3), (uint)counter);
 }

@@ -65,6 +65,20 @@ public sealed class LearnerSynchronizationTests
         Assert.Equal("2: DIFF to 3.6", sent[0]);
     }
 
+    [Theory]
+    [InlineData(0, "DIFF to 3.1|PROPOSAL 3.1|NEWLEADER 4 at 3.1")]
+    [InlineData(1, "SNAP at 3.1|CHUNK 0 last|NEWLEADER 4 at 3.1")]
+    public void Transaction_that_no_message_can_hold_is_sent_as_a_part_of_the_state(int excess, string expected)
+    {
+        var large = Ts(3, 1, 1)[0] with { Payload = new byte[ZabEnvelopeCodec.MaxTxnPayload + excess] };
+        var leader = new ZabProbe(3, 3, new ZabOptions { MaxDiffBytes = 1 << 30 }).Seed(3, Ts(3, 1, 1)).Start(0);
+        leader.Elect(3).Join(2, accepted: 3).FlushAll().TakeSent();
+
+        leader.Receive(2, new ZabMessage.AckEpoch(Epoch.None, Zxid.Zero, Zxid.Zero, true)).CompleteRead([large]);
+
+        Assert.Equal(expected, Joined(leader.TakeSent()));
+    }
+
     [Fact]
     public void Snapshot_chunks_are_sent_one_window_at_a_time()
     {

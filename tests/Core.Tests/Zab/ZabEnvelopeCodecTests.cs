@@ -22,6 +22,16 @@ public sealed class ZabEnvelopeCodecTests
         }
     }
 
+    [Fact]
+    public void Largest_transaction_fills_a_message_of_64_MiB_with_its_length()
+    {
+        var (output, txn) = (new ArrayBufferWriter<byte>(), new Txn(new Zxid(1), TxnKind.Application, new byte[100]));
+
+        ZabEnvelopeCodec.Encode(output, new ZabEnvelope(1, 2, new ZabMessage.Proposals([txn], txn.Zxid)));
+
+        Assert.Equal(64 << 20, sizeof(int) + output.WrittenCount - 100 + ZabEnvelopeCodec.MaxTxnPayload);
+    }
+
     private static byte[] BytesOf(int length)
     {
         var bytes = new byte[length];

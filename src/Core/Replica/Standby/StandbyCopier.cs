@@ -176,7 +176,8 @@ internal sealed class StandbyCopier(
         {
             // The other ensemble keeps its log only while it receives requests.
             _nextPosition = _now.Monotonic + PositionInterval;
-            calls.Ask(_server, new StandbyQuestion.Position(record.Pair, _generation), _now.Monotonic, static _ => { });
+            calls.Ask(_server, new StandbyQuestion.Position(record.Pair, _generation), _now.Monotonic, answer =>
+                ContactAt = answer is StandbyAnswer.Reached && !staged.IsExact ? _now.Monotonic : ContactAt);
         }
 
         if (!staged.IsExact && _now.Monotonic >= _notBefore)
@@ -190,7 +191,7 @@ internal sealed class StandbyCopier(
     {
         // The log that a copy will replace may belong to another history.
         var committed = _staged is null ? peer.LastCommitted : Zxid.Zero;
-        foreach (var range in _fetcher.Plan(LastReceived, RemoteCommitted, _now.Monotonic))
+        foreach (var range in _fetcher.Plan(LastReceived, RemoteCommitted, _now.Monotonic, ContactAt))
         {
             _server = IndexIn(record, _server + (range.Attempts > 2 ? 1 : 0));
             calls.Ask(

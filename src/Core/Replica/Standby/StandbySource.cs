@@ -135,7 +135,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
         }
         else
         {
-            AnswerTransactions(ticket, question.MaxTxns > 0 ? [.. read.Txns.Take(question.MaxTxns)] : read.Txns);
+            AnswerFetch(ticket, question, question.MaxTxns > 0 ? [.. read.Txns.Take(question.MaxTxns)] : read.Txns);
         }
     }
 
@@ -249,7 +249,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
             limit -= (int)Math.Min(RecentTxnLog.CostOf(log[i]), int.MaxValue);
         }
 
-        AnswerTransactions(ticket, txns);
+        AnswerFetch(ticket, question, txns);
         return true;
     }
 
@@ -311,6 +311,24 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
         _effects.Add(isSearch
             ? new ZabEffect.ReadLog(_lastRead, new Zxid(question.After.Value - 1), question.After, 1)
             : new ZabEffect.ReadLog(_lastRead, question.After, peer.History.RecentLog.Before, Math.Clamp(question.MaxBytes, 1, MaxAnswerBytes)));
+    }
+
+    /// <summary>Sends transactions. Only the last one can be too large; the standby then copies the state.</summary>
+    private void AnswerFetch(long ticket, StandbyQuestion.Fetch question, IReadOnlyList<Txn> txns)
+    {
+        if (txns is not [.., { Payload.Length: > ZabEnvelopeCodec.MaxTxnPayload }])
+        {
+            AnswerTransactions(ticket, txns);
+        }
+        else if (question.Committed == question.After || question.Committed == Zxid.Zero)
+        {
+            AnswerDiverged(ticket, isUnknown: false);
+        }
+        else
+        {
+            // A divergence would make the standby discard its requests for earlier ranges, and ask the same again.
+            AnswerTransactions(ticket, [.. txns.SkipLast(1)]);
+        }
     }
 
     private void AnswerTransactions(long ticket, IReadOnlyList<Txn> txns)

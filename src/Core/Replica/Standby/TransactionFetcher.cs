@@ -22,6 +22,7 @@ internal sealed class TransactionFetcher(int rangeBytes)
     private long _buffered;
     private long _bytesOfTxn = 1_000;
     private long _answerTime;
+    private long _minTimeout = MinRetryTimeout;
 
     /// <summary>Monotonic ms at which a request must be retried; null if no request is in flight.</summary>
     public long? NextDeadline
@@ -43,13 +44,14 @@ internal sealed class TransactionFetcher(int rangeBytes)
         }
     }
 
-    private long RetryTimeout => Math.Clamp(_answerTime * 4, MinRetryTimeout, MaxRetryTimeout);
+    private long RetryTimeout => Math.Clamp(_answerTime * 4, _minTimeout, MaxRetryTimeout);
 
     /// <summary>Returns the ranges to request now, in order.</summary>
     /// <param name="last">The last transaction that has arrived.</param>
     /// <param name="committed">The last transaction that the other ensemble has reported as committed.</param>
     /// <param name="now">Monotonic ms.</param>
-    public IReadOnlyList<Range> Plan(Zxid last, Zxid committed, long now)
+    /// <param name="contactAt">Monotonic ms of the last response to any request, if there was one.</param>
+    public IReadOnlyList<Range> Plan(Zxid last, Zxid committed, long now, long? contactAt = null)
     {
         List<Range>? wanted = null;
         foreach (var range in _pending)
@@ -59,6 +61,13 @@ internal sealed class TransactionFetcher(int rangeBytes)
                 (range.AskedAt, range.Attempts) = (now, range.Attempts + 1);
                 (wanted ??= []).Add(range);
             }
+        }
+
+        if (wanted?.Exists(range => range.Attempts > 1) == true && now - contactAt < RetryTimeout / 2)
+        {
+            // The leader answers other requests, so this response may be large and the link slow. Without a longer
+            // timeout, each attempt would be given up before its response arrives.
+            _minTimeout = Math.Min(2 * RetryTimeout, MaxRetryTimeout);
         }
 
         var ofRange = (int)Math.Clamp(rangeBytes / _bytesOfTxn, 1, 100_000);
@@ -93,6 +102,7 @@ internal sealed class TransactionFetcher(int rangeBytes)
     public IReadOnlyList<Txn> Take(Range range, IReadOnlyList<Txn> txns, Zxid last, long now)
     {
         _answerTime = ((_answerTime * 7) + (now - range.AskedAt)) / 8;
+        _minTimeout = range.After == last ? MinRetryTimeout : _minTimeout;
         var index = _pending.IndexOf(range);
         _pending.RemoveAt(index);
         if (txns.Count > 0)
