@@ -396,8 +396,11 @@ internal sealed class StorageRecovery
     private void Replay(Zxid zxid, TxnKind kind, ReadOnlySpan<byte> payload, long behind)
     {
         _hasReplayed = true;
-        if (behind > _options.RecentBytes + ((_options.RecentTxns + 1L) * 2 * LogFormat.RecordSize(0)))
+        if (behind > _options.RecentBytes + ((_options.RecentTxns + 1L) * 2 * LogFormat.RecordSize(0))
+            || payload.Length > _options.RecentBytes)
         {
+            _recent.Clear();
+            _recentBytes = 0;
             _state.Replay(zxid, kind, payload);
             return;
         }

@@ -1,4 +1,5 @@
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Log;
 using GrainKeeper.Storage.Tests.Fakes;
 using Microsoft.Extensions.Logging;
@@ -52,6 +53,43 @@ public sealed class LogReaderTests
         Assert.Single(storageHarness.Reader.Read(Zxid.Zero, Z(1, 100), 0)!);
         Assert.Equal(5, storageHarness.Reader.Read(Z(1, 50), Z(1, 100), 599)!.Count);
         Assert.Equal(6, storageHarness.Reader.Read(Z(1, 50), Z(1, 100), 600)!.Count);
+    }
+
+    [Fact]
+    public void Log_read_does_not_skip_a_large_transaction_for_a_small_one_in_the_next_segment()
+    {
+        using var storage = Open(_files);
+        storage.WriteEpochs(1, 1);
+        storage.Append(1, 1, 2, size: 1_980);
+        storage.Append(1, 3, 3, size: 100);
+
+        Assert.Equal(2, storage.Storage.Log.Catalog.All.Count);
+        Assert.Equal([Z(1, 1)], storage.Reader.Read(Zxid.Zero, Z(1, 3), 3_000)!.Select(txn => txn.Zxid));
+    }
+
+    [Fact]
+    public void Large_transaction_is_held_in_memory_only_once_at_a_start_and_in_a_read()
+    {
+        const int Size = 2 << 20;
+        var options = Options with { SegmentBytes = 8 * Size, FirstSegmentBytes = 8 * Size, RecentBytes = Size - 1 };
+        Txn[] txns = [Txn(Z(1, 1)), Txn(Z(1, 2), Size), Txn(Z(1, 3), Size), Txn(Z(1, 4))];
+        using (var storage = Open(_files, options))
+        {
+            storage.WriteEpochs(1, 1);
+            storage.Execute(new ZabEffect.Append(txns, storage.NextToken()));
+            storage.Storage.Sync();
+        }
+
+        using var restarted = Open(_files, options);
+        restarted.Reader.Read(Zxid.Zero, Z(1, 1), 0);
+        var before = GC.GetAllocatedBytesForCurrentThread();
+        restarted.Reader.Read(Z(1, 1), Z(1, 2), 0);
+
+        Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, Size, 2 * Size);
+        Assert.Equal((3, Z(1, 4)), (restarted.State.ReplayedWithoutCopy, restarted.History.Recent.Single().Zxid));
+        Assert.Equal(
+            txns.Select(txn => Crc32C.Of(txn.Payload.Span)),
+            restarted.Reader.Read(Zxid.Zero, Z(1, 4), int.MaxValue)!.Select(txn => Crc32C.Of(txn.Payload.Span)));
     }
 
     [Fact]

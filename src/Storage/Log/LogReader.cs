@@ -69,8 +69,13 @@ internal sealed class LogReader(IFileSystem files, LogCatalog catalog, ILogger l
                 return false;
             }
 
-            txns.Add(new Txn(record.Zxid, record.Kind, scanner.Payload.ToArray()));
+            txns.Add(new Txn(record.Zxid, record.Kind, scanner.TakePayload()));
             bytes += record.Length;
+            if (bytes > maxBytes)
+            {
+                // The next record may be large too, and would be read in vain.
+                return false;
+            }
         }
 
         ThrowIfShort(lease, scanner);

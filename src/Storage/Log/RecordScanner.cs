@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Wire;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;
 
@@ -119,6 +120,19 @@ internal sealed class RecordScanner
         return true;
     }
 
+    /// <summary>Returns the current payload to keep. A large one is not copied, so it can be taken only once.</summary>
+    public ReadOnlyMemory<byte> TakePayload()
+    {
+        if (Header.Length <= ReadSize)
+        {
+            return Payload.ToArray();
+        }
+
+        var payload = _buffer.AsMemory((int)(Offset - _bufferStart) + LogFormat.RecordHeaderSize, Header.Length);
+        (_buffer, _bufferStart, _bufferLength) = (new byte[ReadSize], NextOffset, 0);
+        return payload;
+    }
+
     /// <summary>
     /// Looks ahead: passes the payloads of the application's transactions that are already in the buffer to a callback, beginning with the current
     /// record. The payloads are not verified, and the position of the scanner does not change.
@@ -172,10 +186,15 @@ internal sealed class RecordScanner
             return true;
         }
 
+        if (needed > _buffer.Length)
+        {
+            // The heap of a witness may not hold two large buffers, so the start of the record is read again.
+            (_buffer, _bufferLength, have) = ([], 0, 0);
+            _buffer = RetryingAllocator.AllocateBytes(needed);
+        }
+
         var kept = Math.Max(0, have);
-        var target = needed > _buffer.Length ? new byte[needed] : _buffer;
-        _buffer.AsSpan(_bufferLength - kept, kept).CopyTo(target);
-        _buffer = target;
+        _buffer.AsSpan(_bufferLength - kept, kept).CopyTo(_buffer);
         _bufferStart = Offset;
         var wanted = (int)Math.Min(_buffer.Length, _end - Offset);
         _bufferLength = wanted <= kept ? kept : kept + _file.Read(Offset + kept, _buffer.AsSpan(kept, wanted - kept));
