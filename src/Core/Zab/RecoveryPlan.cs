@@ -109,8 +109,10 @@ public sealed class RecoveryPlan
         !IsServed && (_list.IsQuorum([.. Lacking]) || _proposed.IsQuorum([.. Lacking])) && !(_grows && MayBeGrowing);
 
     /// <summary>Whether all voters run, and those without a complete copy may be new. A restore looks alike.</summary>
+    /// <remarks>A new server has transactions while it receives its first copy, but no epoch yet.</remarks>
     public bool MayBeGrowing => Source.Condition == ReplicaCondition.Complete && Absent.Count == 0
-        && Replicas.All(r => !Lacking.Contains(r.Server) || !r.ProvesHistory(_list));
+        && Replicas.All(r => !Lacking.Contains(r.Server) || !r.ProvesHistory(_list)
+            || (r.Condition == ReplicaCondition.Empty && r.LastZxid <= Source.LastZxid));
 
     /// <summary>Why the plan cannot be carried out, with the remedy; or null.</summary>
     public string? Obstacle =>

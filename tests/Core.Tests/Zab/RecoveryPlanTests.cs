@@ -67,11 +67,13 @@ public sealed class RecoveryPlanTests
 
     [Theory]
     [InlineData("C5 E E", true)]
+    [InlineData("C5 E5 E3", true)]
+    [InlineData("C5 E E6", false)]
     [InlineData("C5 E -", false)]
     [InlineData("C5 E D3", false)]
     [InlineData("C5 L E", false)]
     [InlineData("D5 E E", false)]
-    public void Servers_count_as_new_only_if_all_run_without_a_trace_of_data(string servers, bool areNew)
+    public void Servers_count_as_new_only_if_all_run_without_data_of_their_own(string servers, bool areNew)
     {
         var plan = Plan(servers, 0, grows: true);
         Assert.Equal((areNew, areNew), (!plan.MayLoseWrites, plan.Obstacle is null));
@@ -204,7 +206,7 @@ public sealed class RecoveryPlanTests
         var replicas = words.Select((word, i) => new ReplicaSummary(new ServerId(i + 1), ConditionOf(word[0]))
         {
             History = new HistoryId(word.Length == 1 ? 0 : word[0] == 'F' ? 2 : 1),
-            CurrentEpoch = EpochOf(word),
+            CurrentEpoch = word[0] == 'E' ? Epoch.None : EpochOf(word),
             Loss = word[0] is 'T' or 'R' ? new(new(1), EpochOf(word), LossStage.Recorded) : default,
             Clock = 1,
             LastZxid = word.Length == 1 ? Zxid.Zero : Zxid.Of(EpochOf(word), (uint)(word[1] - '0')),
