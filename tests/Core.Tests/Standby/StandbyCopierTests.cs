@@ -45,6 +45,21 @@ public sealed class StandbyCopierTests
         Assert.Equal((askedAt + 250, 10, true), (Status.CompleteAt, Status.Delay, Status.IsCaughtUp));
     }
 
+    [Fact]
+    public void Lag_grows_while_a_transaction_does_not_arrive()
+    {
+        _standby.Answer(_standby.LastAsked<StandbyQuestion.Position>(), new StandbyAnswer.Reached(_last));
+        Send(_last, []);
+        _standby.Ensemble.Advance(250);
+        _standby.Answer(_standby.LastAsked<StandbyQuestion.Position>(), new StandbyAnswer.Reached(_last.Next()));
+        Assert.Equal(0, Status.Delay);
+
+        _standby.Ensemble.Advance(5_000);
+        _standby.Run(new ReplicaInput.Tick());
+
+        Assert.Equal(5_000, Status.Delay);
+    }
+
     [Theory]
     [InlineData(true, false)]
     [InlineData(true, true)]

@@ -50,7 +50,7 @@ public class TransactionFetcherTests
     }
 
     [Theory]
-    [InlineData(499, "1000 2000 4000 8000 8000 1000")]
+    [InlineData(499, "1000 2000 4000 8000 10000 1000")]
     [InlineData(4_000, "1000 1000 1000 1000 1000 1000")]
     public void Timeout_grows_until_a_response_arrives_unless_the_leader_is_silent(int silence, string expected)
     {

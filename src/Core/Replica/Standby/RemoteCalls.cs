@@ -10,7 +10,7 @@ internal sealed class RemoteCalls(long first)
     public const int UnlistedIndex = -1;
 
     /// <summary>The request timeout in ms. A response over a slow network link may take seconds.</summary>
-    private const int Timeout = 10_000;
+    public const int Timeout = 10_000;
 
     private readonly Dictionary<long, (long Until, Action<StandbyAnswer?> Answered)> _pending = [];
     private readonly List<Effect> _effects = [];

@@ -64,12 +64,16 @@ internal sealed class StandbyCopier(
     private int _lostSlices;
     private int _copyAttempts;
     private bool _isConnected;
+    private long _delay = -1;
 
     /// <summary>The latest time, in monotonic ms, such that the standby has all writes that the active ensemble acknowledged before it; null if unknown.</summary>
     public long? CompleteAt { get; private set; }
 
     /// <summary>The last measured replication lag: the time in ms from a position request until the standby had all writes acknowledged before that request; −1 if unknown.</summary>
-    public long Delay { get; private set; } = -1;
+    /// <remarks>A position that is not reached for longer counts too, so the lag of a stalled copy grows.</remarks>
+    public long Delay => _delay >= 0 && _positions.TryPeek(out var oldest)
+        ? Math.Max(_delay, _now.Monotonic - oldest.AskedAt.Monotonic)
+        : _delay;
 
     /// <summary>Monotonic ms of the last response; null before the first.</summary>
     public long? ContactAt { get; private set; }
@@ -151,7 +155,7 @@ internal sealed class StandbyCopier(
         while (_isConnected && _positions.TryPeek(out var reached) && reached.Zxid <= peer.LastCommitted)
         {
             CompleteAt = Math.Max(CompleteAt ?? 0, _positions.Dequeue().AskedAt.Monotonic);
-            Delay = now.Monotonic - reached.AskedAt.Monotonic;
+            _delay = now.Monotonic - reached.AskedAt.Monotonic;
         }
 
         if (_positions.Count < MaxPositions && now.Monotonic >= _nextPosition)

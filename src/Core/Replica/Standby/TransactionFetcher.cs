@@ -14,7 +14,7 @@ internal sealed class TransactionFetcher(int rangeBytes)
 
     /// <summary>The bounds of the timeout, in ms, after which a request is retried because the server or the connection may have failed.</summary>
     private const int MinRetryTimeout = 1_000;
-    private const int MaxRetryTimeout = 8_000;
+    private const int MaxRetryTimeout = RemoteCalls.Timeout;
 
     private readonly List<Range> _pending = [];
     private readonly Dictionary<Zxid, IReadOnlyList<Txn>> _early = [];
