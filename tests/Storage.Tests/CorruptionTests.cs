@@ -76,6 +76,7 @@ public sealed class CorruptionTests
     {
         var files = WriteLog([3]);
         Open(files).Dispose();
+        ExtentFile.Delete(files, StorageHarness.Directory);
         files.FlipBit(FirstSegment, LogFormat.HeaderSize + (3 * LogFormat.RecordSize(40)) - 1);
         Assert.Throws<StorageCorruptException>(() => Open(files));
     }
@@ -143,6 +144,34 @@ public sealed class CorruptionTests
             using var storageHarness = Open(files);
             Assert.Equal((length - LogFormat.HeaderSize) / LogFormat.RecordSize(40), (int)storageHarness.History.LastLogged.Counter);
         }
+    }
+
+    [Theory]
+    [InlineData(-1, false)]
+    [InlineData(LogFormat.MaxPayload, true)]
+    [InlineData(LogFormat.MaxPayload + 1, false)]
+    public void Length_of_a_record_is_limited_however_long_the_file_is(int length, bool isPossible) => Assert.Equal(
+        isPossible,
+        new LogRecordHeader(length, 0, Z(1, 1), 0, LogFormat.MarkType).IsPossibleAt(LogFormat.HeaderSize, 1L << 40));
+
+    [Fact]
+    public void Damage_before_the_end_of_a_snapshot_does_not_drop_the_segments_after_it()
+    {
+        var (files, extent) = (new SimFileSystem(), StorageHarness.Path(FileNames.Extent));
+        using (var storage = Open(files))
+        {
+            storage.WriteEpochs(1, 1);
+            storage.Append(1, 1, 1, size: 1_500);
+            storage.Snapshot();
+            storage.Storage.RecordExtent(flush: true);
+            var earlier = files.ReadAll(extent);
+            storage.Append(1, 2, 4, size: 1_500);
+            files.Overwrite(extent, earlier);
+        }
+
+        files.Overwrite(FirstSegment, files.ReadAll(FirstSegment)[..LogFormat.HeaderSize]);
+
+        Assert.Throws<StorageCorruptException>(() => Open(files));
     }
 
     [Fact]

@@ -84,6 +84,7 @@ public sealed class DamageDecisionTests : IDisposable
 
         Assert.Equal((1, false), (_verifier.Found, _verifier.Repair(Z(1, 6))));
         Assert.False(engine.TryRemoveDamaged(engine.Log.Catalog.All[0].Segment, engine.Snapshots.All[0]));
+        Assert.False(engine.TryClose(engine.Log.Catalog.All[0].Segment));
     }
 
     [Theory]
@@ -553,6 +554,66 @@ public sealed class DamageDecisionTests : IDisposable
         using var restarted = Open(_files.LosePower(new Random(1)));
 
         Assert.Equal((false, Z(1, 7)), (_files.FileExists(Segment(5)), restarted.History.LastLogged));
+        Assert.False(_files.FileExists(Snapshot));
+    }
+
+    [Fact]
+    public void Start_is_refused_if_the_log_ends_before_a_snapshot_whose_end_is_unreadable()
+    {
+        _storage.Dispose();
+        ExtentFile.Delete(_files, Data);
+        _files.Overwrite(Snapshot, _files.ReadAll(Snapshot)[..100]);
+        _files.Remove(Segment(3));
+        _files.Remove(Segment(5));
+
+        Assert.Equal(Snapshot, Assert.Throws<StorageCorruptException>(() => Open(_files)).File);
+    }
+
+    [Theory]
+    [InlineData(false, 4)]
+    [InlineData(true, 6)]
+    public void Snapshot_with_the_same_zxid_and_a_later_end_replaces_only_a_damaged_one(bool isDamaged, uint end)
+    {
+        _storage.Storage.Snapshots.All[0].IsDamaged = isDamaged;
+
+        _storage.Snapshot(Z(1, 4));
+
+        Assert.Equal(Z(1, end), Assert.Single(_storage.Storage.Snapshots.All).End);
+    }
+
+    [Theory]
+    [InlineData(1, 2)]
+    [InlineData(3, 4)]
+    public void End_of_another_epoch_neither_shows_a_loss_nor_that_a_set_is_unneeded(int epoch, int next)
+    {
+        var records = new SetAsideRecords(_files, Data, NullLogger.Instance);
+        var set = SetAsideRecords.PrefixOf(Z(2, 6));
+        records.CopyEnd(set, Segment(5), Z(1, 5));
+        records.NoteUnproven(set, Z(2, 6));
+
+        records.Review(Id, [], space: 1, [new(Z(epoch, 1), new Epoch(next))]);
+
+        Assert.False(Assert.Single(records.List()).HasAlarm);
+        Assert.True(_files.FileExists(Path(set + FileNames.LogSegment(Z(1, 6)))));
+    }
+
+    [Theory]
+    [InlineData(0, 0u)]
+    [InlineData(1, 1u)]
+    public void Root_replica_without_an_extent_starts_unless_it_has_an_epoch_and_no_log(int epoch, uint logged)
+    {
+        var files = new SimFileSystem();
+        using (var storage = Open(files))
+        {
+            storage.WriteEpochs(1, epoch);
+            storage.Execute(new ZabEffect.WriteHistoryId(Id.WithOriginal(true), storage.NextToken()));
+            Range(1, 1, logged).ForEach(_ => storage.Append(1, 1, 1));
+        }
+
+        ExtentFile.Delete(files, Data);
+
+        using var restarted = Open(files);
+        Assert.Equal(logged, restarted.History.LastLogged.Counter);
     }
 
     private static string Segment(uint first) => Path(FileNames.LogSegment(Z(1, first)));

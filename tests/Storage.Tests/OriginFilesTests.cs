@@ -72,6 +72,8 @@ public sealed class OriginFilesTests
         DamagedReplicaQuarantine.SetAside(files, Options, Epoch.None, NullLogger.Instance);
         Assert.True(Load(files).IsLost);
         Assert.False(files.FileExists(StorageHarness.Path(FileNames.Diverged)));
+        var records = new SetAsideRecords(files, StorageHarness.Directory, NullLogger.Instance);
+        Assert.True(Assert.Single(records.List()).HasAlarm);
     }
 
     [Fact]

@@ -101,8 +101,9 @@ public sealed class SegmentReuseTests
     [InlineData(5_000, 2, 0u, true)]
     [InlineData(5_000, 1, LogFormat.MarkType, false)]
     [InlineData(5_000, 2, LogFormat.MarkType, true)]
+    [InlineData(5_000, 1, 0u, true, 41u)]
     public void Single_matching_checksum_after_many_false_headers_is_no_proof_of_damage(
-        int index, int valid, uint type, bool isDamage)
+        int index, int valid, uint type, bool isDamage, uint counter = 42)
     {
         const int Count = 6_000;
         static int OffsetOf(int i) => LogFormat.HeaderSize + (i * LogFormat.RecordHeaderSize);
@@ -110,7 +111,7 @@ public sealed class SegmentReuseTests
         for (var i = 0; i < Count; i++)
         {
             var salt = i >= index && i < index + valid ? 2ul : 1ul;
-            LogFormat.WriteHeader(content.AsSpan(OffsetOf(i)), salt, OffsetOf(i), Z(1, 42).Value, type, 0, []);
+            LogFormat.WriteHeader(content.AsSpan(OffsetOf(i)), salt, OffsetOf(i), Z(1, counter).Value, type, 0, []);
         }
 
         _files.Overwrite(LastSegment, content);
@@ -120,6 +121,26 @@ public sealed class SegmentReuseTests
         var result = TailInspector.Inspect(file, header, LogFormat.HeaderSize, Z(1, 40), new Epoch(1));
 
         Assert.Equal(new TailInspectionResult(!isDamage, isDamage ? OffsetOf(index) : null), result);
+    }
+
+    [Theory]
+    [InlineData(true, 1, 1, false)]
+    [InlineData(false, 1, 1, true)]
+    [InlineData(true, 2, 1, true)]
+    [InlineData(true, 1, 2, true)]
+    public void Accepted_epoch_excludes_records_only_in_a_reused_file_that_has_no_later_epoch(
+        bool isReused, int epochOfFirst, int epochOfLast, bool isDamage)
+    {
+        const int Offset = LogFormat.HeaderSize + (4 * LogFormat.RecordHeaderSize);
+        var content = new byte[Offset + LogFormat.RecordHeaderSize];
+        LogFormat.WriteHeader(content.AsSpan(Offset), 2, Offset, Z(2, 3).Value, 0, 0, []);
+        _files.Overwrite(LastSegment, content);
+        using var file = _files.OpenRead(LastSegment);
+
+        var header = new LogSegmentHeader(2, 1, Z(1, 1), Z(epochOfFirst, 2), isReused);
+        var result = TailInspector.Inspect(file, header, LogFormat.HeaderSize, Z(epochOfLast, 1), new Epoch(1));
+
+        Assert.Equal(isDamage ? Offset : null, result.ProofOffset);
     }
 
     [Fact]

@@ -16,7 +16,8 @@ public sealed class StandbyTests
     {
         var ensemble = new TestEnsemble(3, new ReplicaOptions { Standby = true }, elect: false);
         var plain = new TestClient(ensemble[1]).Connect();
-        var attaching = new TestClient(ensemble[1]).Connect(session: 0x100001e7694000e, readOnly: true);
+        var attaching = new TestClient(ensemble[1]).Connect(
+            session: 0x100001e7694000e, password: StandbySession.Password.ToArray(), readOnly: true);
         var accepting = new TestClient(ensemble[1]).Connect(readOnly: true);
         var reader = new TestClient(ensemble[1]).Connect(password: StandbySession.Password.ToArray(), readOnly: true);
 

@@ -34,6 +34,20 @@ public class ChangeWithTreesTests
         }
     }
 
+    [Theory]
+    [InlineData(new[] { 1, 2, 3 }, new[] { 1, 2 }, false)]
+    [InlineData(new[] { 2, 3, 9 }, new[] { 1, 2 }, true)]
+    [InlineData(new[] { 1, 8, 9 }, new[] { 1, 2 }, false)]
+    public void Change_endangers_a_transaction_only_if_it_removes_an_acceptor_and_leaves_no_majority(
+        int[] acceptors, int[] remaining, bool endangers)
+    {
+        var next = new QuorumConfiguration(default, remaining.Select(s => new Member(new(s), MemberRole.Participant)));
+
+        Assert.Equal(
+            endangers,
+            ServerChangeGuard.Endangers(_root.Configuration, next, [.. acceptors.Select(s => new ServerId(s))]));
+    }
+
     [Fact]
     public void Tree_keeps_its_nodes_and_shows_the_list_when_a_server_is_replaced()
     {

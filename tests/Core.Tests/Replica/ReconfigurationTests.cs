@@ -444,6 +444,19 @@ public class ReconfigurationTests
         Assert.Equal(version, server.Peer.Configuration.Version.Value);
     }
 
+    [Fact]
+    public void No_pair_is_formed_while_a_change_of_the_servers_is_uncommitted()
+    {
+        var ensemble = new TestEnsemble(3, Enabled);
+        var (leader, administrator) = (ensemble.Leader, Super(ensemble.Leader));
+        ensemble.Servers[..2].ForEach(follower => ensemble.Hold(follower, leader));
+        administrator.Send(OpCode.Reconfig, Body(leaving: "1"));
+        ensemble.Run();
+
+        Assert.True(leader.Peer.IsReconfiguring);
+        Expect.Refusal("cannot change its record now", leader.Try(new StandbyCommand.SetRecord(leader.CreateRecord())));
+    }
+
     private static TestClient Super(TestServer server)
     {
         var client = new TestClient(server).Connect();

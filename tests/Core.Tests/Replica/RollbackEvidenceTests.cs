@@ -117,6 +117,8 @@ public class RollbackEvidenceTests
     public void Virtual_node_exists_only_for_a_lost_zxid()
     {
         var worker = new TestClient(_ensemble[1]).Connect();
+        worker.Create("/grainkeeper");
+        worker.Create("/grainkeeper/transactions");
 
         Assert.All(
             [$"{_last.Value:x}", "", "x", "ffffffffffffffff", new string('1', 17)],

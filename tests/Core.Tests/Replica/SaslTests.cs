@@ -1,6 +1,7 @@
 using System.Text;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sasl;
 using GrainKeeper.Core.Tree;
 
@@ -33,6 +34,14 @@ public sealed class SaslTests
         var other = new TestClient(ensemble.Leader).Connect();
         Assert.Equal(ErrorCode.NoAuth, other.Get("/a").Error);
         Assert.Equal("x", Authenticate(ensemble.Leader, other, Bob).Get("/a").Data);
+    }
+
+    [Fact]
+    public void Administrator_is_admitted_without_a_required_scheme()
+    {
+        var policy = new AccessPolicy(new ReplicaOptions { RequiredSchemes = ["sasl"] });
+
+        Assert.Equal((true, false), (policy.Admits(Credentials.Server), policy.Admits(Credentials.None)));
     }
 
     [Theory]

@@ -129,6 +129,22 @@ public class StartTests
     }
 
     [Theory]
+    [InlineData(0, false)]
+    [InlineData(1, true)]
+    public void Damaged_replica_does_not_wait_for_a_server_without_a_weight(int weight, bool waits)
+    {
+        var list = new QuorumConfiguration(
+            Zxid.Zero, [new(new(1), MemberRole.Participant, 2, 1), new(new(2), MemberRole.Participant, weight, 1)]);
+
+        Assert.Equal(waits, ReplicaStart.MayWait(new(1), list, isRoot: true, new()));
+        Assert.Equal(!waits, new PeerReports(new(1), list, []).HaveAllAnswered);
+    }
+
+    [Fact]
+    public void Peer_that_still_loads_has_not_lost_its_history() =>
+        Assert.False(new PeerReport(new(new ServerId(2), ReplicaCondition.Complete), Leads: false).HasLostHistory);
+
+    [Theory]
     [InlineData(ReplicaCondition.Damaged, 0, true)]
     [InlineData(ReplicaCondition.Damaged, 1, false)]
     [InlineData(ReplicaCondition.Complete, 0, false)]

@@ -30,6 +30,18 @@ public class TimeoutRenewalTests
     }
 
     [Fact]
+    public void Single_server_logs_a_new_timeout_before_its_client_relies_on_it()
+    {
+        var server = new TestEnsemble(1).Leader;
+        var client = new TestClient(server).Connect(4_000);
+
+        new TestClient(server).Connect(30_000, client.SessionId, client.Password);
+        server.Restart();
+
+        Assert.Equal([KeyValuePair.Create(client.SessionId, 30_000)], server.State.Sessions.ToSortedArray());
+    }
+
+    [Fact]
     public void Shorter_timeout_applies_after_the_reconnect()
     {
         var client = Return(new TestClient(_ensemble[1]).Connect(30_000), 2, 4_000);

@@ -197,6 +197,19 @@ public sealed class VisibilityTests
     }
 
     [Theory]
+    [InlineData("bob", true)]
+    [InlineData("anna", false)]
+    public void Names_below_a_deleted_node_are_hidden_from_those_who_may_not_list_its_successor(
+        string user, bool isShown)
+    {
+        Array.ForEach(["/a", "/a/name"], path => _writer.Create(path));
+        Array.ForEach(["/a/name", "/a"], path => _writer.Ask(OpCode.Delete, Frames.PathVersion(path)));
+        _writer.Ask(OpCode.Create, Frames.Create("/a", acl: AclOf("bob")));
+
+        Assert.Equal(isShown, History(user, "/").Exists(change => change.Contains("name", StringComparison.Ordinal)));
+    }
+
+    [Theory]
     [InlineData("/a/b", false, "/a/b", true)]
     [InlineData("/a/b", true, "/a/b", true)]
     [InlineData("/a", true, "/a", true)]

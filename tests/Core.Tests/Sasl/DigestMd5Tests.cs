@@ -98,6 +98,16 @@ public sealed class DigestMd5Tests
     }
 
     [Theory]
+    [InlineData("bob", "secret", 1)]
+    [InlineData("jürgen", "secret", 2)]
+    [InlineData("bob", "grüße", 2)]
+    public void User_has_a_second_hash_for_Java_clients_unless_name_and_password_are_ASCII(
+        string user, string password, int hashes) => Assert.Equal(
+        hashes,
+        new DigestMd5Users(new Dictionary<string, string> { [user] = password }).Find(user)!
+            .DistinctBy(Convert.ToHexString).Count());
+
+    [Theory]
     [InlineData("nonce=\"n", null)]
     [InlineData("realm=\"r\"", null)]
     [InlineData(",, nonce = n", "realm=\"\",nonce=\"n\"")]

@@ -126,26 +126,32 @@ public class PairRoleTests
         Assert.Null(Command(new StandbyCommand.SetRecord(null)));
 
         Assert.Equal((client.SessionId, 0), (Attach(copied), Attach(copied + 1)));
+        Assert.Null(_server.Core.Status.Rollback);
 
         long Attach(long seen) =>
             new TestClient(_server).Connect(session: client.SessionId, password: client.Password, seen: seen).SessionId;
     }
 
-    [Fact]
-    public void Program_with_an_open_transaction_loses_its_session_in_a_promotion()
+    [Theory]
+    [InlineData("/grainkeeper/transactions/1/owner", true)]
+    [InlineData("/grainkeeper/transactions/1/other", false)]
+    [InlineData("/grainkeeper/owner", false)]
+    [InlineData("/owner", false)]
+    public void Program_with_an_open_transaction_loses_its_session_in_a_promotion(string ephemeral, bool isLost)
     {
         var program = new TestClient(_server).Connect();
         program.Create("/grainkeeper");
         program.Create("/grainkeeper/transactions");
         program.Create("/grainkeeper/transactions/1");
-        program.Create("/grainkeeper/transactions/1/owner", flags: 1);
+        program.Create(ephemeral, flags: 1);
         Assert.Null(Command(new StandbyCommand.SetRecord(_standby)));
         Assert.Null(Command(new StandbyCommand.GiveTicket(9)));
         Assert.Null(Command(new StandbyCommand.Promote(9, 2, IsStated: true)));
 
         var again = new TestClient(_server).Connect(session: program.SessionId, password: program.Password);
 
-        Assert.Equal((0, "the session has expired"), (again.SessionId, again.CloseReason));
+        Assert.Equal(
+            isLost ? (0, "the session has expired") : (program.SessionId, null), (again.SessionId, again.CloseReason));
     }
 
     [Fact]
@@ -190,6 +196,20 @@ public class PairRoleTests
 
         Assert.Equal([new ServerId(2), new ServerId(3)], ensemble[2].Committed.Participants);
         Assert.Equal((PairRole.Detached, false), (leader.Core.Status.Standby!.Role, leader.Core.Status.Serving));
+    }
+
+    [Fact]
+    public void Detached_standby_with_another_tree_keeps_its_server_list()
+    {
+        var list = string.Join('\n', Enumerable.Range(1, 3).Select(i => $"server.{i}=us{i}:1:2:participant;3"));
+        var leader = new TestEnsemble(
+            3, new() { Reconfiguration = true, Membership = Encoding.ASCII.GetBytes(list), SkipAcl = true }).Leader;
+        new TestClient(leader).Connect().Create("/zookeeper/trees/shop");
+        Assert.Null(leader.Try(new StandbyCommand.SetRecord(leader.CreateRecord() with { Generation = 2 })));
+        Assert.Null(leader.Try(new StandbyCommand.LeavePair(7, PairRole.Standby, PairRole.Detached)));
+
+        Expect.Refusal(
+            "no tree other than root", leader.Try(new StandbyCommand.Reconfigure(default, "1"u8.ToArray(), default)));
     }
 
     [Fact]

@@ -88,7 +88,7 @@ public sealed class PermissionTests
         _server.Answer(asked[0].Ticket, new StandbyAnswer.Refused(2, null, "generation 2 has begun"));
         Array.ForEach(asked[1..], ask => _server.Answer(ask.Ticket, new StandbyAnswer.Permitted()));
 
-        Assert.Equal((false, PairRole.Standby), (_server.Core.Status.Serving, Status.Role));
+        Assert.Equal((false, false, PairRole.Standby), (_server.Core.Status.Serving, Status.IsPermitted, Status.Role));
     }
 
     [Theory]
@@ -195,7 +195,10 @@ public sealed class PermissionTests
         Expect.Refusal("does not serve", _server.Try(new StandbyCommand.AcceptTrees()));
 
         _server.Command(new StandbyCommand.LeavePair(7, PairRole.Standby, PairRole.Detached));
+        _server.StandbyEffects.Clear();
+        _server.Ensemble.Advance(2_000);
 
+        Assert.Empty(_server.Asked<StandbyQuestion>());
         Assert.Equal("Permitted", _server.Request(new StandbyQuestion.Permission(7, 1, Zxid.Zero, 0)));
         Assert.Equal("us has left the pair", _server.Request(Fetch(1)));
     }
@@ -485,6 +488,27 @@ public sealed class PermissionTests
         shop.Run(new ReplicaInput.Zab(new ZabInput.StepDown("the test elects")));
 
         Assert.Equal((ZabPhase.Broadcast, false), (shop.Peer.Phase, shop.Core.Status.Serving));
+    }
+
+    [Theory]
+    [InlineData(7, 3)]
+    [InlineData(8, 1)]
+    public void Tree_that_was_closed_in_an_earlier_generation_or_pair_writes_the_present_record_and_serves(
+        long pair, int generation)
+    {
+        var shop = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }).Leader;
+        var record = shop.CreateRecord();
+        shop.Run(new ReplicaInput.RootStandbyChanged(new(record, 1, long.MaxValue)));
+        shop.Run(new ReplicaInput.Zab(new ZabInput.StepDown("the test moves to an epoch of the pair")));
+        shop.Command(new StandbyCommand.Close(5));
+        shop.Restart();
+
+        shop.Run(new ReplicaInput.RootStandbyChanged(
+            new(record with { Pair = pair, Generation = generation }, generation, long.MaxValue)));
+        shop.Permit();
+
+        var own = shop.State.Standby!;
+        Assert.Equal((pair, generation, 0, true), (own.Pair, own.Generation, own.Switch, shop.Core.Status.Serving));
     }
 
     [Fact]

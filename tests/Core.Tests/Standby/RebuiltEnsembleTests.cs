@@ -77,6 +77,30 @@ public class RebuiltEnsembleTests
         Assert.Equal((null, true), StateOf(ensemble[1]));
     }
 
+    [Theory]
+    [InlineData(29_999, PairRole.Detached)]
+    [InlineData(30_000, null)]
+    public void Server_without_a_leader_keeps_a_claim_for_thirty_seconds(int wait, PairRole? role)
+    {
+        var server = new TestEnsemble(1, elect: false)[1];
+        server.Step(Claim());
+        server.Ensemble.Jump(wait);
+
+        server.Run(new ReplicaInput.Tick());
+
+        Assert.Equal((role, role is null), StateOf(server));
+    }
+
+    [Fact]
+    public void Tree_that_the_other_ensemble_does_not_know_claims_nothing()
+    {
+        var shop = new CopyingStandby().Shop;
+
+        shop.Answer(shop.LastAsked<StandbyQuestion.Fetch>(), StandbyAnswer.NotInPair);
+
+        Assert.Empty(shop.Asked<StandbyQuestion.Claim>());
+    }
+
     [Fact]
     public void Claim_from_the_future_is_ignored()
     {

@@ -60,6 +60,16 @@ public class RestoreTests
     }
 
     [Fact]
+    public void Other_tree_refuses_clients_while_the_root_tree_is_being_restored()
+    {
+        var shop = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }).Leader;
+
+        shop.Run(new ReplicaInput.RootStandbyChanged(new(null, 0, long.MaxValue) { IsRestoring = true }));
+
+        Assert.Equal(RestoreSession.Unfinished, new TestClient(shop).Connect().CloseReason);
+    }
+
+    [Fact]
     public void Program_with_a_transaction_from_before_the_restore_loses_its_session_and_so_cannot_commit()
     {
         _ensemble[2].Empty(EmptyReason.Unknown);

@@ -168,6 +168,7 @@ public class TreeCheckTests
         Array.ForEach([empty, Shop], tree => tree.Run(input));
 
         Assert.Equal((true, false), (empty.Core.Status.Serving, Serving.Shop));
+        Assert.Equal((false, true), (empty.Core.Status.Standby!.IsUnchecked, Shop.Core.Status.Standby!.IsUnchecked));
     }
 
     [Fact]
@@ -179,6 +180,33 @@ public class TreeCheckTests
         Assert.Null(Send(new StandbyCommand.LeavePair(Remote.Pair, PairRole.Standby, PairRole.Detached)));
 
         Assert.Equal((null, true), (Assert.Single(Shop.Results(5)), Shop.State.Standby.IsDetached));
+    }
+
+    [Fact]
+    public void Tree_is_checked_only_when_all_that_it_has_copied_is_committed()
+    {
+        var tree = new TestEnsemble(3, new ReplicaOptions { Tree = "shop" });
+        var leader = tree.Leader;
+        tree.Servers.ForEach(s => s.Step(new ReplicaInput.RootStandbyChanged(_standby.State)));
+        leader.Run(new ReplicaInput.Tick());
+        tree.Servers[..2].ForEach(follower => tree.Hold(follower, leader));
+        Receive(leader, StandbyTranslation.Encode(Remote, 0));
+        var (copied, detached) = (leader.Peer.LastProposed, _standby.State with { Record = _standby.Record.Detach() });
+
+        leader.Run(new ReplicaInput.RootStandbyChanged(detached with { HasCopyMark = true }));
+        leader.Command(new StandbyCommand.Seal(), 5);
+        tree.Release(tree[1], leader);
+
+        Assert.Equal((MixedHistories.NewerTree, copied), (Assert.Single(leader.Results(5)), leader.Peer.LastProposed));
+    }
+
+    [Fact]
+    public void Tree_with_its_own_data_from_before_the_first_copy_needs_no_check()
+    {
+        var (last, detached) = (Shop.Peer.LastLogged, _standby.Record.Detach() with { NeedsCopy = true });
+        Shop.Run(new ReplicaInput.RootStandbyChanged(_standby.State with { Record = detached, HasCopyMark = true }));
+
+        Assert.Equal((null, last), (Shop.Try(new StandbyCommand.Seal()), Shop.Peer.LastLogged));
     }
 
     private static void Receive(TestServer tree, byte[] payload)

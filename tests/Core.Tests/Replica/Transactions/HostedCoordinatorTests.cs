@@ -176,6 +176,37 @@ public sealed class HostedCoordinatorTests
     }
 
     [Theory]
+    [InlineData(TwoPhase, false, "Write Prepared later; Send Yes")]
+    [InlineData(TwoPhase, true, "Write Prepared")]
+    [InlineData(ThreePhase, false, "Write Prepared")]
+    public void Grain_votes_before_its_record_only_for_a_coordinator_of_2PC_that_still_counts_votes(
+        CommitProtocol protocol, bool hasDecided, string expected)
+    {
+        var request = Request(protocol, "account.a account.b");
+        (_log.OrdersLocks, _log.ChecksEarlyVotes) = (false, true);
+        var key = Begin(request);
+        (_log.OrdersLocks, _log.Host.Claims[Grain.Participant]) = (true, Guid.Empty);
+        var prepare = new TransactionMessage.Prepare(request.Descriptor, default);
+        _log.Receive(key with { Role = Grain }, prepare, protocol: protocol);
+        var no = new TransactionMessage.Voted(TransactionVote.No("no money"));
+        _ = hasDecided ? _log.Receive(key, no, TransactionRole.Of(new("account.b"))) : null;
+
+        Assert.Equal(expected, _log.Vote(TransactionVote.Yes));
+    }
+
+    [Theory]
+    [InlineData(1, "Send StateReport")]
+    [InlineData(1L << 41, "Send Undecided")]
+    public void Coordinator_of_3PC_in_a_tree_that_was_created_again_does_not_decide_without_records(
+        long sequence, string expected)
+    {
+        var key = new TransactionRoleKey(new("root", 6, sequence), TransactionRole.Coordinator);
+        _log.Receive(key, new TransactionMessage.Inquiry(Request(ThreePhase).Descriptor), Grain, ThreePhase);
+
+        Assert.Equal(expected, _log.AnswerRead());
+    }
+
+    [Theory]
     [InlineData(null, false, "")]
     [InlineData("deleted", false, "Removed account.a; Append End")]
     [InlineData("deleted", true, "")]

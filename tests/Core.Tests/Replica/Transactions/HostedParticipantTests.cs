@@ -1,6 +1,7 @@
 using System.Buffers;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Grains;
+using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Replica.Transactions.Hosting;
 using static GrainKeeper.Core.Tests.Replica.Transactions.TransactionLogProbe;
@@ -265,6 +266,16 @@ public sealed class HostedParticipantTests
         Assert.Equal(["no id", $"{Id(9)}", .. isFinished ? new[] { $"{Id(1)}" } : []], answer.Finished);
     }
 
+    [Fact]
+    public void New_activation_learns_of_a_vote_although_another_role_of_its_grain_has_ended()
+    {
+        MustPrepare(First);
+        _log.Receive(Key(2, Grain), Abort);
+        _log.Host.Remove(_log.Host.Find(Key(2, Grain))!);
+
+        Assert.Equal([$"{Id(1)}"], Claim(Activation).Prepared.Select(vote => vote.Id));
+    }
+
     [Theory]
     [InlineData(true, "Send Ack, Send Abort, Send Abort, , ")]
     [InlineData(false, ", , , , ")]
@@ -300,6 +311,25 @@ public sealed class HostedParticipantTests
 
         Assert.Equal(("Prepare within 5000", ""), (Start(1), Start(2)));
         Assert.Equal(("Read", ""), (log.Receive(Key(3, Grain), Abort), log.Receive(Key(4, Grain), Abort)));
+    }
+
+    [Theory]
+    [InlineData(null, 3)]
+    [InlineData(TransactionStage.Join, 3)]
+    [InlineData(TransactionStage.Finish, 2)]
+    internal void Recovery_of_Paxos_Commit_gets_an_acceptor_beyond_the_limit_of_roles_while_memory_is_left(
+        TransactionStage? fullFor, int roles)
+    {
+        var log = new ScriptedRoleHost(maxRoles: 1);
+        var terms = new TransactionDescriptor(CommitProtocol.PaxosCommit, [new(Grain)], 1);
+        log.Receive(Key(1, Grain), Abort);
+        log.Receive(Key(2, Grain), Abort);
+        log.FullFor = fullFor;
+
+        var recovery = new TransactionMessage.Phase1A(new Ballot(1, 1, 1), terms);
+        log.Receive(new(Id(3), TransactionRole.Acceptor(1)), recovery, protocol: CommitProtocol.PaxosCommit);
+
+        Assert.Equal(roles, log.Host.RoleCount);
     }
 
     [Fact]

@@ -132,6 +132,27 @@ public class TransactionRecordTests
         Assert.Equal(0, table.Size.SnapshotBytes);
     }
 
+    [Theory]
+    [InlineData(false, 0)]
+    [InlineData(true, 3)]
+    public void Completed_commit_drops_the_data_of_a_grain_but_not_what_identifies_it_in_a_database(
+        bool isDatabase, int kept)
+    {
+        var (key, terms) = (TransactionLogProbe.Key(), TransactionLogProbe.Descriptor);
+        var commit = new TransactionRecord.Decided(Decision.Commit, null, "");
+        TransactionRecord[] records =
+        [
+            new TransactionRecord.Announced(terms, new byte[1]),
+            new TransactionRecord.Prepared(terms, new byte[3], default), commit with { Descriptor = terms }, commit,
+        ];
+
+        Array.ForEach(records[(isDatabase ? 0 : 1)..], record => Leader.Write(new(key.Id, key.Role, record)));
+        _ensemble.Run();
+
+        var stored = Leader.State.TransactionRecordTable.Find(key)!.Records();
+        Assert.Equal(kept, stored.OfType<TransactionRecord.Prepared>().Single().Redo.Length);
+    }
+
     [Fact]
     public void Transaction_is_unfinished_while_undecided_or_while_its_decision_must_still_be_sent()
     {
