@@ -84,6 +84,17 @@ public sealed class OriginFilesTests
     }
 
     [Fact]
+    public void Permission_to_vote_without_data_ends_with_the_first_epoch()
+    {
+        using var storage = Open(_files, Options with { IsNew = true });
+        Assert.True(_files.FileExists(StorageHarness.Path(FileNames.Voter)));
+
+        storage.WriteEpochs(1, 1);
+
+        Assert.False(_files.FileExists(StorageHarness.Path(FileNames.Voter)));
+    }
+
+    [Fact]
     public void AcceptLoss_lets_a_replica_vote_that_has_started_with_an_empty_directory()
     {
         Assert.Equal(EmptyReason.Unknown, Load(_files).EmptyReason);

@@ -50,6 +50,23 @@ public sealed class ReplicaStorageTests : IDisposable
         Assert.DoesNotContain(Directory.GetFiles(Options.Directory), f => f.EndsWith("segment.tmp", StringComparison.Ordinal));
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Truncation_or_install_abandons_the_snapshot_in_progress(bool installs)
+    {
+        await using var storage = ReplicaStorage.Open(Options, new FakeState(), _recordingStorageListener);
+        storage.Execute(new ZabEffect.WriteAcceptedEpoch(new Epoch(9), 1));
+        Append(storage, new FakeState(), 1, 1, 10, 2);
+        var snapshot = storage.BeginSnapshot(StorageHarness.Z(1, 3));
+
+        storage.Execute(installs
+            ? new ZabEffect.BeginSnapshotInstall(StorageHarness.Z(5, 5))
+            : new ZabEffect.TruncateLog(StorageHarness.Z(1, 5), 3));
+
+        Assert.Equal((false, 0), (await snapshot.CompleteAsync(), storage.Metrics.Snapshots));
+    }
+
     [Fact]
     public async Task Truncation_snapshot_and_snapshot_install_work_with_the_storage_threads()
     {

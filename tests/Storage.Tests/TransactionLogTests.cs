@@ -160,6 +160,21 @@ public sealed class TransactionLogTests
     }
 
     [Fact]
+    public void Recent_transactions_begin_after_one_that_is_too_large_to_keep()
+    {
+        using (var storage = Open(_files))
+        {
+            storage.WriteEpochs(1, 1);
+            storage.Append(1, 1, 1, size: 200);
+            storage.Append(1, 2, 2, size: 351);
+            storage.Append(1, 3, 4, size: 100);
+        }
+
+        using var again = Open(_files, Options with { RecentBytes = 350 });
+        Assert.Equal([Z(1, 3), Z(1, 4)], again.History.Recent.Select(t => t.Zxid));
+    }
+
+    [Fact]
     public void Recovery_keeps_only_the_newest_transactions_of_a_long_log_in_memory()
     {
         using (var storageHarness = Open(_files))

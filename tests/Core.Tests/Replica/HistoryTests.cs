@@ -36,6 +36,18 @@ public sealed class HistoryTests
         Assert.Equal(["Create /a one", "SetData /a two", "Create /a/below three", "Delete /a/below "], reported);
     }
 
+    [Theory]
+    [InlineData(false, new[] { "Create /a 1" })]
+    [InlineData(true, new[] { "Create /a 1", "Create /a/b 1" })]
+    public void History_has_no_sibling_with_a_longer_name_and_children_only_on_request(
+        bool isRecursive, string[] expected)
+    {
+        var client = new TestClient(_ensemble[1]).Connect();
+        Array.ForEach(["/a", "/ab", "/a/b"], path => client.Create(path, "1"));
+
+        Assert.Equal(expected, Page.Read(client.Ask(OpCode.GetHistory, Frames.History("/a", isRecursive))).Changes);
+    }
+
     [Fact]
     public void History_hides_changes_of_nodes_that_the_client_may_not_read_now()
     {

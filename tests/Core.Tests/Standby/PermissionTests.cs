@@ -102,7 +102,68 @@ public sealed class PermissionTests
         _server.Answer(
             _server.LastAsked<StandbyQuestion.Position>(), new StandbyAnswer.Refused(generation, null, "no"));
 
-        Assert.Equal(serves, _server.Core.Status.Serving);
+        Assert.Equal((serves, serves), (_server.Core.Status.Serving, Status.IsPermitted));
+        Assert.Equal(serves ? PairRole.Active : PairRole.Standby, Status.Role);
+    }
+
+    [Fact]
+    public void Serving_ensemble_stops_when_the_renewal_of_its_lease_shows_that_it_was_replaced()
+    {
+        _server.Join(_server.CreateRecord() with { Lease = 4_000 });
+        _server.Ensemble.Advance(1_000);
+
+        _server.Answer(_server.LastAsked<StandbyQuestion.Permission>(), new StandbyAnswer.Refused(2, null, "no"));
+
+        Assert.Equal((false, PairRole.Standby), (_server.Core.Status.Serving, Status.Role));
+    }
+
+    [Fact]
+    public void Permission_for_an_earlier_leadership_does_not_count()
+    {
+        _server.Join(_server.CreateRecord());
+        Restart();
+        var earlier = _server.LastAsked<StandbyQuestion.Permission>();
+        _server.Run(new ReplicaInput.Zab(new ZabInput.StepDown("the test elects")));
+
+        _server.Answer(earlier, new StandbyAnswer.Permitted());
+
+        Assert.False(_server.Core.Status.Serving);
+    }
+
+    [Fact]
+    public void Ticket_for_a_promotion_ends_when_the_other_ensemble_gives_its_permission()
+    {
+        _server.Join(_server.CreateRecord());
+        Restart();
+        Assert.Null(_server.Try(new StandbyCommand.GiveTicket(9)));
+
+        _server.Permit();
+
+        Expect.Refusal("no longer valid", _server.Try(new StandbyCommand.Promote(9, 3, IsStated: true)));
+    }
+
+    [Fact]
+    public void Promoted_ensemble_loses_its_permission_when_all_its_servers_were_suspended()
+    {
+        _server.Command(new StandbyCommand.SetRecord(_server.CreateRecord() with { AwaitsReturn = true }));
+
+        _server.Ensemble.Jump(StandbyPermission.Lifetime + 1);
+        _server.Run(new ReplicaInput.Tick());
+
+        Assert.Equal((ZabPhase.Broadcast, false), (_server.Peer.Phase, _server.Core.Status.Serving));
+    }
+
+    [Theory]
+    [InlineData(9_999, false)]
+    [InlineData(10_000, true)]
+    public void Empty_tree_serves_when_its_request_has_timed_out(int wait, bool serves)
+    {
+        var shop = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }, elect: false)[1];
+        shop.Run(new ReplicaInput.RootStandbyChanged(new(shop.CreateRecord(), 1, long.MaxValue)));
+
+        shop.Ensemble.Advance(wait);
+
+        Assert.Equal(serves, shop.Core.Status.Serving);
     }
 
     [Theory]
@@ -509,6 +570,18 @@ public sealed class PermissionTests
 
         var own = shop.State.Standby!;
         Assert.Equal((pair, generation, 0, true), (own.Pair, own.Generation, own.Switch, shop.Core.Status.Serving));
+    }
+
+    [Fact]
+    public void Other_tree_deletes_its_record_when_the_pair_has_ended()
+    {
+        var shop = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }).Leader;
+        shop.Run(new ReplicaInput.RootStandbyChanged(new(shop.CreateRecord(), 1, long.MaxValue)));
+        Assert.NotNull(shop.State.Standby);
+
+        shop.Run(new ReplicaInput.RootStandbyChanged(new(null, 0, long.MaxValue)));
+
+        Assert.Equal((null, true), (shop.State.Standby, shop.Core.Status.Serving));
     }
 
     [Fact]

@@ -149,14 +149,27 @@ public sealed class PlannedSwitchTests
         Assert.Equal(new StandbyAnswer.Reached(leader.State.LastApplied), StandbyAnswer.Decode(answer));
     }
 
-    [Fact]
-    public void Switch_is_interrupted_with_its_leadership()
+    [Theory]
+    [InlineData("switch")]
+    [InlineData("confirm")]
+    [InlineData("accept")]
+    [InlineData("leave")]
+    [InlineData("seal")]
+    public void Command_is_interrupted_with_its_leadership(string command)
     {
         var ensemble = new TestEnsemble(3);
         var leader = ensemble.Leader;
         leader.Join(leader.CreateRecord());
-        leader.Command(new StandbyCommand.Switch(5), ticket: 2);
+        ensemble.Servers[..2].ForEach(follower => ensemble.Hold(follower, leader));
 
+        leader.Command(ticket: 2, command: command switch
+        {
+            "switch" => new StandbyCommand.Switch(5),
+            "confirm" => new StandbyCommand.ConfirmFailed(5),
+            "accept" => new StandbyCommand.AcceptTrees(),
+            "leave" => new StandbyCommand.LeavePair(7, PairRole.Active, PairRole.Alone),
+            _ => new StandbyCommand.Seal(),
+        });
         ensemble.Cut(leader, ensemble[1]);
         ensemble.Cut(leader, ensemble[2]);
 

@@ -206,6 +206,16 @@ public sealed class HostedCoordinatorTests
         Assert.Equal(expected, _log.AnswerRead());
     }
 
+    [Fact]
+    public void Tree_that_was_created_again_presumes_no_abort_although_all_participants_are_trees()
+    {
+        var key = new TransactionRoleKey(new("root", 6, 1L << 41), TransactionRole.Coordinator);
+        var inquiry = new TransactionMessage.Inquiry(Request(participants: "tree.shop").Descriptor);
+        _log.Receive(key, inquiry, TransactionRole.Of(new("tree.shop")));
+
+        Assert.Equal("Send Undecided", _log.AnswerRead());
+    }
+
     [Theory]
     [InlineData(null, false, "")]
     [InlineData("deleted", false, "Removed account.a; Append End")]

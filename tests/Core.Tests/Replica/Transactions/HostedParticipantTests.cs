@@ -386,6 +386,14 @@ public sealed class HostedParticipantTests
     }
 
     [Fact]
+    public void Abort_without_records_releases_what_an_earlier_leader_may_have_prepared()
+    {
+        Assert.Equal("Read", _log.Receive(First, Abort));
+
+        Assert.Contains("Release", _log.AnswerRead().Split("; "));
+    }
+
+    [Fact]
     public void Resource_is_released_if_the_call_that_prepares_it_fails()
     {
         Prepare(First);

@@ -406,6 +406,18 @@ public class TreeResourceManagerTests
     }
 
     [Fact]
+    public void Prepare_that_waits_for_a_lock_is_refused_when_the_leadership_ends()
+    {
+        var leader = Leader;
+        leader.MustPrepare(1, Operation("set /a"));
+        var waiting = leader.Prepare(2, TransactionLogProbe.Operations(Operation("set /a")));
+
+        _ensemble.Servers[..2].ForEach(follower => _ensemble.Cut(leader, follower));
+
+        Assert.Equal("Refused: this server no longer leads the tree: ask the new leader", leader.AnswerTo(waiting));
+    }
+
+    [Fact]
     public void Prepare_waits_for_a_lock_and_votes_No_with_the_holders_id_after_a_timeout()
     {
         Leader.MustPrepare(1, (OpCode.SetData, Frames.SetData("/a", "1")));
