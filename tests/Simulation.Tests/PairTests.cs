@@ -42,10 +42,10 @@ public sealed class PairTests(ITestOutputHelper output)
     {
         var runs = new List<(PairSimulation Run, Exception? Failure)>();
 
-        // Every fifth seed has services, and these have a disaster.
+        // Every fifth seed has services, and these have a disaster. Not every disaster leads to a promotion.
         Runner.RunSeeds(
             0,
-            TestDepth.Of(gate: 1, whole: 100),
+            100,
             Environment.ProcessorCount,
             i => PairSimulation.Run(17 + (40 * i), Features.Pair | Features.Programs),
             Add);
@@ -57,7 +57,8 @@ public sealed class PairTests(ITestOutputHelper output)
         bool Add((PairSimulation Run, Exception? Failure) done)
         {
             runs.Add(done);
-            return done.Failure is null;
+            return done.Failure is null && (runs.Count < TestDepth.Of(gate: 1, whole: 100)
+                || !runs.Exists(run => run.Run.Used.HasFlag(Features.Promotion)));
         }
     }
 
