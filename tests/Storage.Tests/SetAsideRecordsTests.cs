@@ -127,6 +127,17 @@ public sealed class SetAsideRecordsTests
     }
 
     [Fact]
+    public void Set_without_a_proof_is_deleted_if_the_disk_is_nearly_full()
+    {
+        using var storage = Restart(committed: 3);
+        storage.Install(Z(2, 9), new FakeState());
+
+        storage.Storage.ReviewSets(Next, [], space: 0);
+
+        Assert.Empty(Records.List());
+    }
+
+    [Fact]
     public void Readable_records_after_a_torn_one_are_kept()
     {
         using (var crashed = Open(_files))

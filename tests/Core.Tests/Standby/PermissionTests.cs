@@ -1,3 +1,4 @@
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
@@ -115,6 +116,18 @@ public sealed class PermissionTests
         _server.Answer(_server.LastAsked<StandbyQuestion.Permission>(), new StandbyAnswer.Refused(2, null, "no"));
 
         Assert.Equal((false, PairRole.Standby), (_server.Core.Status.Serving, Status.Role));
+    }
+
+    [Fact]
+    public void Read_that_is_the_first_input_after_the_end_of_the_lease_is_not_answered()
+    {
+        _server.Join(_server.CreateRecord() with { Lease = 4_000 });
+        var client = new TestClient(_server).Connect(40_000);
+
+        _server.Ensemble.Jump(4_000);
+        client.Send(OpCode.Exists, Frames.PathWatch("/"));
+
+        Assert.Equal((0, true), (client.Received.Count, client.CloseReason is not null));
     }
 
     [Fact]
