@@ -29,6 +29,12 @@ step() { "$@" || failed=1; }
 
 simulate() { dotnet tests/Simulation/bin/Release/net10.0/GrainKeeper.Simulation.dll "$@"; }
 
+# Sets released and released_commit.
+eval "$(grep -E '^released(_commit)?=' packaging/version)"
+
+# extract COMMIT FOLDER
+extract() { mkdir -p "$2" && git archive "$1" | tar -x -C "$2" || refuse "$1 is missing: run git fetch --unshallow"; }
+
 built() { build "$1" || refuse "$1 cannot be built."; }
 
 needs() { PATH=$PATH:/usr/sbin command -v "$1" >/dev/null || refuse "This part needs $1: apt-get install ${2:-$1}"; }
@@ -37,12 +43,11 @@ needs() { PATH=$PATH:/usr/sbin command -v "$1" >/dev/null || refuse "This part n
 long_tests() {
   local release program=src/Silo/bin/Release/net10.0/GrainKeeper.Silo
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  for release in e4e5f1e1 4f6844a; do
-    mkdir "$earlier/$release"
-    git archive $release | tar -x -C "$earlier/$release" || refuse "$release is missing: run git fetch --unshallow"
+  for release in "$released_commit" 4f6844a; do
+    extract "$release" "$earlier/$release"
     CI=true built "$earlier/$release/src/Silo"
   done
-  export GRAINKEEPER_EARLIER=$earlier/e4e5f1e1/$program GRAINKEEPER_FIRST=$earlier/4f6844a/$program
+  export GRAINKEEPER_EARLIER=$earlier/$released_commit/$program GRAINKEEPER_FIRST=$earlier/4f6844a/$program
   CheckTrimming=true ./test --all
 }
 
@@ -87,7 +92,7 @@ long_samples() {
   built tests/ClusterBank
   step tests/ClusterBank/try
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  git archive e4e5f1e1 | tar -x -C "$earlier" || refuse "e4e5f1e1 is missing: run git fetch --unshallow"
+  extract "$released_commit" "$earlier"
   CI=true built "$earlier/tests/ClusterBank"
   step tests/ClusterBank/try 180 "$earlier/tests/ClusterBank/bin/Release/net10.0/GrainKeeper.ClusterBank"
 }
@@ -96,7 +101,7 @@ long_samples() {
 long_services() {
   needs prometheus
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  git archive e4e5f1e1 | tar -x -C "$earlier" || refuse "e4e5f1e1 is missing: run git fetch --unshallow"
+  extract "$released_commit" "$earlier"
   CI=true built "$earlier/src/Silo"
   for project in src/Silo src/Console tests/Shop; do
     built $project
@@ -109,7 +114,7 @@ long_services() {
 # Programs of this version and of the last release guard databases, in 70 faults. GRAINKEEPER_MYSQLD selects MySQL.
 long_guard() {
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  git archive e4e5f1e1 | tar -x -C "$earlier" || refuse "e4e5f1e1 is missing: run git fetch --unshallow"
+  extract "$released_commit" "$earlier"
   CI=true built "$earlier/tests/Client.Tests"
   GRAINKEEPER_EARLIER_CLIENT=$earlier/tests/Client.Tests/bin/Release/net10.0/GrainKeeper.Client.Tests.dll \
     dotnet test tests/Client.Tests -c Release --filter Part=guard --logger 'console;verbosity=detailed'
@@ -132,28 +137,28 @@ long_regions() {
 long_packages() {
   local version=9.9.9
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  git archive e4e5f1e1 | tar -x -C "$earlier" || refuse "e4e5f1e1 is missing: run git fetch --unshallow"
+  extract "$released_commit" "$earlier"
   ./release $version packages linux-x64 || return
   step packaging/try artifacts/$version
   step packaging/guide artifacts/$version/grainkeeper_${version}_amd64.deb
-  "$earlier/release" 0.8.0 linux-x64 || return
-  EARLIER=$earlier/artifacts/0.8.0/grainkeeper_0.8.0_amd64.deb step packaging/try artifacts/$version upgrade
+  "$earlier/release" "$released" linux-x64 || return
+  EARLIER=$earlier/artifacts/$released/grainkeeper_${released}_amd64.deb \
+    step packaging/try artifacts/$version upgrade
 }
 
 # The commands of the manual against a real API server, also for installed charts of earlier releases. Needs root.
 long_kubernetes() {
   local release
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  for release in dc0ac4fd bc5ffb78; do
-    mkdir "$earlier/$release"
-    git archive $release | tar -x -C "$earlier/$release" || refuse "$release is missing: run git fetch --unshallow"
+  for release in "$released_commit" bc5ffb78; do
+    extract "$release" "$earlier/$release"
   done
   for project in src/Silo src/Console; do
     built $project
-    CI=true built "$earlier/dc0ac4fd/$project"
+    CI=true built "$earlier/$released_commit/$project"
     CI=true built "$earlier/bc5ffb78/$project"
   done
-  packaging/kubernetes/try . "$earlier/dc0ac4fd" "$earlier/bc5ffb78"
+  packaging/kubernetes/try . "$earlier/$released_commit" "$earlier/bc5ffb78"
 }
 
 # Only shows that the benchmark of a .NET service, which is not in the solution, still works.

@@ -9,7 +9,7 @@ namespace GrainKeeper.Process.Tests;
 
 /// <summary>
 /// Tests a rolling upgrade from an earlier release and the rolling downgrade back to it, under continuous writes.
-/// GRAINKEEPER_EARLIER is the path of the earlier program (<c>./test --long</c> builds version 0.8.0). Without it, the
+/// GRAINKEEPER_EARLIER is the path of the earlier program (<c>./test --long</c> builds the last one). Without it, the
 /// test only restarts the leader, and has no case with a witness or a pair.
 /// </summary>
 [Trait("Tier", "Full")]
