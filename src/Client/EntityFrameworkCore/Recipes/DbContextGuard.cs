@@ -7,10 +7,13 @@ namespace GrainKeeper.Client.Recipes;
 public static class DbContextGuard
 {
     /// <summary>Adds the interceptors that a guard needs. They restrict only contexts that you guard.</summary>
-    public static DbContextOptionsBuilder UseLockGuard(this DbContextOptionsBuilder options) =>
-        ContextTarget.InterceptorsOf(options.Options).Contains(GuardInterceptor.Instance)
+    public static DbContextOptionsBuilder UseLockGuard(this DbContextOptionsBuilder options)
+    {
+        QueryTags.AddTo(options);
+        return ContextTarget.InterceptorsOf(options.Options).Contains(GuardInterceptor.Instance)
             ? options
             : options.AddInterceptors(GuardInterceptor.Instance, RawSql.QueryMarker, IncludeObserver.Instance);
+    }
 
     /// <inheritdoc cref="UseLockGuard(DbContextOptionsBuilder)"/>
     public static DbContextOptionsBuilder<TContext> UseLockGuard<TContext>(

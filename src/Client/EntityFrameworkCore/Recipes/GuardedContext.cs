@@ -17,6 +17,7 @@ internal sealed class GuardedContext(DbContext context)
     private bool _savesAlone;
     private Guid _commandId;
     private DbTransaction? _ofCommand;
+    private HashSet<Guid>? _writingQueries;
 
     /// <summary>The holdings that each commit checks. Without any, the context writes normally.</summary>
     internal List<Holding> Holdings { get; } = [];
@@ -59,6 +60,15 @@ internal sealed class GuardedContext(DbContext context)
         Holdings.Add(held);
     }
 
+    /// <summary>Notes that a command, which is about to run, is a raw query that could write.</summary>
+    internal void NoteMayWrite(Guid command)
+    {
+        if (Holdings.Count > 0)
+        {
+            (_writingQueries ??= []).Add(command);
+        }
+    }
+
     internal void Saving()
     {
         _savesAlone = context.Database.CurrentTransaction is null;
@@ -87,7 +97,7 @@ internal sealed class GuardedContext(DbContext context)
 
         var (source, text) = (data.CommandSource, command.CommandText);
         if (source is CommandSource.LinqQuery or CommandSource.FromSqlQuery or CommandSource.ValueGenerator
-            && !RawSql.IsMarked(text))
+            && _writingQueries?.Remove(data.CommandId) != true)
         {
             return;
         }

@@ -1,4 +1,3 @@
-using System.Data.Common;
 using System.Linq.Expressions;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.Diagnostics;
@@ -8,13 +7,10 @@ namespace GrainKeeper.Client.Recipes;
 
 /// <summary>
 /// Reports two kinds of <c>Include</c> in tracking queries to <see cref="NavigationHistory"/>: filtered and nested
-/// ones. A query is compiled once for all contexts, so it gets a tag, which its commands then carry.
+/// ones. It uses <see cref="QueryTags"/>.
 /// </summary>
-internal sealed class IncludeObserver : DbCommandInterceptor, IQueryExpressionInterceptor
+internal sealed class IncludeObserver : IQueryExpressionInterceptor
 {
-    private const string Filters = "GrainKeeper: filters ";
-    private const string Includes = "GrainKeeper: then includes ";
-
     internal static IncludeObserver Instance { get; } = new();
 
     public Expression QueryCompilationStarting(Expression queryExpression, QueryExpressionEventData eventData)
@@ -24,29 +20,6 @@ internal sealed class IncludeObserver : DbCommandInterceptor, IQueryExpressionIn
         var marked = marker.Visit(queryExpression);
         return marker.Tracks ? marked : queryExpression;
     }
-
-    public override InterceptionResult<DbDataReader> ReaderExecuting(
-        DbCommand command, CommandEventData eventData, InterceptionResult<DbDataReader> result)
-    {
-        if (eventData is { Context: { } context, CommandSource: not CommandSource.SaveChanges })
-        {
-            GuardedContext.Of(context)?.History.ForgetIfCleared();
-            Array.ForEach(NamesAfter(Filters), name => GuardedContext.For(context).History.Filtered.Add(name));
-            Array.ForEach(NamesAfter(Includes), name => GuardedContext.For(context).History.Nested.Add(name));
-        }
-
-        return result;
-
-        string[] NamesAfter(string tag) => command.CommandText.Contains(tag, StringComparison.Ordinal)
-            ? [.. command.CommandText.Split(tag).Skip(1).Select(rest => rest.Split(['\r', '\n'], 2)[0])]
-            : [];
-    }
-
-    public override ValueTask<InterceptionResult<DbDataReader>> ReaderExecutingAsync(
-        DbCommand command,
-        CommandEventData eventData,
-        InterceptionResult<DbDataReader> result,
-        CancellationToken cancellationToken = default) => new(ReaderExecuting(command, eventData, result));
 
     private sealed class Marker : ExpressionVisitor
     {
@@ -99,11 +72,11 @@ internal sealed class IncludeObserver : DbCommandInterceptor, IQueryExpressionIn
         private void Note(Expression path, bool isNested)
         {
             var names = NamesOf(path);
-            _tags.AddRange(names.Skip(isNested ? 0 : 1).Select(name => Includes + name));
+            _tags.AddRange(names.Skip(isNested ? 0 : 1).Select(name => QueryTags.Includes + name));
             if (path is UnaryExpression { Operand: LambdaExpression { Body: MethodCallExpression call } }
                 && call.Method.DeclaringType != typeof(EF))
             {
-                _tags.AddRange(names.TakeLast(1).Select(name => Filters + name));
+                _tags.AddRange(names.TakeLast(1).Select(name => QueryTags.Filters + name));
             }
         }
     }

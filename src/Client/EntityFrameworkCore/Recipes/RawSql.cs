@@ -9,7 +9,6 @@ namespace GrainKeeper.Client.Recipes;
 /// <summary>Classifies the program's own SQL by its keywords. In doubt, a query counts as a write.</summary>
 internal static class RawSql
 {
-    private const string Tag = "GrainKeeper: may write";
     private const string Internals = "Microsoft.EntityFrameworkCore.Query.Internal.";
     private const string InRelational = ", Microsoft.EntityFrameworkCore.Relational";
     private const string FromSql = "FromSqlQueryRootExpression";
@@ -53,8 +52,6 @@ internal static class RawSql
             "with this version of EF Core, the guard cannot notice writes in FromSql and SqlQuery: "
             + "use EF Core 10, or upgrade GrainKeeper");
 
-    internal static bool IsMarked(string command) => command.Contains(Tag, StringComparison.Ordinal);
-
     internal static bool EndsTransaction(string sql, SqlDialect dialect) =>
         _control.IsMatch(sql) || (dialect == SqlDialect.MySql && _implicitCommit.IsMatch(sql));
 
@@ -90,7 +87,7 @@ internal static class RawSql
                     nameof(EntityFrameworkQueryableExtensions.TagWith),
                     [root.ElementType],
                     root,
-                    Expression.Constant(Tag))
+                    Expression.Constant(QueryTags.MayWrite))
                 : base.VisitExtension(node);
     }
 }
