@@ -192,7 +192,10 @@ long_explore() {
 
 long_combined() { built tests/Simulation && simulate --combined --seeds 5000; }
 
-long_client() { built tests/Simulation && simulate --client --seeds 5000 && simulate --applications --seeds 2000; }
+long_client() {
+  built tests/Simulation && simulate --client --seeds 5000 && simulate --applications --seeds 2000 &&
+    simulate --restores --seeds 2000
+}
 
 long_broken() { tests/BrokenRules/run; }
 

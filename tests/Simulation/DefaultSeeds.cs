@@ -28,6 +28,9 @@ public static class DefaultSeeds
     /// <summary>Applications with locks and transactions.</summary>
     public const int Applications = 620;
 
+    /// <summary>Orders in databases that are restored.</summary>
+    public const int Restores = 500;
+
     /// <summary>A bank of participant grains.</summary>
     public const int Grains = 150;
 

@@ -53,6 +53,11 @@ if (options.Combined is { } required)
     return PairSimulationCommand.Run(required, options);
 }
 
+if (options.Restores)
+{
+    return SeedCommand.Restores.Run(options);
+}
+
 if (options.Client || options.Applications)
 {
     return (options.Client ? SeedCommand.Client : SeedCommand.Applications).Run(options);

@@ -32,6 +32,7 @@ public sealed record RunnerOptions
           --pairs        the same as --with Pair
           --client       the .NET client with all recipes, in programs whose threads and links stall
           --applications counters, invoices and leaders that commit under locks with the .NET client
+          --restores     orders in two databases, which crash and are restored from a backup
           --explore W    all runs of a small world: TwoPhase, ThreePhase, PaxosCommit, Founding, Election or Failover
           --deviations N with --explore: the most deviations from the normal run (default: as in the gate)
           --sample N     with --explore: try only about one of N runs
@@ -43,6 +44,7 @@ public sealed record RunnerOptions
     public long Seeds => Wanted ?? this switch
     {
         { Applications: true } => DefaultSeeds.Applications,
+        { Restores: true } => DefaultSeeds.Restores,
         { Client: true } => DefaultSeeds.Client,
         { Grains: true } => DefaultSeeds.Grains,
         { Migration: true } => DefaultSeeds.Migration,
@@ -113,6 +115,9 @@ public sealed record RunnerOptions
     /// <summary>Whether to run applications with locks and transactions.</summary>
     public bool Applications { get; private init; }
 
+    /// <summary>Whether to simulate the restore of programs' databases.</summary>
+    public bool Restores { get; private init; }
+
     /// <summary>Whether to run the .NET client.</summary>
     public bool Client { get; private init; }
 
@@ -156,6 +161,7 @@ public sealed record RunnerOptions
                 "--combined" => options with { Combined = Features.None },
                 "--with" => options with { Combined = Required() },
                 "--pairs" => options with { Combined = Features.Pair },
+                "--restores" => options with { Restores = true },
                 "--applications" => options with { Applications = true },
                 "--client" => options with { Client = true },
                 "--keep-going" => options with { KeepGoing = true },

@@ -21,6 +21,9 @@ public sealed class SeedCommand(string option, Action<long, Action<string>?> run
     public static SeedCommand Applications { get; } =
         new("--applications", (seed, to) => ApplicationSimulation.Run(seed, to));
 
+    /// <summary>Orders in databases that crash, and are restored.</summary>
+    public static SeedCommand Restores { get; } = new("--restores", (seed, to) => RestoreSimulation.Run(seed, to));
+
     /// <summary>An ensemble whose clients use ACLs.</summary>
     public static SeedCommand Acls { get; } = new("--acls", (seed, to) => Simulation.RunWithAcls(seed, to));
 

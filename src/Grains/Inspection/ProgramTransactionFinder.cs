@@ -39,7 +39,7 @@ internal sealed record ProgramTransaction(string Tree, StoredRecord Node, Enlist
         _ when Node.HasOwner => "running",
         { Decision: EnlistedTransactionRecord.Commit } => HasLocks ? "committing" : "committed",
         { Decision: EnlistedTransactionRecord.Lost } => Undecided,
-        { Decision: null } when Node.MayLackDecision => Undecided,
+        { Decision: null, IsRolledBack: false } when Node.MayLackDecision => Undecided,
         { Decision: null or EnlistedTransactionRecord.Abort } => HasLocks ? "aborting" : "aborted",
         _ => Unknown,
     };

@@ -12,7 +12,7 @@ internal sealed record EnlistedTransactionRecord
     /// <summary>The value of <see cref="Decision"/> for a committed transaction.</summary>
     public const string Commit = "commit";
 
-    /// <summary>The value of <see cref="Decision"/> if a promotion may have lost the decision.</summary>
+    /// <summary>The value of <see cref="Decision"/> if a promotion or restore may have lost the decision.</summary>
     public const string Lost = "unknown";
 
     /// <summary>The value of <see cref="Decision"/> if an operator has aborted such a transaction.</summary>
@@ -57,6 +57,13 @@ internal sealed record EnlistedTransactionRecord
     /// <summary>The databases in which the transaction is or may be prepared, and may therefore hold locks.</summary>
     [JsonIgnore]
     public IEnumerable<EnlistedDatabase> Unfinished => Databases.Where(d => !d.IsFinished);
+
+    /// <summary>
+    /// Whether workers have rolled it back everywhere. A later promotion leaves no doubt about that, because they
+    /// delete a record in doubt instead of marking its last database.
+    /// </summary>
+    [JsonIgnore]
+    public bool IsRolledBack => Decision is null && Databases.Count > 0 && !HasUnlistedDatabases && !Unfinished.Any();
 
     /// <summary>
     /// Returns whether a copy of a subtree must omit a node because the node belongs to the transaction records of any chroot. Transaction ids begin

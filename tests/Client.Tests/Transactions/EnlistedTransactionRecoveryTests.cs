@@ -25,7 +25,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
 
         database.Prepared = [];
         await Assert.ThrowsAsync<TimeoutException>(() => recovery.RecoverAsync(database, ended, default));
-        Assert.Equal([committed], await client.EnlistedTransactions.ListAsync().Select(t => t.Id).ToListAsync());
+        Assert.Equal([committed], await UnfinishedAsync(client));
 
         // Transactions that end later are treated in the same way.
         await EndAsync(client, isCommitted: false);
@@ -34,7 +34,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
             await Assert.ThrowsAsync<TimeoutException>(() => recovery.RecoverAsync(database, ended, default));
         }
 
-        Assert.Equal([committed], await client.EnlistedTransactions.ListAsync().Select(t => t.Id).ToListAsync());
+        Assert.Equal([committed], await UnfinishedAsync(client));
         database.CommitFailure = null;
         await recovery.RecoverAsync(database, ended, default);
         Assert.True((await client.EnlistedTransactions.ReadAsync(committed, default))!.IsFinished);
@@ -236,7 +236,9 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         // The operator has finished them in the database.
         database.Prepared = [];
         await recovery.RecoverAsync(database, ended, default);
-        Assert.Equal([committed], await client.EnlistedTransactions.ListAsync().Select(t => t.Id).ToListAsync());
+        Assert.Equal(
+            new[] { committed, aborted }.Order(StringComparer.Ordinal),
+            await client.EnlistedTransactions.ListAsync().Select(t => t.Id).ToListAsync());
     }
 
     [Fact]
@@ -286,6 +288,95 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         Assert.Equal([$"roll back {own}/1"], database.Calls);
     }
 
+    [Theory]
+    [InlineData(null, false, "InDoubt")]
+    [InlineData("commit", true, "InDoubt")]
+    [InlineData("abort", true, "InDoubt")]
+    [InlineData("commit", false, "commit")]
+    [InlineData("abort", false, "roll back")]
+    [InlineData("none", true, "roll back")]
+    public async Task Transaction_that_a_restore_may_have_brought_back_is_in_doubt_if_it_had_finished(
+        string? decision, bool isFinished, string expected)
+    {
+        var client = await ConnectAsync();
+        var (store, id) = (client.EnlistedTransactions, await EndAsync(client, isCommitted: false));
+        var record = _record with { Databases = [_record.Databases[0] with { IsFinished = isFinished }] };
+        await (decision is null
+            ? store.DeleteAsync(id, -1, default)
+            : store.WriteAsync(id, record with { Decision = decision == "none" ? null : decision }));
+        var database = new FakeDatabase { IsRecovered = true };
+        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        await recovery.RecoverAsync(database, [], default);
+
+        database.Prepared = [id + "/1"];
+        await recovery.RecoverAsync(database, [], default);
+
+        var isInDoubt = await store.ReadAsync(id, default) is { State: EnlistedTransactionState.InDoubt } found
+            && found.Unfinished.Single().Id == "1/2";
+        Assert.Equal(expected == "InDoubt", isInDoubt);
+        Assert.Equal(isInDoubt ? [] : [$"{expected} {id}/1"], database.Calls);
+    }
+
+    [Fact]
+    public async Task Record_of_an_abort_stays_for_ten_minutes_and_a_promotion_leaves_no_doubt_about_it()
+    {
+        var before = await ConnectAsync();
+        var (id, clock) = (await EndAsync(before, isCommitted: false), new AdvanceableTimeProvider());
+        var database = new FakeDatabase { IsRecovered = true };
+        await new EnlistedTransactionRecovery(before, clock, NullLogger.Instance).RecoverAsync(database, [id], default);
+        Replica.BecomeFormerStandby(isPromoted: true);
+        var client = await ConnectAsync();
+        var recovery = new EnlistedTransactionRecovery(client, clock, NullLogger.Instance);
+
+        // The program has prepared late and died. Then the database has crashed.
+        database.Prepared = [id + "/1"];
+        await recovery.RecoverAsync(database, [], default);
+        Assert.Equal([$"roll back {id}/1"], database.Calls);
+
+        database.Prepared = [];
+        await recovery.RecoverAsync(database, [], default);
+        Assert.True((await client.EnlistedTransactions.ReadAsync(id, default))!.IsFinished);
+        clock.Advance(EnlistedTransactionRecovery.OutcomeLifetime + TimeSpan.FromSeconds(1));
+        await recovery.RecoverAsync(database, [], default);
+        Assert.Null(await client.EnlistedTransactions.ReadAsync(id, default));
+    }
+
+    [Theory]
+    [InlineData(2, 0)]
+    [InlineData(0, 2)]
+    public async Task Finished_record_does_not_age_by_the_difference_between_the_clocks_of_two_leaders(
+        int firstHours, int secondHours)
+    {
+        var record = _record with { Databases = [_record.Databases[0] with { IsFinished = true }] };
+        var client = await ConnectAsync();
+        foreach (var hours in new[] { firstHours, secondHours })
+        {
+            Replica.LoseQuorum();
+            Replica.RegainQuorum();
+            Replica.Ahead = TimeSpan.FromHours(hours);
+            client = await ConnectAsync();
+            var id = await client.EnlistedTransactions.CreateAsync(record);
+            Assert.True((await client.MultiAsync(EnlistedTransactionStore.Commit(id, record))).Succeeded);
+        }
+
+        Assert.Equal(2, await CountAfterRoundAsync());
+
+        // The second leader has measured an hour itself.
+        Replica.Ahead += TimeSpan.FromMinutes(61);
+        await client.EnlistedTransactions.CreateAsync(_record);
+        Assert.Equal(1, await CountAfterRoundAsync());
+
+        async Task<int> CountAfterRoundAsync()
+        {
+            await new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance)
+                .RecoverAsync(new FakeDatabase(), [], default);
+            return await client.EnlistedTransactions.ListAsync().CountAsync();
+        }
+    }
+
+    private static ValueTask<List<string>> UnfinishedAsync(GrainKeeperClient client) =>
+        client.EnlistedTransactions.ListAsync().Where(t => !t.IsFinished).Select(t => t.Id).ToListAsync();
+
     /// <summary>Creates the record of a transaction whose program has ended.</summary>
     private static async Task<string> EndAsync(GrainKeeperClient client, bool isCommitted)
     {
@@ -308,7 +399,12 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
 
         public string? Contradiction { get; set; }
 
+        public bool IsRecovered { get; init; }
+
         public List<string> Calls { get; } = [];
+
+        public Task<bool> MayHaveReappearedAsync(string branch, CancellationToken cancellationToken) =>
+            Task.FromResult(IsRecovered);
 
         public Task<PreparedTransactions> ListAsync(string prefix, CancellationToken cancellationToken) =>
             Task.FromResult(new PreparedTransactions("1/2", [.. Prepared.Where(p => p.StartsWith(prefix, StringComparison.Ordinal)).Select(p => (p, TimeSpan.FromMinutes(6)))]) { Server = Server });

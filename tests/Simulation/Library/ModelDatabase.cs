@@ -8,6 +8,7 @@ internal sealed class ModelDatabase(string name, EventLoop loop) : IRecoverableD
     private readonly Dictionary<string, (int Value, int Writes)> _rows = [];
     private readonly Dictionary<string, (string Key, int Value, long Since)> _prepared = [];
     private readonly HashSet<string> _ended = [];
+    private HashSet<string> _recovered = [];
 
     public string Name => name;
 
@@ -40,6 +41,28 @@ internal sealed class ModelDatabase(string name, EventLoop loop) : IRecoverableD
         return IsUp;
     }
 
+    /// <summary>Returns the rows that the prepared branches of a transaction have written.</summary>
+    public IEnumerable<string> KeysOf(string id) =>
+        _prepared.Where(p => p.Key.StartsWith(id, StringComparison.Ordinal)).Select(p => p.Value.Key);
+
+    /// <summary>Restarts the server, which cannot distinguish that from a restore.</summary>
+    public void Crash(long downUntil) => (DownUntil, _recovered) = (downUntil, [.. Prepared]);
+
+    /// <summary>Returns the action that restores the present state.</summary>
+    public Action BackUp()
+    {
+        var (rows, prepared) = (_rows.ToList(), _prepared.ToList());
+        return () =>
+        {
+            _rows.Clear();
+            _prepared.Clear();
+            _ended.Clear();
+            rows.ForEach(row => _rows.Add(row.Key, row.Value));
+            prepared.ForEach(branch => _prepared.Add(branch.Key, branch.Value));
+            Crash(loop.Now);
+        };
+    }
+
     /// <summary>Returns a program's connection that has written a row.</summary>
     /// <param name="key">The row.</param>
     /// <param name="value">Its new value.</param>
@@ -60,6 +83,9 @@ internal sealed class ModelDatabase(string name, EventLoop loop) : IRecoverableD
 
     public Task<string?> VerifyAsync(IReadOnlyList<string> xids, CancellationToken cancellationToken) =>
         Task.FromResult<string?>(null);
+
+    public Task<bool> MayHaveReappearedAsync(string branch, CancellationToken cancellationToken) =>
+        Task.FromResult(_recovered.Contains(branch));
 
     public ValueTask DisposeAsync() => ValueTask.CompletedTask;
 

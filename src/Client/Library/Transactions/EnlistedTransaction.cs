@@ -1,4 +1,6 @@
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Grains;
+using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -19,8 +21,24 @@ internal sealed record EnlistedTransaction(string Id, EnlistedTransactionState S
     /// <summary>When its record was last written, by the leader's clock.</summary>
     public DateTimeOffset Changed { get; init; }
 
+    /// <summary>The epoch in which its record was last written.</summary>
+    public int ChangedIn { get; init; }
+
     /// <summary>The epoch in which its record was created.</summary>
     public int Epoch { get; init; }
+
+    /// <summary>The outcome for a prepared participant. It waits while the record cannot be read.</summary>
+    public RecordedOutcome Outcome => State switch
+    {
+        EnlistedTransactionState.Committed => RecordedOutcome.Commit,
+        EnlistedTransactionState.Aborted => RecordedOutcome.Abort,
+        EnlistedTransactionState.InDoubt => RecordedOutcome.InDoubt,
+        _ => RecordedOutcome.Open,
+    };
+
+    /// <summary>Describes it for a worker that has found it prepared in the database with an id.</summary>
+    public PreparedFinding FindingIn(string database) =>
+        new(Outcome, Record.Decision is not null && Record.Databases.Any(d => d.Id == database && d.IsFinished));
 }
 
 /// <summary>The state of an enlisted transaction.</summary>
@@ -41,6 +59,6 @@ internal enum EnlistedTransactionState
     /// </summary>
     Unknown,
 
-    /// <summary>A promotion may have lost its decision. Only an operator may finish it.</summary>
+    /// <summary>A promotion or restore may have lost its decision. Only an operator may finish it.</summary>
     InDoubt,
 }

@@ -6,6 +6,8 @@ using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Grains;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Standby;
 using Microsoft.Extensions.Logging;
 
@@ -21,8 +23,9 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, TimeProvider time, ILogger logger)
 {
     /// <summary>
-    /// How long the record of a committed transaction is kept after a worker has finished it, so that the program can
-    /// still learn the outcome. Each worker measures this time itself, because clocks differ.
+    /// How long a record is kept after a worker has finished its transaction. The program can still learn of a commit.
+    /// The record of an abort lets workers roll back without an operator if the program prepares late, or if a failover
+    /// undoes a rollback. Each worker measures this time itself, because clocks differ.
     /// </summary>
     public static readonly TimeSpan OutcomeLifetime = TimeSpan.FromMinutes(10);
 
@@ -46,7 +49,8 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
 
     private readonly EnlistedTransactionStore _store = new(client);
 
-    // The committed transactions that all databases have finished, and when this worker learned this. Their records do not change, so they are not read again: under load there are thousands.
+    // The transactions that all databases have finished, and when this worker learned this. Their records are read
+    // again only if a database lists them, because under load there are thousands.
     private readonly ConcurrentDictionary<string, (EnlistedTransaction Transaction, long Since)> _finished = new(StringComparer.Ordinal);
     private readonly TimeProvider _time = BootTimeProvider.For(time);
 
@@ -122,7 +126,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
             .ToDictionary(t => t.Id, StringComparer.Ordinal);
         ClientTelemetry.RecordUnfinished(this, all);
         Forget(all);
-        foreach (var transaction in ended.Values.Where(t => t.IsFinished && t.State == EnlistedTransactionState.Committed))
+        foreach (var transaction in ended.Values.Where(t => t.IsFinished))
         {
             if (!_finished.ContainsKey(transaction.Id)
                 && await TryClearBarriersAsync(transaction, cancellationToken).OnPool())
@@ -184,9 +188,13 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     /// <summary>Deletes the records of finished transactions that no program needs any longer.</summary>
     private async Task DeleteOutdatedAsync(IEnumerable<EnlistedTransaction> finished, List<EnlistedTransaction> all, CancellationToken cancellationToken)
     {
-        // Compare only the leader's timestamps, because this machine's clock may be wrong.
+        // Compare only timestamps of one leader, because this machine's clock or an earlier leader's may be wrong.
+        var epochs = all.GroupBy(t => t.ChangedIn, t => t.Changed)
+            .Select(g => (Number: g.Key, First: g.Min(), Last: g.Max())).ToList();
         var latest = all.Select(t => t.Changed).DefaultIfEmpty().Max();
-        var outdated = finished.Where(t => t.State == EnlistedTransactionState.Aborted || latest - t.Changed > RecordLifetime
+        var outdated = finished.Where(t => epochs.Exists(e => e.Number >= t.ChangedIn
+                && e.Last - (e.Number == t.ChangedIn ? t.Changed : e.First) > RecordLifetime)
+            || t is { State: EnlistedTransactionState.Aborted, Record.Databases: [] }
             || (_finished.TryGetValue(t.Id, out var known) && _time.GetElapsedTime(known.Since) > OutcomeLifetime));
         outdated = outdated.Where(t => !t.Record.HasUnlistedDatabases || latest - t.Changed > UnlistedLifetime);
         foreach (var some in outdated.Chunk(DeleteBatchSize))
@@ -275,38 +283,44 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         EnlistedTransactionIds ids, CancellationToken cancellationToken)
     {
         var remaining = new HashSet<string>(StringComparer.Ordinal);
-        var others = await _store.ReadAsync(
-            prepared.Branches.Select(b => IdOf(b.Name)).Distinct().Where(id => !ended.ContainsKey(id)),
-            ReadConsistency.Linearizable,
-            cancellationToken).OnPool();
 
-        // A transaction without a record was aborted: the record is created before anything is prepared, and deleted after all databases have finished.
-        // The exception is a record that a promotion may have lost.
-        EnlistedTransaction? Find(string id) => ended.GetValueOrDefault(id) ?? others.GetValueOrDefault(id);
-        EnlistedTransactionState StateOf(string branch) => Find(IdOf(branch))?.State ?? EnlistedTransactionState.Aborted;
-        foreach (var (branch, age) in prepared.Branches.OrderBy(b => StateOf(b.Name) == EnlistedTransactionState.Committed))
+        // A finished record changes if a worker finds its transaction prepared again, so read it again.
+        var current = ended.Values.Where(t => !t.IsFinished).ToDictionary(t => t.Id, StringComparer.Ordinal);
+        var unread = prepared.Branches.Select(b => IdOf(b.Name)).Distinct().Where(id => !current.ContainsKey(id));
+        foreach (var (id, read) in await _store.ReadAsync([.. unread], ReadConsistency.Linearizable, cancellationToken)
+            .OnPool())
         {
-            var (id, state) = (IdOf(branch), StateOf(branch));
-            var found = Find(id);
-            if (state is EnlistedTransactionState.Open or EnlistedTransactionState.Unknown
-                || (age >= TimeSpan.Zero && age < Grace))
+            current[id] = read;
+            _finished.TryRemove(id, out _);
+        }
+
+        foreach (var (branch, age) in prepared.Branches
+            .OrderBy(b => current.GetValueOrDefault(IdOf(b.Name))?.State == EnlistedTransactionState.Committed))
+        {
+            var id = IdOf(branch);
+            var found = current.GetValueOrDefault(id);
+            var finding = found?.FindingIn(prepared.DatabaseId) ?? default;
+            if (finding.Recorded == RecordedOutcome.Open || (age >= TimeSpan.Zero && age < Grace))
             {
                 remaining.Add(id);
                 continue;
             }
 
-            var isCommitted = state == EnlistedTransactionState.Committed;
+            var isCommitted = finding.Recorded == RecordedOutcome.Commit;
             try
             {
-                if (found is null && (await database.ListAsync(branch, cancellationToken).OnPool())
+                if (finding.IsUnexpected && (await database.ListAsync(branch, cancellationToken).OnPool())
                     .Branches.All(b => b.Name != branch))
                 {
-                    // Since the database was first queried, the program has finished the transaction and deleted its record.
+                    // It has finished since the database was first queried.
                     continue;
                 }
 
-                if (state == EnlistedTransactionState.InDoubt || (found is null
-                    && await MayBeLostAsync(database, branch, ids, cancellationToken).OnPool()))
+                var mayHaveReappeared = finding.IsUnexpected
+                    && await database.MayHaveReappearedAsync(branch, cancellationToken).OnPool();
+                var mayBeLost = found is null
+                    && await MayBeLostAsync(database, branch, ids, cancellationToken).OnPool();
+                if (finding.Decide(mayBeLost, mayHaveReappeared) == RecordedOutcome.InDoubt)
                 {
                     remaining.Add(id);
                     var locked = new EnlistedDatabase(database.Name, prepared.DatabaseId);
@@ -351,8 +365,9 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         if (await _store.MarkInDoubtAsync(id, found, database, token).OnPool())
         {
             logger.LogError(
-                "Transaction {Id} stays prepared in {Database}, because a promotion or restore may have lost its "
-                    + "decision. If another database has its changes, commit it with 'gk tx resolve', else abort it",
+                "Transaction {Id} stays prepared in {Database}, because a promotion or restore, of the ensemble or of "
+                    + "this database, may have lost its decision. If another database has its changes, commit it with "
+                    + "'gk tx resolve', else abort it",
                 id,
                 database.Name);
         }
@@ -402,7 +417,9 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         problem?.Throw();
     }
 
-    /// <summary>Marks the database as finished in the record. Deletes the record of an aborted transaction when its last database has finished.</summary>
+    /// <summary>
+    /// Marks the database as finished in the record. Deletes a record in doubt when its last database has finished.
+    /// </summary>
     private async Task UpdateAsync(IRecoverableDatabase database, string databaseId, EnlistedTransaction transaction, CancellationToken cancellationToken)
     {
         var isCommitted = transaction.State == EnlistedTransactionState.Committed;
@@ -432,7 +449,8 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
             record = record with { HasUnlistedDatabases = true };
         }
 
-        if (!isCommitted && !record.HasUnlistedDatabases && record.Databases.All(d => d.IsFinished))
+        if (transaction.State == EnlistedTransactionState.InDoubt && !record.HasUnlistedDatabases
+            && record.Databases.All(d => d.IsFinished))
         {
             await _store.DeleteAsync(transaction.Id, transaction.Version, cancellationToken).OnPool();
             await TryClearBarriersAsync(transaction, cancellationToken).OnPool();

@@ -256,7 +256,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
             is { Count: > 0 } undecided)
         {
             var lineage = await ReadLineageAsync(cancellationToken).OnPool();
-            foreach (var transaction in undecided.Where(t => lineage.MayHaveLost(t.Epoch)))
+            foreach (var transaction in undecided.Where(t => lineage.MayHaveLost(t.Epoch) && !t.Record.IsRolledBack))
             {
                 found[transaction.Id] = transaction with { State = EnlistedTransactionState.InDoubt };
             }
@@ -394,6 +394,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         return new EnlistedTransaction(id, state, record ?? new EnlistedTransactionRecord(), DateTimeOffset.FromUnixTimeMilliseconds(node.Stat.Ctime), node.Stat.Version)
         {
             Changed = DateTimeOffset.FromUnixTimeMilliseconds(node.Stat.Mtime),
+            ChangedIn = new Zxid(node.Stat.Mzxid).Epoch.Value,
             Epoch = new Zxid(node.Stat.Czxid).Epoch.Value,
         };
     }

@@ -28,6 +28,15 @@ public interface IRecoverableDatabase : IAsyncDisposable
     /// <returns>A description of what happened to a transaction that was not committed; null if all are committed.</returns>
     /// <exception cref="Exception">The outcome of a transaction is uncertain, or a failover could undo its commit.</exception>
     Task<string?> VerifyAsync(IReadOnlyList<string> xids, CancellationToken cancellationToken);
+
+    /// <summary>
+    /// Returns whether a restore or a failover may have brought back a prepared transaction that had already finished.
+    /// A worker asks this if it finds one that the tree does not expect. With true, it stays in doubt. With false, the
+    /// default, the worker rolls it back unless its record states a commit.
+    /// </summary>
+    /// <param name="branch">Its name, which <see cref="ListAsync"/> has just returned.</param>
+    /// <param name="cancellationToken">Cancels the attempt.</param>
+    Task<bool> MayHaveReappearedAsync(string branch, CancellationToken cancellationToken) => Task.FromResult(false);
 }
 
 /// <summary>The prepared transactions of a database.</summary>

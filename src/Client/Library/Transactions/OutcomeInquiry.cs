@@ -29,14 +29,7 @@ internal sealed class OutcomeInquiry(IGrainKeeperClient client, string database)
         RecordReference record, Func<Task<bool>> isPrepared, CancellationToken token)
     {
         var found = await _store.ReadAsync(record.Id, token).OnPool();
-        var outcome = found?.State switch
-        {
-            null => await JudgeMissingAsync(record, token).OnPool(),
-            EnlistedTransactionState.Committed => RecordedOutcome.Commit,
-            EnlistedTransactionState.Aborted => RecordedOutcome.Abort,
-            EnlistedTransactionState.InDoubt => RecordedOutcome.InDoubt,
-            _ => RecordedOutcome.Open,
-        };
+        var outcome = found?.Outcome ?? await JudgeMissingAsync(record, token).OnPool();
         if (outcome == RecordedOutcome.InDoubt
             && (found?.Record.Decision is null || found.Unfinished.All(d => d.Id != database))
             && await isPrepared().OnPool())

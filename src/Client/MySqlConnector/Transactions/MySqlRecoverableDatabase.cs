@@ -23,6 +23,9 @@ internal sealed class MySqlRecoverableDatabase(MySqlConnection original) : IReco
     private MySqlConnection? _connection;
     private long? _cleaningFailedAt;
 
+    // The first list of the present connection, and its time by the clock of the database.
+    private (HashSet<string> Branches, long Seconds)? _first;
+
     public string Name { get; } = XaDatabase.NameOf(new(original.ConnectionString), original.Database);
 
     public Task<PreparedTransactions> ListAsync(string prefix, CancellationToken cancellationToken) => UseAsync(
@@ -30,6 +33,7 @@ internal sealed class MySqlRecoverableDatabase(MySqlConnection original) : IReco
         {
             await CleanAsync(connection, database, token).ConfigureAwait(false);
             var branches = await database.ListAsync(connection, token).ConfigureAwait(false);
+            _first ??= ([.. branches], database.ReadAt);
             var holders = await FindSessionsAsync(connection, branches, token).ConfigureAwait(false);
             var now = Stopwatch.GetTimestamp();
             _listed = branches.Zip(holders).ToDictionary(b => b.First, b =>
@@ -58,8 +62,16 @@ internal sealed class MySqlRecoverableDatabase(MySqlConnection original) : IReco
                 : $"its XA transaction {branch} has no row in grainkeeper_commits",
         cancellationToken);
 
+    // The server does not report where a branch was prepared. But it cannot have been restored or promoted while this
+    // connection has lasted. The time of the marker excludes branches that a replay of binary logs has prepared.
+    public Task<bool> MayHaveReappearedAsync(string branch, CancellationToken cancellationToken) => UseAsync(
+        async (connection, database, token) => _first is not { } first || first.Branches.Contains(branch)
+            || !await database.IsPreparedSinceAsync(connection, branch, first.Seconds, token).ConfigureAwait(false),
+        cancellationToken);
+
     public async ValueTask DisposeAsync()
     {
+        _first = null;
         if (_connection is { } connection)
         {
             _connection = null;

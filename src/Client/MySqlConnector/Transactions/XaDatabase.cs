@@ -53,6 +53,9 @@ internal sealed class XaDatabase
     /// <summary>Whether other sessions can finish a branch while the session that prepared it exists.</summary>
     public bool DetachesOnPrepare { get; }
 
+    /// <summary>When it was read, in seconds by the clock of the database.</summary>
+    public long ReadAt => _seconds;
+
     /// <summary>Appended to a statement, ends the mode that a failed <see cref="Prepare"/> may have left.</summary>
     public string EndReplayMode => _isMariaDb ? "; SET pseudo_slave_mode = 0" : string.Empty;
 
@@ -157,6 +160,20 @@ internal sealed class XaDatabase
         }
 
         return null;
+    }
+
+    /// <summary>Returns whether a branch was prepared at or after a time of the database's clock.</summary>
+    public async Task<bool> IsPreparedSinceAsync(
+        MySqlConnection connection, string branch, long seconds, CancellationToken token)
+    {
+        // Its marker is not committed yet.
+        await XaCommands.RunAsync(connection, "SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED", token)
+            .ConfigureAwait(false);
+        var query = string.Create(
+            CultureInfo.InvariantCulture,
+            $"SELECT 1 FROM {_markers} WHERE name >= '{seconds:D12}' AND name LIKE '%/{branch}' ")
+            + "ORDER BY name DESC LIMIT 1";
+        return (await XaCommands.QueryAsync(connection, query, token).ConfigureAwait(false)).Count > 0;
     }
 
     /// <summary>Deletes some of the markers that are no longer needed.</summary>

@@ -110,6 +110,19 @@ internal sealed class NpgsqlRecoverableDatabase : IRecoverableDatabase
         },
         cancellationToken);
 
+    // A transaction that a session has prepared keeps that session's number in its locks. One that the server has
+    // recovered from its files, at its start or as a standby, has -1 there.
+    public Task<bool> MayHaveReappearedAsync(string branch, CancellationToken cancellationToken) => UseAsync(
+        async (connection, token) =>
+        {
+            var query = "SELECT 1 FROM pg_prepared_xacts JOIN pg_locks ON transactionid = transaction "
+                + $"WHERE gid = '{branch}' AND prepared > pg_postmaster_start_time() AND pid IS NULL AND granted "
+                + "AND NOT starts_with(virtualtransaction, '-')";
+            return (await PreparedTransactionCommands.QueryAsync(connection, [query], token).ConfigureAwait(false))[0]
+                is [];
+        },
+        cancellationToken);
+
     public ValueTask DisposeAsync() => new(CloseAsync());
 
     /// <summary>

@@ -36,6 +36,7 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
     private string? _xid;
     private bool _hasStandby = true;
     private bool _mayBePrepared;
+    private bool _isRefused;
     private bool _wasClosed;
 
     private NpgsqlResource(NpgsqlConnection connection, NpgsqlTransaction transaction, string databaseId, string server, string begun)
@@ -153,6 +154,7 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
         }
         catch (NpgsqlException e)
         {
+            _isRefused = e is PostgresException;
             throw new InvalidOperationException(PreparedTransactionCommands.Explain(e), e);
         }
 
@@ -212,6 +214,11 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
 
         await PreparedTransactionCommands.RollbackAsync(_connection, branch, cancellationToken, isHeld)
             .ConfigureAwait(false);
+        if (_hasStandby && !_isRefused)
+        {
+            await PreparedTransactionCommands.ConfirmRollbackAsync(_connection, cancellationToken)
+                .ConfigureAwait(false);
+        }
     }
 
     public async Task YieldAsync()

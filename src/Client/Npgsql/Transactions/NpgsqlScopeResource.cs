@@ -150,9 +150,25 @@ internal sealed class NpgsqlScopeResource : IClaimableResource, IEndableResource
             cancellationToken).ConfigureAwait(false);
     }
 
-    public Task RollbackAsync(string? branch, CancellationToken cancellationToken) => branch is null
-        ? Task.CompletedTask
-        : FinishAsync(branch, commits: false, Stopwatch.GetTimestamp(), cancellationToken);
+    public async Task RollbackAsync(string? branch, CancellationToken cancellationToken)
+    {
+        if (branch is null)
+        {
+            return;
+        }
+
+        await FinishAsync(branch, commits: false, Stopwatch.GetTimestamp(), cancellationToken).ConfigureAwait(false);
+        if (_hasStandby)
+        {
+            await UseAsync(ConfirmRollbackAsync, cancellationToken).ConfigureAwait(false);
+        }
+
+        async Task<bool> ConfirmRollbackAsync(NpgsqlConnection observer)
+        {
+            await PreparedTransactionCommands.ConfirmRollbackAsync(observer, cancellationToken).ConfigureAwait(false);
+            return true;
+        }
+    }
 
     public Task<bool> HasClaimAsync(string lockId, CancellationToken token) =>
         UseAsync(observer => NpgsqlResource.HasClaimAsync(observer, lockId, token), token);

@@ -23,6 +23,9 @@ internal static partial class PreparedTransactionCommands
     /// <summary>Identifies the transaction of a connection.</summary>
     public const string TransactionStart = "extract(epoch FROM transaction_timestamp())::text";
 
+    // An abort waits no longer for the synchronous standby. It has already released its locks.
+    private static readonly TimeSpan RollbackWait = TimeSpan.FromSeconds(1);
+
     // The key is an object that Npgsql keeps for each physical connection.
     private static readonly ConditionalWeakTable<object, Identity> _identities = [];
 
@@ -57,6 +60,17 @@ internal static partial class PreparedTransactionCommands
 
     /// <summary>After <see cref="IdentifyAsync"/>: whether the connection leads through a pooler.</summary>
     public static bool IsBehindPooler(NpgsqlConnection connection) => FindDatabaseId(connection) is null;
+
+    /// <summary>
+    /// Throws unless the synchronous standby has received a rollback. The transaction's record then stays. Without it,
+    /// a worker could not distinguish the transaction on the promoted standby from one whose commit was lost.
+    /// </summary>
+    public static async Task ConfirmRollbackAsync(NpgsqlConnection connection, CancellationToken token)
+    {
+        using var limit = CancellationTokenSource.CreateLinkedTokenSource(token);
+        limit.CancelAfter(RollbackWait);
+        await ConfirmAsync(connection, limit.Token).ConfigureAwait(false);
+    }
 
     /// <summary>Returns <c>host:port/database</c>, cut to 255 characters. It contains no secrets.</summary>
     public static string NameOf(NpgsqlConnection connection)

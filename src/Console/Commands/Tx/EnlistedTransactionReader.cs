@@ -8,7 +8,6 @@ using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.TwoPhase;
 
 namespace GrainKeeper.Console.Commands.Tx;
 
@@ -233,6 +232,12 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     /// <remarks>An earlier version drops it when it rewrites the record, so the first value stays.</remarks>
     internal string? Caller { get; private set; } = current?.Record.Caller;
 
+    /// <summary>Whether it began with a ticket, which a record that a worker has created again does not show.</summary>
+    internal bool HasTicket { get; private set; } = current?.Record.Transaction is not null;
+
+    /// <summary>The databases as its program has committed them; empty without such a commit in the log.</summary>
+    internal IReadOnlyList<EnlistedDatabase> Committed { get; private set; } = [];
+
     /// <summary>The events with their zxids, oldest first.</summary>
     internal IReadOnlyList<(long Zxid, TransactionLine Line)> Events => _events;
 
@@ -247,7 +252,10 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     {
         (EnlistedTransactionState.Open, _) => new TransactionOutcome.InDoubt(Id!, "it is still running"),
         (EnlistedTransactionState.Unknown, _) => new TransactionOutcome.InDoubt(Id!, "its record may not be read, or has a form that this version does not know"),
-        (EnlistedTransactionState.InDoubt, _) => new TransactionOutcome.InDoubt(Id!, TwoPhaseCoordinator.LostDecision),
+        (EnlistedTransactionState.InDoubt, _) => new TransactionOutcome.InDoubt(
+            Id!,
+            "a promotion or restore, of the ensemble or of a database, may have lost its decision: compare the "
+                + "participants' data, and decide with 'gk tx resolve'"),
         (_, null or { Decision: EnlistedTransactionRecord.Lost }) => null,
         (_, { Decision: EnlistedTransactionRecord.Commit }) => new TransactionOutcome.Committed(Id!),
         (_, { Decision: EnlistedTransactionRecord.Abort }) => new TransactionOutcome.Aborted(Id!, [], "by hand"),
@@ -311,9 +319,23 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     private void Add(NodeChange change, EnlistedTransactionRecord record)
     {
         Caller ??= record.Caller;
+        HasTicket |= record.Transaction is not null;
+        if (Committed is [] && record.Decision == EnlistedTransactionRecord.Commit)
+        {
+            Committed = record.Databases;
+        }
+
         var program = EnlistedTransactionReader.NameOf(record);
         var joined = string.Join(", ", record.Databases.Where(d => _last?.Databases.Any(b => b.Id == d.Id) != true).Select(d => EnlistedTransactionReader.Plain(d.Name)));
-        if (joined.Length > 0)
+        if (record.Decision == EnlistedTransactionRecord.Lost)
+        {
+            var earlier = _last?.Decision == record.Decision && change.Type != NodeChangeType.Created ? _last : null;
+            foreach (var found in record.Unfinished.Where(d => earlier?.Unfinished.Any(b => b.Id == d.Id) != true))
+            {
+                Add(change, EnlistedTransactionReader.Plain(found.Name), "is prepared, and in doubt");
+            }
+        }
+        else if (joined.Length > 0)
         {
             Add(change, program, $"{(change.Type == NodeChangeType.Created ? "begins" : "continues")} in {joined}");
         }

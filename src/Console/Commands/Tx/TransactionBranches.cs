@@ -27,7 +27,7 @@ internal static class TransactionBranches
         CancellationToken token)
     {
         // Neither a branch nor a TransactionScope has branches.
-        if (caller is { Caller: not null } or { Record.Transaction: null })
+        if (caller is { Caller: not null } or { Record: not null, HasTicket: false })
         {
             return [];
         }

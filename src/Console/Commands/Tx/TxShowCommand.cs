@@ -63,10 +63,18 @@ internal static class TxShowCommand
         IEnumerable<string> caller = found.History?.Caller is { } id
             ? [$"it is a branch of {EnlistedTransactionReader.Plain(id)}"]
             : [];
-        var branches = found.Branches.SelectMany((branch, i) => Locks(branch, branch.Outcome)
+        var branches = found.Branches.SelectMany((branch, i) => Locks(branch, branch.Outcome).Concat(Xids(branch))
             .Select(line => "  " + line)
             .Prepend($"branch {i + 1}: {branch.Id} {StateOf(branch)}, in {TransactionBranches.ProgramOf(branch)}"));
-        return caller.Concat(Locks(found.History, found.Outcome)).Concat(branches).Select(line => "  " + line);
+        return caller.Concat(Locks(found.History, found.Outcome)).Concat(Xids(found.History)).Concat(branches)
+            .Select(line => "  " + line);
+
+        // After a restore, PostgreSQL can state whether it has these. Other databases have longer ids.
+        static IEnumerable<string> Xids(EnlistedTransactionHistory? history) =>
+            from database in history?.Committed ?? []
+            from xid in database.Xids
+            where ulong.TryParse(xid, NumberStyles.None, CultureInfo.InvariantCulture, out _)
+            select $"its xid in {EnlistedTransactionReader.Plain(database.Name)} is {xid}";
 
         static string StateOf(EnlistedTransactionHistory branch) =>
             branch.IsRunning ? "running" : TxOutput.NameOf(branch.Outcome);
