@@ -5,46 +5,90 @@ using Microsoft.EntityFrameworkCore.Metadata;
 namespace GrainKeeper.Client.Recipes;
 
 /// <summary>
-/// Loads the navigations again that were complete before a reload. An entity that arrives in this way gets those that
-/// were complete in any entity of its type, and those of <c>ThenInclude</c>.
+/// Loads the navigations again that were complete before a reload. An entity that arrives in one of them gets those
+/// that were complete in any entity of its type, and those of <c>ThenInclude</c>, even if it was tracked before.
 /// </summary>
-internal sealed class LoadedNavigations(DbContext context, List<EntityEntry> entries, NavigationHistory history)
+internal sealed class LoadedNavigations
 {
-    private readonly ILookup<INavigationBase, EntityEntry> _loaded = Select(entries, history.IsComplete);
-    private readonly List<EntityEntry> _arrived = [];
+    private readonly DbContext _context;
+    private readonly NavigationHistory _history;
+    private readonly Dictionary<object, EntityEntry> _tracked;
+    private readonly ILookup<INavigationBase, EntityEntry> _loaded;
+
+    // The items that each of the loaded navigations had before the reload.
+    private readonly Dictionary<(INavigationBase, EntityEntry), HashSet<object>> _earlier = [];
+
+    // Entities that need further navigations. One that has not arrived itself gets only those of ThenInclude.
+    private readonly HashSet<(EntityEntry Entry, bool HasArrived)> _reached = [];
+    private readonly List<(EntityEntry Entry, bool HasArrived)> _waiting = [];
+    private readonly HashSet<(INavigationBase, EntityEntry)> _done = [];
+    private int _added;
+
+    internal LoadedNavigations(DbContext context, List<EntityEntry> entries, NavigationHistory history)
+    {
+        (_context, _history) = (context, history);
+        _tracked = entries.DistinctBy(entry => entry.Entity, EntityMembers.Identity)
+            .ToDictionary(entry => entry.Entity, EntityMembers.Identity);
+        var loaded = entries.SelectMany(entry => Select(entry, each => history.IsComplete(entry, each))).ToList();
+        _loaded = loaded.ToLookup(each => each.Navigation, each => each.Owner);
+        loaded.ForEach(each => _earlier[each] = each.Navigation.Items(each.Owner.Entity)
+            .ToHashSet(EntityMembers.Identity));
+    }
 
     /// <summary>The tracked entities must have their present foreign keys.</summary>
     internal async Task LoadAsync(CancellationToken token)
     {
-        context.ChangeTracker.Tracked += NoteArrival;
+        _context.ChangeTracker.Tracked += NoteArrival;
         try
         {
-            for (var (next, done) = (_loaded, 0); next.Count > 0; done = _arrived.Count)
+            var next = _earlier.Keys.ToList<(INavigationBase Navigation, EntityEntry Owner)>();
+            for (var isFirst = true; next.Count > 0; isFirst = false)
             {
-                foreach (var owners in next)
+                foreach (var owners in next.Where(_done.Add).ToLookup(each => each.Navigation, each => each.Owner))
                 {
                     await LoadAsync(owners.Key, [.. owners.Where(each => each.State != EntityState.Detached)], token)
                         .ConfigureAwait(true);
                 }
 
-                next = Select(_arrived[done..], (_, n) => _loaded.Contains(n) || history.Nested.Contains(n.Name));
+                next.ForEach(each => ReachTrackedItems(each.Navigation, each.Owner, isFirst));
+                next = [.. _waiting.SelectMany(each => Select(
+                    each.Entry, n => _history.Nested.Contains(n.Name) || (each.HasArrived && _loaded.Contains(n))))];
+                _waiting.Clear();
             }
         }
         finally
         {
-            context.ChangeTracker.Tracked -= NoteArrival;
+            _context.ChangeTracker.Tracked -= NoteArrival;
         }
 
-        void NoteArrival(object? sender, EntityTrackedEventArgs e) => _arrived.Add(e.Entry);
+        void NoteArrival(object? sender, EntityTrackedEventArgs e)
+        {
+            _added++;
+            _waiting.Add((e.Entry, true));
+        }
     }
 
-    private static ILookup<INavigationBase, EntityEntry> Select(
-        List<EntityEntry> owners, Func<EntityEntry, INavigationBase, bool> isWanted) => (
-        from entry in owners
-        from navigation in entry.Metadata.AllNavigations()
+    private static IEnumerable<(INavigationBase Navigation, EntityEntry Owner)> Select(
+        EntityEntry owner, Func<INavigationBase, bool> isWanted) =>
+        from navigation in owner.Metadata.AllNavigations()
         where navigation is not INavigation { ForeignKey.IsOwnership: true } && !navigation.IsShadowProperty()
-        where isWanted(entry, navigation)
-        select (navigation, entry)).ToLookup(each => each.navigation, each => each.entry);
+        where isWanted(navigation)
+        select (navigation, owner);
+
+    /// <summary>EF Core raises no event when it adds a tracked entity to a navigation.</summary>
+    private void ReachTrackedItems(INavigationBase navigation, EntityEntry owner, bool isFirstRound)
+    {
+        var earlier = _earlier.GetValueOrDefault((navigation, owner));
+        foreach (var item in navigation.Items(owner.Entity))
+        {
+            var hasArrived = earlier?.Contains(item) != true;
+            if ((hasArrived || (!isFirstRound && _history.Nested.Contains(navigation.Name)))
+                && _tracked.TryGetValue(item, out var entry) && _reached.Add((entry, hasArrived)))
+            {
+                _waiting.Add((entry, hasArrived));
+            }
+        }
+    }
 
     private async Task LoadAsync(INavigationBase navigation, List<EntityEntry> owners, CancellationToken token)
     {
@@ -71,7 +115,7 @@ internal sealed class LoadedNavigations(DbContext context, List<EntityEntry> ent
         foreach (var owner in owners)
         {
             owner.Navigation(navigation).IsLoaded = true;
-            history.Remember(owner, navigation);
+            _history.Remember(owner, navigation);
         }
     }
 
@@ -104,12 +148,12 @@ internal sealed class LoadedNavigations(DbContext context, List<EntityEntry> ent
         IEntityType type, IReadOnlyList<IProperty> columns, IEnumerable<KeyValue> values, CancellationToken token)
     {
         var (rows, found) = (EntityRows.Of(type), new Dictionary<object, EntityEntry>(EntityMembers.Identity));
-        foreach (var query in rows.Find(context, columns, values))
+        foreach (var query in rows.Find(_context, columns, values))
         {
             await foreach (var entity in query.AsAsyncEnumerable().WithCancellation(token).ConfigureAwait(true))
             {
-                EntityReloader.RequireFew(entries.Count + _arrived.Count);
-                found[entity] = rows.EntryOf(context, entity);
+                EntityReloader.RequireFew(_tracked.Count + _added);
+                found[entity] = rows.EntryOf(_context, entity);
             }
         }
 
