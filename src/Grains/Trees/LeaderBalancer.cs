@@ -89,7 +89,7 @@ internal sealed class LeaderBalancer : ILifecycleParticipant<ISiloLifecycle>, ID
                 move.Tree,
                 move.From,
                 move.To);
-            _trees.Find(move.Tree)?.Replica?.TransferLeadership(move.To);
+            await (_trees.Find(move.Tree)?.TransferLeadershipAsync(move.To) ?? Task.CompletedTask);
         }
     }
 

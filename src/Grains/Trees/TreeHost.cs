@@ -165,6 +165,16 @@ internal sealed class TreeHost : IReplicaElection, IAsyncDisposable
         }
     }
 
+    /// <summary>
+    /// Transfers the leadership, if this server leads. It drains first, because the successor would abort undecided
+    /// transactions.
+    /// </summary>
+    public async Task TransferLeadershipAsync(ServerId successor)
+    {
+        await DrainAsync();
+        Replica?.TransferLeadership(successor);
+    }
+
     /// <summary>Stops the tree on this server permanently.</summary>
     /// <param name="handOver">The maximum time for a leader to notify its followers, in milliseconds; 0 stops immediately.</param>
     /// <param name="cancellationToken">Ends that wait.</param>

@@ -38,8 +38,7 @@ internal sealed class TreeLeadershipTransfer(LocalServer local, TreeHosts trees,
 
         logger.LogWarning("Tree {Tree}: the administrator transfers the leadership from server {From} to server {To}", name, local.Id, next);
         rest.Start();
-        await tree.DrainAsync();
-        replica.TransferLeadership(next);
+        await tree.TransferLeadershipAsync(next);
         return new LeadershipTransferResponse(next.Value, null, string.Empty);
     }
 

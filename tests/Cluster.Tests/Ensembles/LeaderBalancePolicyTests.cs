@@ -4,7 +4,9 @@ using System.Text.Json;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Grains.Trees;
 using GrainKeeper.Silo.Configuration;
+using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Cluster.Tests.Ensembles;
 
@@ -59,6 +61,54 @@ public sealed class LeaderBalancePolicyTests
         var acknowledged = await writing;
         Assert.InRange(int.Parse((await writer.GetDataAsync("/n")).Data.Span, CultureInfo.InvariantCulture), acknowledged, acknowledged + 1);
         Assert.Equal(3, leaders.Distinct().Count());
+    }
+
+    [Fact]
+    public async Task Balancing_transfers_a_leadership_only_after_its_transactions_are_decided()
+    {
+        await using var cluster = new MiniCluster(
+            3, WithAdministrator, withGrains: true, silo => silo.ConfigureServer(o => o with { BalanceQuiet = 1_500 }));
+        await cluster.StartAsync([.. cluster.Ids]);
+        await cluster.WaitForLeaderAsync();
+        await using var root = await cluster.ConnectAsync(cluster.Ids);
+        await root.AddAuthAsync("digest", Administrator);
+        await new TreeDirectory(root).CreateAsync("audit");
+        await Eventually.Is(
+            () => cluster.Ids.All(id => HostOf(id)?.DrainTransactions is not null), () => cluster.Describe("audit"));
+
+        // The transactions of the tree remain undecided until the test releases them.
+        var (draining, decided) = (new TaskCompletionSource(), new TaskCompletionSource());
+        foreach (var host in cluster.Ids.Select(HostOf))
+        {
+            host!.DrainTransactions = _ =>
+            {
+                draining.TrySetResult();
+                return decided.Task;
+            };
+        }
+
+        int busy;
+        try
+        {
+            var (first, second) = (await cluster.WaitForLeaderAsync(), await cluster.WaitForLeaderAsync("audit"));
+            if (first != second)
+            {
+                HostOf(second)!.Replica!.TransferLeadership(new(first));
+            }
+
+            await Eventually.Is(() => draining.Task.IsCompleted, () => cluster.Describe("audit"));
+            busy = await cluster.WaitForLeaderAsync();
+            Assert.Equal(busy, await cluster.WaitForLeaderAsync("audit"));
+        }
+        finally
+        {
+            decided.SetResult();
+        }
+
+        await Eventually.Is(
+            async () => await cluster.WaitForLeaderAsync("audit") != busy, () => cluster.Describe("audit"));
+
+        TreeHost? HostOf(int id) => cluster[id].Services.GetRequiredService<TreeHosts>().Find("audit");
     }
 
     private static int Spread(IReadOnlyList<int> leaders)
