@@ -28,8 +28,11 @@ internal static class RestoreRequests
     /// <summary>The bytes of a multi request besides its operations.</summary>
     public const int MultiOverhead = RequestHeader.Size + MultiHeader.Size;
 
-    /// <summary>The bytes up to which a restore creates a node by one request, even above jute.maxbuffer.</summary>
-    public const int MaxWholeNode = 2 * 1024 * 1024;
+    /// <summary>
+    /// The bytes up to which a restore creates a node by one request, even above jute.maxbuffer. A replica accepts
+    /// such a request only if it is shorter than half of the largest transaction, which is 32 MiB.
+    /// </summary>
+    public const int MaxWholeNode = RestoreFrames.MaxLength - 1;
 
     private static readonly string[] _schemes = ["world", "auth", "digest", "ip", "x509", "sasl"];
     private static readonly byte[] _temporaryName =

@@ -6,6 +6,7 @@ using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Tree;
+using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Storage.ZooKeeper;
 using Microsoft.Extensions.DependencyInjection;
@@ -21,6 +22,7 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
     private readonly List<TestSilo> _silos = [];
     private readonly Dictionary<TestSilo, int> _adminPorts = [];
     private int _maxFrame;
+    private long? _clientMemory;
 
     /// <summary>A seed and the servers' <c>jute.maxbuffer</c>.</summary>
     public static IEnumerable<object[]> Cases => Enumerable.Range(1, TestDepth.Of(gate: 2, whole: 20))
@@ -56,6 +58,33 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
         await RestoreSnapshotAsync(source, original);
         await MigrateAsync(source, original);
     }
+
+    [Theory]
+    [InlineData(1_500_000)]
+    [InlineData(8_380_000)]
+    public async Task Node_of_up_to_16_MiB_is_restored_by_one_write(int half)
+    {
+        // Its data and its ACL each fill a request. The memory for clients is the lowest that the servers use.
+        (_maxFrame, _clientMemory) = (half + 1_000, ServerLimits.MinClientMemory);
+        var source = await StartAsync();
+        await using var client = await GrainKeeperClient.ConnectAsync(
+            source.ClientOptions with { MaxFrame = _maxFrame });
+        await client.CreateAsync("/large", RandomNumberGenerator.GetBytes(half));
+        await client.SetAclAsync("/large", LargeAcl.Create(half));
+        var original = Describe(await TreeAsync(source), withVersions: true);
+
+        var (target, targetOfSnapshot) = (await StartAsync(), await StartAsync());
+        await GkAsync(target, ["restore", "-", "--yes"], (await GkAsync(source, ["backup", "-"])).Output);
+        using var http = new HttpClient();
+        http.DefaultRequestHeaders.Add("Authorization", "digest super:password");
+        using var snapshot = new ByteArrayContent(await http.GetByteArrayAsync(UriOf(source, "snapshot")));
+        using var response = await http.PostAsync(UriOf(targetOfSnapshot, "restore"), snapshot);
+
+        Assert.Equal(original, Describe(await TreeAsync(target), withVersions: true));
+        Assert.Equal(original, Describe(await TreeAsync(targetOfSnapshot), withVersions: true));
+    }
+
+    private Uri UriOf(TestSilo silo, string command) => new($"http://127.0.0.1:{_adminPorts[silo]}/commands/{command}");
 
     private async Task<TestSilo> BackUpAndRestoreAsync(TestSilo source, DataTree original)
     {
@@ -119,8 +148,6 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
             answer.RootElement.GetProperty("warnings").EnumerateArray().Select(w => w.GetString()));
         Assert.Equal(Describe(original, withVersions: true), Describe(await TreeAsync(target), withVersions: true));
         await AssertTokensIncreaseAsync(target, original, 200_000_000);
-
-        Uri UriOf(TestSilo silo, string command) => new($"http://127.0.0.1:{_adminPorts[silo]}/commands/{command}");
     }
 
     private async Task MigrateAsync(TestSilo source, DataTree original)
@@ -219,7 +246,7 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
         var port = LoopbackPorts.Take();
         var silo = await TestSilo.StartNewAsync(withClientPort: true, fill: fill, change: c => c with
         {
-            Clients = c.Clients with { AdminPort = port },
+            Clients = c.Clients with { AdminPort = port, Memory = _clientMemory },
             Replica = c.Replica with { MaxFrame = _maxFrame, EnforceQuota = true, ContainerCheckInterval = 3_600_000 },
         });
         _silos.Add(silo);
