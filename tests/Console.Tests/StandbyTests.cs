@@ -5,7 +5,9 @@ using GrainKeeper.Client.Transactions;
 using GrainKeeper.Console.Standby;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Grains.EventLoops;
+using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.DependencyInjection;
 
@@ -82,6 +84,34 @@ public sealed class StandbyTests
         await client.SetDataAsync("/data", "5"u8.ToArray(), version: 3);
         Assert.NotNull(await client.ExistsAsync("/lock"));
         Assert.Contains("no pair", await SucceedAsync(second, "status"), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Standby_receives_a_transaction_above_the_memory_for_clients()
+    {
+        await using var first = await TestSilo.StartNewAsync(
+            change: c => c with { Clients = c.Clients with { Memory = 8 << 20 } });
+        await using var second = await TestSilo.StartNewAsync();
+        await SucceedAsync(second, "follow", $"localhost:{first.GatewayPort}");
+        await using var client = await GrainKeeperClient.ConnectAsync(first.ClientOptions);
+
+        // Each child inherits an ACL of 1 MB that can hardly be compressed.
+        var acls = Enumerable.Range(0, 20).Select(_ => LargeAcl.Create(1_000_000)).ToArray();
+        foreach (var (index, acl) in acls.Index())
+        {
+            await client.CreateAsync($"/{index}", acl: acl);
+        }
+
+        var created = await client.MultiAsync(
+            [.. acls.Select((_, n) => new TreeOperation.Create($"/{n}/child", default, Acl: AclList.Inherited))]);
+
+        Assert.True(created.Succeeded);
+        await using var reader = await GrainKeeperClient.ConnectAsync(
+            second.ClientOptions with { ReadConsistency = ReadConsistency.Eventual });
+        await Eventually.Is(async () => await reader.ExistsAsync("/19/child") is not null, "the copy of the multi");
+        Assert.Equal(acls[19], (await reader.GetAclAsync("/19/child")).Acl);
+        Assert.Equal(0, first.Services.GetRequiredService<ClientMemoryLimiter>().Closed);
     }
 
     [Fact]

@@ -135,6 +135,9 @@ public abstract record ReplicaEffect : Effect
         /// <summary>The receiver, if the record does not list it yet. The index is then ignored.</summary>
         public StandbyServer? Unlisted { get; init; }
 
+        /// <summary>Whether the answer may be large, and needs <see cref="ReplicaInput.RemoteReceiving"/>.</summary>
+        internal bool MayBeLarge { get; init; }
+
         /// <summary>Returns the receiver; null if the record has changed, and has no server with the index.</summary>
         public StandbyServer? FindReceiver(StandbyRecord record) =>
             Unlisted ?? ((uint)Server < record.Remote.Servers.Count ? record.Remote.Servers[Server] : null);

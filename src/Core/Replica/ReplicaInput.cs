@@ -177,6 +177,13 @@ public abstract record ReplicaInput
     /// <param name="Answer">The answer; empty if the server cannot be reached.</param>
     public sealed record RemoteAnswered(long Ticket, ReadOnlyMemory<byte> Answer) : Pair;
 
+    /// <summary>
+    /// The connection of a <see cref="ReplicaEffect.AskRemote"/> has received a part of its answer, or of an answer
+    /// before it. These bytes are not verified yet, so they do not count as contact.
+    /// </summary>
+    /// <param name="Ticket">The ticket of the question.</param>
+    internal sealed record RemoteReceiving(long Ticket) : Pair;
+
     /// <summary>The answer to <see cref="ReplicaEffect.AwaitTransactions"/>.</summary>
     /// <param name="Ticket">The ticket.</param>
     /// <param name="Result">Whether the server's other trees have the records.</param>

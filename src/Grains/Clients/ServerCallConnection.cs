@@ -2,6 +2,7 @@ using System.Buffers;
 using GrainKeeper.Contracts.Calls;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Grains.Limits;
 using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 
 namespace GrainKeeper.Grains.Clients;
@@ -86,12 +87,16 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
     {
         var (xid, weight) = (0, WeightOf(frame));
         var (error, answer) = (ErrorCode.Ok, default(CallWriter));
+        var isForStandby = false;
         try
         {
             var (number, type) = Header(frame.Span);
             xid = number;
             answer = await calls.AnswerAsync(type, frame[RequestHeader.Size..], client)
                 .WaitAsync(CallTimeout).ConfigureAwait(false);
+
+            // Such a call has a large answer only if its request was signed with the key of the pair.
+            isForStandby = type == OpCode.AskStandby && answer?.Written.Length > StandbyAnswerLimiter.MaxOrdinaryBytes;
             if (answer is null)
             {
                 (error, answer) = (ErrorCode.Unimplemented, Reason($"this server does not know call {(int)type}"));
@@ -107,23 +112,29 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
             (error, answer) = (e is JuteFormatException ? ErrorCode.MarshallingError : ErrorCode.SystemError, Reason(e.Message));
         }
 
-        Send(xid, weight, error, answer.Written.Span);
+        Send(xid, weight, error, answer.Written.Span, isForStandby);
     }
 
-    private void Send(int xid, int weight, ErrorCode error, ReadOnlySpan<byte> answer)
+    private static ReadOnlySpan<byte> Frame(int xid, ErrorCode error, ReadOnlySpan<byte> answer)
     {
         var frame = new ArrayBufferWriter<byte>(sizeof(int) + ReplyHeader.Size + answer.Length);
         var writer = new JuteWriter(frame);
         writer.WriteInt(ReplyHeader.Size + answer.Length);
         new ReplyHeader(xid, 0, error).Write(writer);
         writer.WriteRaw(answer);
+        return frame.WrittenSpan;
+    }
+
+    private void Send(int xid, int weight, ErrorCode error, ReadOnlySpan<byte> answer, bool isForStandby)
+    {
+        var frame = Frame(xid, error, answer);
         TaskCompletionSource? drained;
         lock (_gate)
         {
             _inFlight -= weight;
             drained = _capacity;
             _capacity = null;
-            if (!_ended && sink.TryWrite(frame.WrittenSpan))
+            if (!_ended && (isForStandby ? TryWriteForStandby(xid, frame) : sink.TryWrite(frame)))
             {
                 ScheduleFlush();
             }
@@ -135,6 +146,15 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
         }
 
         drained?.TrySetResult();
+    }
+
+    private bool TryWriteForStandby(int xid, ReadOnlySpan<byte> frame)
+    {
+        const string Full = "this server has no memory for a further large answer until it has sent the others";
+        return sink is not IStandbyAnswerSink large
+            ? sink.TryWrite(frame)
+            : large.TryWriteForStandby(frame)
+                || sink.TryWrite(Frame(xid, ErrorCode.SystemError, Reason(Full).Written.Span));
     }
 
     // Calls that have completed together are still queued in the thread pool, so their answers share one send.
@@ -183,4 +203,12 @@ internal sealed class ServerCallConnection(ServerCallHandler calls, IConnectionS
         reason.Text(message.Length <= MaxReasonLength ? message : message[..MaxReasonLength]);
         return reason;
     }
+}
+
+/// <summary>A sink that can send large answers to the other ensemble of a pair.</summary>
+internal interface IStandbyAnswerSink : IConnectionSink
+{
+    /// <summary>Adds a frame that counts for <see cref="StandbyAnswerLimiter"/>, instead of clients' limits.</summary>
+    /// <returns>False if that limit is reached. The connection can still be used.</returns>
+    bool TryWriteForStandby(ReadOnlySpan<byte> frame);
 }

@@ -41,6 +41,7 @@ public sealed partial class ClientMemoryLimiter : IDisposable
     {
         _logger = logger;
         _limits = limits;
+        StandbyAnswers = new StandbyAnswerLimiter(this);
         _limit = limits.GetClientMemory(treeBytes: 0);
         _timer = new Timer(static memory => ((ClientMemoryLimiter)memory!).Release(), this, Timeout.Infinite, Timeout.Infinite);
     }
@@ -93,6 +94,9 @@ public sealed partial class ClientMemoryLimiter : IDisposable
 
     /// <summary>Admits large requests one after the other.</summary>
     internal LargeRequestLimiter Large { get; } = new();
+
+    /// <summary>Limits the large answers to the other ensemble of a pair, which this class does not count.</summary>
+    internal StandbyAnswerLimiter StandbyAnswers { get; }
 
     /// <summary>Adapts the limit after the trees have grown or shrunk.</summary>
     internal void AddTreeBytes(long bytes) => Interlocked.Exchange(ref _limit, _limits.GetClientMemory(Interlocked.Add(ref _trees, bytes)));

@@ -118,7 +118,7 @@ internal sealed class RootStandby
     /// <summary>Sends a replica's request to the other ensemble.</summary>
     /// <param name="tree">The tree.</param>
     /// <param name="question">The request.</param>
-    /// <param name="answered">Receives the response, which is empty if the request failed.</param>
+    /// <param name="answered">Receives the progress, and the response, which is empty if the request failed.</param>
     /// <param name="logger">The logger.</param>
     public async Task AskAsync(TreeLoadContext tree, ReplicaEffect.AskRemote question, Action<ReplicaInput> answered, ILogger logger)
     {
@@ -130,7 +130,10 @@ internal sealed class RootStandby
                 var signed = question.Question.Span[0] == StandbyQuestion.Claim.Kind && !Remote.Secret.IsEmpty
                     ? StandbyEnvelope.SealClaim(Remote.Secret.Span, record.Remote.ClusterId, question.Question.Span)
                     : StandbyEnvelope.Seal(record.Key.Span, tree.PairIdentity, question.Question.Span);
-                var raw = await Remote.AskAsync(record.Remote, server, tree.Tree, signed).ConfigureAwait(false);
+                var call = question.MayBeLarge
+                    ? Remote.FetchAsync(record.Remote, server, tree.Tree, signed, OnReceiving)
+                    : Remote.AskAsync(record.Remote, server, tree.Tree, signed);
+                var raw = await call.ConfigureAwait(false);
                 answer = StandbyEnvelope.OpenAnswer(record.Key.Span, signed, raw) ?? throw new IOException("the answer is not signed with the key of the pair");
             }
         }
@@ -147,6 +150,8 @@ internal sealed class RootStandby
         }
 
         answered(new ReplicaInput.RemoteAnswered(question.Ticket, answer));
+
+        void OnReceiving() => answered(new ReplicaInput.RemoteReceiving(question.Ticket));
     }
 
     private void PublishMark()

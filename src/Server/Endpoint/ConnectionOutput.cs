@@ -10,7 +10,13 @@ namespace GrainKeeper.Silo.Endpoint;
 /// The output of a client's connection. While the socket accepts data, frames are copied once, directly into the transport's pipe. While it
 /// does not, they wait in a bounded buffer, which counts as memory held for clients, and the server stops reading from the client.
 /// </summary>
-internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, ConnectionStatistics record, ClientMemoryLimiter memory, ClientMemoryLimiter.Client use, Action<string> closed) : IConnectionSink
+internal sealed class ConnectionOutput(
+    PipeWriter writer,
+    int maxPending,
+    ConnectionStatistics record,
+    ClientMemoryLimiter memory,
+    ClientMemoryLimiter.Client use,
+    Action<string> closed) : IStandbyAnswerSink
 {
     private const int MaxSegmentSize = 256 * 1024;
     private readonly Lock _lock = new();
@@ -23,6 +29,9 @@ internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, Connec
     private long _unflushed;
     private long _sending;
     private long _counted;
+
+    // The pending bytes that count for StandbyAnswerLimiter, and not for the limits of clients.
+    private long _forStandby;
     private long _pieces;
     private string? _closeReason;
     private bool _closed;
@@ -60,10 +69,10 @@ internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, Connec
                 return true;
             }
 
-            if (_flushing)
+            if (_flushing || _waiting is { Length: > 0 })
             {
                 _waiting ??= new PendingOutputBuffer();
-                if (_waiting.Length >= maxPending)
+                if (_waiting.Length - _forStandby >= maxPending)
                 {
                     return false;
                 }
@@ -86,6 +95,36 @@ internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, Connec
 
         record.Sending(frames);
         memory.EnforceLimit();
+        return true;
+    }
+
+    public bool TryWriteForStandby(ReadOnlySpan<byte> frame)
+    {
+        if (!memory.StandbyAnswers.TryReserve(use, frame.Length))
+        {
+            return false;
+        }
+
+        lock (_lock)
+        {
+            if (_closed)
+            {
+                memory.StandbyAnswers.Release(use, frame.Length);
+                return true;
+            }
+
+            if (!_flushing)
+            {
+                use.MarkActive();
+                _dirty = true;
+            }
+
+            // The buffer passes it on in segments, so each one shows the reader's progress, and frees its memory.
+            (_waiting ??= new PendingOutputBuffer()).Add(frame);
+            _forStandby += frame.Length;
+        }
+
+        record.Sending(frame);
         return true;
     }
 
@@ -187,6 +226,7 @@ internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, Connec
         {
             _closed = true;
             _waiting?.Clear();
+            ReleaseForStandby(0);
             _drained?.TrySetResult();
             _resumed?.TrySetResult();
             (_drained, _resumed, _taken) = (null, null, null);
@@ -204,6 +244,7 @@ internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, Connec
             if (!_flushing)
             {
                 _closed = true;
+                ReleaseForStandby(0);
                 return;
             }
 
@@ -323,6 +364,8 @@ internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, Connec
     private void Count()
     {
         var held = _sending + _unflushed + (_waiting?.Length ?? 0);
+        ReleaseForStandby(held);
+        held -= _forStandby;
         if (held < ClientMemoryLimiter.Client.MinCountedBytes && !_flushing)
         {
             held = 0;
@@ -332,6 +375,16 @@ internal sealed class ConnectionOutput(PipeWriter writer, int maxPending, Connec
         {
             use.Change(held - _counted);
             _counted = held;
+        }
+    }
+
+    /// <param name="pending">The bytes that may remain reserved.</param>
+    private void ReleaseForStandby(long pending)
+    {
+        if (_forStandby > pending)
+        {
+            memory.StandbyAnswers.Release(use, _forStandby - pending);
+            _forStandby = pending;
         }
     }
 

@@ -10,6 +10,7 @@ using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Calls;
 using GrainKeeper.Contracts.Network;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.Standby;
 using GrainKeeper.Silo.Configuration;
@@ -39,22 +40,14 @@ internal sealed class RemoteEnsemble(ClientTlsOptions? tls, ServerCertificates l
     public ReadOnlyMemory<byte> Secret { get; init; }
 
     /// <inheritdoc/>
-    public async Task<ReadOnlyMemory<byte>> AskAsync(StandbyEnsemble ensemble, StandbyServer server, string tree, ReadOnlyMemory<byte> question)
-    {
-        var key = (server.Address, (int)((uint)Interlocked.Increment(ref _next) % ConnectionsPerServer));
-        var connection = _connections.GetOrAdd(key, _ => new RemoteConnection(ensemble, server.Address, _files));
-        try
-        {
-            return await connection.AskAsync(server.Id.Value, tree, question);
-        }
-        catch (Exception e) when (e is not RemoteRefusalException)
-        {
-            // Discards the failed connection. The next request opens a new one.
-            _connections.TryRemove(new KeyValuePair<(string, int), RemoteConnection>(key, connection));
-            await connection.DisposeAsync();
-            throw e as IOException ?? new IOException(e.Message, e);
-        }
-    }
+    public Task<ReadOnlyMemory<byte>> AskAsync(
+        StandbyEnsemble ensemble, StandbyServer server, string tree, ReadOnlyMemory<byte> question) =>
+        SendAsync(ensemble, server, tree, question, receiving: null);
+
+    /// <inheritdoc/>
+    public Task<ReadOnlyMemory<byte>> FetchAsync(
+        StandbyEnsemble ensemble, StandbyServer server, string tree, ReadOnlyMemory<byte> question, Action receiving) =>
+        SendAsync(ensemble, server, tree, question, receiving);
 
     /// <inheritdoc/>
     public async ValueTask DisposeAsync()
@@ -70,6 +63,43 @@ internal sealed class RemoteEnsemble(ClientTlsOptions? tls, ServerCertificates l
     private static TlsFiles FilesOf(ClientTlsOptions tls) => tls.TrustFile is null
         ? TlsFiles.Of(tls) with { Trust = tls.CertificateFile, TrustPassword = tls.CertificatePassword }
         : TlsFiles.Of(tls);
+
+    private async Task<ReadOnlyMemory<byte>> SendAsync(
+        StandbyEnsemble ensemble, StandbyServer server, string tree, ReadOnlyMemory<byte> question, Action? receiving)
+    {
+        var key = (server.Address, ChooseConnection(server.Address, mayBeLarge: receiving is not null));
+        var connection = _connections.GetOrAdd(key, _ => new RemoteConnection(ensemble, server.Address, _files));
+        try
+        {
+            return await connection.AskAsync(server.Id.Value, tree, question, receiving);
+        }
+        catch (Exception e) when (e is not RemoteRefusalException)
+        {
+            // Discards the failed connection. The next request opens a new one.
+            _connections.TryRemove(new KeyValuePair<(string, int), RemoteConnection>(key, connection));
+            await connection.DisposeAsync();
+            throw e as IOException ?? new IOException(e.Message, e);
+        }
+    }
+
+    /// <summary>
+    /// Returns the index of the next connection that is not in the middle of a response. If all are, a request with a
+    /// small response uses one further connection, so that the ensembles keep their contact.
+    /// </summary>
+    private int ChooseConnection(string address, bool mayBeLarge)
+    {
+        var turn = (int)((uint)Interlocked.Increment(ref _next) % ConnectionsPerServer);
+        for (var i = 0; i < ConnectionsPerServer; i++)
+        {
+            var index = (turn + i) % ConnectionsPerServer;
+            if (_connections.GetValueOrDefault((address, index)) is not { IsReceiving: true })
+            {
+                return index;
+            }
+        }
+
+        return mayBeLarge ? turn : ConnectionsPerServer;
+    }
 }
 
 /// <summary>One connection for calls to a server of another ensemble. It opens with the first call.</summary>
@@ -77,15 +107,34 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
     : IAsyncDisposable
 {
     private const int MaxFrameSize = 128 * 1024 * 1024;
+
+    /// <summary>The minimum time in ms between two reports of received bytes.</summary>
+    private const int ReportInterval = 100;
+
     private static readonly TimeSpan ConnectTimeout = TimeSpan.FromSeconds(5);
-    private static readonly TimeSpan AnswerTimeout = TimeSpan.FromSeconds(10);
 
     private readonly CancellationTokenSource _ending = new();
     private readonly Lock _gate = new();
     private Task<(Stream Stream, CallConnection Calls)>? _opening;
+    private long _receivedAt;
+    private long _reportAfter;
+    private volatile bool _isReceiving;
+
+    private event Action? Receiving;
+
+    /// <summary>Whether a response has arrived in part, so that further responses would wait behind it.</summary>
+    public bool IsReceiving => _isReceiving;
+
+    /// <summary>Milliseconds after a request, or after the last part of a response, until the request fails.</summary>
+    public int AnswerTimeout { get; init; } = RemoteCalls.Timeout;
 
     /// <summary>Sends a request and waits for the response.</summary>
-    public async Task<ReadOnlyMemory<byte>> AskAsync(int server, string tree, ReadOnlyMemory<byte> question)
+    /// <param name="server">The server's id.</param>
+    /// <param name="tree">The tree.</param>
+    /// <param name="question">The signed request.</param>
+    /// <param name="receiving">See <see cref="IRemoteEnsemble.FetchAsync"/>.</param>
+    public async Task<ReadOnlyMemory<byte>> AskAsync(
+        int server, string tree, ReadOnlyMemory<byte> question, Action? receiving = null)
     {
         var body = new CallWriter();
         body.Int(server);
@@ -99,9 +148,26 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
         }
 
         var (_, calls) = await opening;
-        var call = calls.CallAsync(OpCode.AskStandby, body.Written);
-        call.Ignore();
-        return Read(await call.WaitAsync(AnswerTimeout));
+        Receiving += receiving;
+        try
+        {
+            var call = calls.CallAsync(OpCode.AskStandby, body.Written);
+            call.Ignore();
+            for (long left = AnswerTimeout; left > 0 && !call.IsCompleted;)
+            {
+                await ((Task)call).WaitAsync(TimeSpan.FromMilliseconds(left))
+                    .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                left = Volatile.Read(ref _receivedAt) + AnswerTimeout - Environment.TickCount64;
+            }
+
+            return call.IsCompleted
+                ? Read(await call)
+                : throw new TimeoutException($"{address} has not answered for {AnswerTimeout} ms");
+        }
+        finally
+        {
+            Receiving -= receiving;
+        }
     }
 
     /// <inheritdoc/>
@@ -131,7 +197,7 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
         return error == Core.Jute.ErrorCode.Ok ? answer.Bytes() : throw new RemoteRefusalException(answer.Text());
     }
 
-    private static async ValueTask<byte[]> ReadFrameAsync(Stream stream, CancellationToken cancellationToken)
+    private async ValueTask<byte[]> ReadFrameAsync(Stream stream, CancellationToken cancellationToken)
     {
         var prefix = new byte[sizeof(int)];
         await stream.ReadExactlyAsync(prefix, cancellationToken);
@@ -142,8 +208,29 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
         }
 
         var frame = new byte[length];
-        await stream.ReadExactlyAsync(frame, cancellationToken);
+        for (var filled = 0; filled < length;)
+        {
+            var count = await stream.ReadAtLeastAsync(frame.AsMemory(filled), 1, true, cancellationToken);
+            filled += count;
+            _isReceiving = filled < length;
+            if (count < length)
+            {
+                OnPartReceived();
+            }
+        }
+
         return frame;
+    }
+
+    private void OnPartReceived()
+    {
+        var now = Environment.TickCount64;
+        Volatile.Write(ref _receivedAt, now);
+        if (now >= _reportAfter)
+        {
+            _reportAfter = now + ReportInterval;
+            Receiving?.Invoke();
+        }
     }
 
     private async Task<(Stream Stream, CallConnection Calls)> OpenAsync()

@@ -31,6 +31,16 @@ public class DependencyWaitTests
     }
 
     [Fact]
+    public void Transaction_waits_for_another_tree_that_receives_a_large_transaction()
+    {
+        var wait = new DependencyWait(maxStandstill: 100, receivedAt: 1_000);
+        var other = Copying with { ContactAt = 5_100, ReceivingAt = 5_000 };
+        Assert.False(wait.IsOver(hasRecord: false, areConsistent: true, other, Zxid.Zero, now: 5_100));
+        Assert.True(wait.IsOver(false, areConsistent: true, other with { ContactAt = 5_101 }, default, 5_101));
+        Assert.Equal(DependencyResult.Abandoned, wait.Result);
+    }
+
+    [Fact]
     public void Trees_do_not_wait_for_each_other_forever()
     {
         var wait = new DependencyWait(maxStandstill: 100, receivedAt: 1_000);

@@ -37,6 +37,23 @@ public sealed class FuzzyCopyTests
     }
 
     [Fact]
+    public void Copy_waits_for_a_write_that_arrives_slowly()
+    {
+        var tree = new CopyingStandby().Shop;
+        SendSlices(tree);
+        var ticket = tree.LastAsked<StandbyQuestion.Fetch>();
+
+        for (var time = 0; time < 60_000; time += 500)
+        {
+            tree.Ensemble.Advance(500);
+            tree.Run(new ReplicaInput.RemoteReceiving(ticket));
+        }
+
+        tree.Answer(ticket, new StandbyAnswer.Transactions(_active.Image.Last, [_active.Log[^1]]));
+        AssertStored(tree);
+    }
+
+    [Fact]
     public void Copy_whose_source_has_stopped_is_abandoned_and_can_be_repeated()
     {
         var tree = new CopyingStandby().Shop;

@@ -51,6 +51,7 @@ internal sealed class PairLeadership(
     public StandbyStatus Describe(StandbyStatus status) => status with
     {
         Delay = _copier?.Delay ?? -1,
+        ReceivingAt = _copier?.ReceivingAt,
         RemoteCommitted = _copier?.RemoteCommitted ?? Zxid.Zero,
         IsCaughtUp = _copier?.IsCaughtUp ?? false,
         StandbyCommitted = _source.StandbyCommitted,

@@ -9,10 +9,12 @@ internal sealed class RemoteCalls(long first)
     /// <summary>The index that stands for <see cref="Unlisted"/>.</summary>
     public const int UnlistedIndex = -1;
 
-    /// <summary>The request timeout in ms. A response over a slow network link may take seconds.</summary>
+    /// <summary>
+    /// The request timeout in ms. For a request that may have a large response, it counts from the last received bytes.
+    /// </summary>
     public const int Timeout = 10_000;
 
-    private readonly Dictionary<long, (long Until, Action<StandbyAnswer?> Answered)> _pending = [];
+    private readonly Dictionary<long, Call> _pending = [];
     private readonly List<Effect> _effects = [];
     private long _last = first;
     private long _turns;
@@ -23,14 +25,17 @@ internal sealed class RemoteCalls(long first)
         get
         {
             var next = long.MaxValue;
-            foreach (var (until, _) in _pending.Values)
+            foreach (var call in _pending.Values)
             {
-                next = Math.Min(next, until);
+                next = Math.Min(next, call.Until);
             }
 
             return next;
         }
     }
+
+    /// <summary>Whether a large response has begun to arrive, and has neither ended nor timed out.</summary>
+    public bool IsReceiving => _pending.Values.Any(static call => call.IsReceiving);
 
     /// <summary>
     /// A leader that the active ensemble has added, and that this ensemble's record does not list yet. The record can
@@ -49,13 +54,26 @@ internal sealed class RemoteCalls(long first)
     /// <param name="question">The request.</param>
     /// <param name="now">Monotonic ms.</param>
     /// <param name="answered">Receives the response; null if the server is unreachable or the request times out.</param>
-    public void Ask(int server, StandbyQuestion question, long now, Action<StandbyAnswer?> answered)
+    /// <param name="receiving">Called while a large response arrives; null if the timeout counts from now.</param>
+    public void Ask(
+        int server, StandbyQuestion question, long now, Action<StandbyAnswer?> answered, Action? receiving = null)
     {
-        _pending.Add(++_last, (now + Timeout, answered));
+        _pending.Add(++_last, new Call(now + Timeout, answered, receiving));
         _effects.Add(new ReplicaEffect.AskRemote(_last, server, question.Encode())
         {
             Unlisted = server == UnlistedIndex ? Unlisted : null,
+            MayBeLarge = receiving is not null,
         });
+    }
+
+    /// <summary>Restarts the timeout of a request that may have a large response, because bytes have arrived.</summary>
+    public void OnReceiving(long ticket, long now)
+    {
+        if (_pending.TryGetValue(ticket, out var call) && call.Receiving is { } receiving)
+        {
+            _pending[ticket] = call with { Until = now + Timeout, IsReceiving = true };
+            receiving();
+        }
     }
 
     /// <summary>Delivers a response to its callback. An empty response means that the server is unreachable.</summary>
@@ -105,4 +123,7 @@ internal sealed class RemoteCalls(long first)
         effects.AddRange(_effects);
         _effects.Clear();
     }
+
+    private readonly record struct Call(
+        long Until, Action<StandbyAnswer?> Answered, Action? Receiving, bool IsReceiving = false);
 }

@@ -170,6 +170,9 @@ public sealed record StandbyStatus(StandbyRecord Record, StandbyMode Mode, bool 
     /// <summary><see cref="LastContact"/> in monotonic ms; null if no contact is known.</summary>
     public long? ContactAt { get; init; }
 
+    /// <inheritdoc cref="StandbyCopier.ReceivingAt"/>
+    internal long? ReceivingAt { get; init; }
+
     /// <summary>In a standby: the wall-clock time, in ms, of the last full copy of the tree; 0 if no full copy is known. Other trees may lack transactions from before that time.</summary>
     public long CopiedAt { get; init; }
 

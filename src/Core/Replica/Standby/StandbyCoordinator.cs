@@ -219,6 +219,10 @@ internal sealed class StandbyCoordinator
                 }
 
                 break;
+            case ReplicaInput.RemoteReceiving receiving:
+                Leadership?.DropUnusedCopier();
+                _calls.OnReceiving(receiving.Ticket, _pair.Now.Monotonic);
+                break;
             case ReplicaInput.TransactionsReached reached:
                 Leadership?.OnTransactionsReached(reached.Ticket, reached.Result);
                 break;

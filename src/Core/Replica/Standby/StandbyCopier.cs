@@ -37,11 +37,12 @@ internal sealed class StandbyCopier(
     /// <summary>The maximum number of state slices in flight, 4 MiB in total.</summary>
     private const int SliceWindow = 16;
 
-    /// <summary>Milliseconds without a transaction for an inexact copy, after which that copy is abandoned.</summary>
+    /// <summary>Milliseconds without any part of a transaction for an inexact copy, until it is abandoned.</summary>
     private const int MaxStagedStandstill = 20_000;
 
     private readonly Queue<(Zxid Zxid, Now AskedAt)> _positions = new();
     private readonly Dictionary<int, StandbyAnswer.Slice> _early = [];
+    private readonly Queue<int> _postponed = new();
     private readonly Queue<(Txn Txn, long At)> _received = new();
     private readonly TransactionFetcher _fetcher = new(rangeBytes);
     private TransactionRecordTable? _records;
@@ -78,6 +79,9 @@ internal sealed class StandbyCopier(
     /// <summary>Monotonic ms of the last response; null before the first.</summary>
     public long? ContactAt { get; private set; }
 
+    /// <summary>Monotonic ms at which a part of a large response has last arrived; null before the first.</summary>
+    public long? ReceivingAt { get; private set; }
+
     /// <summary>The last transaction that the active ensemble has reported as committed.</summary>
     public Zxid RemoteCommitted { get; private set; }
 
@@ -108,7 +112,9 @@ internal sealed class StandbyCopier(
     public long NextDeadline => IsCopyingState || _aloneTicket != 0
         ? long.MaxValue
         : _staged is { IsExact: true } ? _now.Monotonic + ProposalDelay
-        : Math.Min(Math.Max(_fetcher.NextDeadline ?? _notBefore, _now.Monotonic + ProposalDelay), _positions.Count == MaxPositions ? long.MaxValue : _nextPosition);
+        : Math.Min(
+            Math.Max(_fetcher.NextDeadline ?? _notBefore, _now.Monotonic + ProposalDelay),
+            _positions.Count >= MaxPositions ? long.MaxValue : _nextPosition);
 
     private bool IsCopyingState => _copy is not null || Demand is not null;
 
@@ -126,6 +132,11 @@ internal sealed class StandbyCopier(
 
         // The active ensemble may have removed a server.
         _server = IndexIn(record, _server);
+        while (_copy is not null && _postponed.Count > 0 && !calls.IsReceiving)
+        {
+            AskForSlice(_postponed.Dequeue());
+        }
+
         if (IsCopyingState || _aloneTicket != 0 || record.Remote.Servers.Count == 0)
         {
             return;
@@ -176,17 +187,39 @@ internal sealed class StandbyCopier(
 
     private void ContinueStaged(StandbyRecord record, StagedCopy staged)
     {
-        if (_now.Monotonic >= _nextPosition)
-        {
-            // The other ensemble keeps its log only while it receives requests.
-            _nextPosition = _now.Monotonic + PositionInterval;
-            calls.Ask(_server, new StandbyQuestion.Position(record.Pair, _generation), _now.Monotonic, answer =>
-                ContactAt = answer is StandbyAnswer.Reached && !staged.IsExact ? _now.Monotonic : ContactAt);
-        }
-
+        KeepContact(staged);
         if (!staged.IsExact && _now.Monotonic >= _notBefore)
         {
             Fetch(record, isComplete: false);
+        }
+    }
+
+    /// <summary>The other ensemble keeps its log and an unfinished copy only while it receives requests.</summary>
+    private void KeepContact(StagedCopy? staged)
+    {
+        if (_now.Monotonic >= _nextPosition)
+        {
+            _nextPosition = _now.Monotonic + PositionInterval;
+            calls.Ask(_server, new StandbyQuestion.Position(_record!.Pair, _generation), _now.Monotonic, answer =>
+                ContactAt = answer is StandbyAnswer.Reached && staged?.IsExact != true ? _now.Monotonic : ContactAt);
+        }
+    }
+
+    /// <summary>Handles a part of a large response.</summary>
+    /// <param name="range">The requested transactions; null for a slice.</param>
+    private void OnReceiving(TransactionFetcher.Range? range)
+    {
+        ReceivingAt = _now.Monotonic;
+        if (range is not null && _fetcher.IsPending(range))
+        {
+            TransactionFetcher.OnReceiving(range, _now.Monotonic);
+            (_stagedUntil, Problem) = (_now.Monotonic + MaxStagedStandstill, string.Empty);
+        }
+
+        if (_copy is not null || _positions.Count >= MaxPositions)
+        {
+            // No other request is sent until this response is complete.
+            KeepContact(_staged);
         }
     }
 
@@ -203,7 +236,8 @@ internal sealed class StandbyCopier(
                 new StandbyQuestion.Fetch(
                     record.Pair, _generation, range.After, committed, isComplete, rangeBytes, range.MaxTxns),
                 _now.Monotonic,
-                answer => OnFetched(answer, range));
+                answer => OnFetched(answer, range),
+                () => OnReceiving(range));
         }
     }
 
@@ -273,7 +307,7 @@ internal sealed class StandbyCopier(
             ContactAt = _now.Monotonic;
             _positions.Enqueue((zxid, askedAt));
         }
-        else if (_awaitTicket != 0 && server == _server)
+        else if (_awaitTicket != 0 && server == _server && (answer is not null || !calls.IsReceiving))
         {
             // While a transaction waits for another tree, the copier may be unable to fetch more. The wait ends only if the active ensemble responds, so the position requests must find its new leader.
             ChooseServer(answer);
@@ -312,7 +346,16 @@ internal sealed class StandbyCopier(
                 var fork = StandbyRecord.FindFork(state.Standby?.Forks ?? [], forks) ?? (isUnknown ? Zxid.Zero : (Zxid?)null);
                 Replace(fork ?? peer.LastLogged);
                 break;
+            case null when calls.IsReceiving:
+                // A reset would discard the large response that is arriving. This range is retried after its timeout.
+                break;
+            case StandbyAnswer.Refused when calls.IsReceiving:
+                // The same, but the retry must go to the leader that the refusal names.
+                range.Attempts = 1;
+                OnRefused(answer);
+                break;
             default:
+                _fetcher.Reset();
                 OnRefused(answer);
                 break;
         }
@@ -320,7 +363,6 @@ internal sealed class StandbyCopier(
 
     private void OnRefused(StandbyAnswer? answer)
     {
-        _fetcher.Reset();
         _notBefore = _now.Monotonic + RetryDelay;
         if (answer is StandbyAnswer.Refused { Kind: RefusalKind.NotInPair })
         {
@@ -482,13 +524,19 @@ internal sealed class StandbyCopier(
         _copyAttempts++;
         _lostSlices = 0;
         _early.Clear();
+        _postponed.Clear();
         AskForSlice(0);
     }
 
     private void AskForSlice(int index)
     {
         var attempt = _copyAttempts;
-        calls.Ask(_server, new StandbyQuestion.Copy(_record!.Pair, _generation, _copy!.Value.Id, index, peer.LastLogged), _now.Monotonic, answer => OnSlice(answer, attempt, index));
+        calls.Ask(
+            _server,
+            new StandbyQuestion.Copy(_record!.Pair, _generation, _copy!.Value.Id, index, peer.LastLogged),
+            _now.Monotonic,
+            answer => OnSlice(answer, attempt, index),
+            () => OnReceiving(null));
     }
 
     private void OnSlice(StandbyAnswer? answer, int attempt, int index)
@@ -496,6 +544,13 @@ internal sealed class StandbyCopier(
         // The id does not identify a late slice of an earlier attempt, because each leader numbers its copies from 1.
         if (_copy is not { } copy || attempt != _copyAttempts)
         {
+            return;
+        }
+
+        if (answer is null && copy.Id != 0 && calls.IsReceiving)
+        {
+            // The other server may have no memory for this slice until it has sent the others.
+            _postponed.Enqueue(index);
             return;
         }
 

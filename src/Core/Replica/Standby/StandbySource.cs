@@ -39,6 +39,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
     private readonly List<Effect> _effects = [];
     private StateCopy? _copy;
     private long _copyUsedAt;
+    private bool _isSendingSlices;
     private Zxid _lastSent;
     private long _lastRead = FirstRead;
     private long _copies;
@@ -67,7 +68,7 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
     /// <summary>Handles a request for transactions.</summary>
     public void Fetch(long ticket, StandbyQuestion.Fetch question, long now)
     {
-        LastQuestionAt = now;
+        (LastQuestionAt, _isSendingSlices) = (now, false);
         if (_waiting.Count + _reads.Count >= MaxWaiting)
         {
             Answer(ticket, new StandbyAnswer.Refused(0, null, $"{MaxWaiting} requests are waiting: try again later"));
@@ -81,14 +82,15 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
     /// <summary>Answers a request for the last transaction, once a quorum has confirmed that this server is the leader.</summary>
     public void Position(long ticket, long now)
     {
-        LastQuestionAt = now;
+        // While a large slice arrives, the standby requests only positions.
+        (LastQuestionAt, _copyUsedAt) = (now, _isSendingSlices ? now : _copyUsedAt);
         _positions.Add((ticket, peer.RequestConfirmation(), peer.CommitUpperBound));
     }
 
     /// <summary>Answers a request for a slice of the state.</summary>
     public void Copy(long ticket, StandbyQuestion.Copy question, StandbyRecord record, long now)
     {
-        LastQuestionAt = _copyUsedAt = now;
+        (LastQuestionAt, _copyUsedAt, _isSendingSlices) = (now, now, true);
         if (question.CopyId == 0)
         {
             if (question.Last != Zxid.Zero && state.LastApplied.Epoch < record.ActiveEpoch(1))
@@ -367,7 +369,9 @@ internal sealed class StandbySource(ReplicaState state, ZabPeer peer)
                 }
             }
 
-            return _slices.FirstOrDefault(s => s.Index == index || (s.IsLast && s.Index < index));
+            // The standby requests several slices beyond the end, and does not use their data, which may be large.
+            var slice = _slices.FirstOrDefault(s => s.Index == index || (s.IsLast && s.Index < index));
+            return slice?.Index < index ? slice with { Data = default } : slice;
         }
     }
 }

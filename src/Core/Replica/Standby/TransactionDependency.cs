@@ -93,6 +93,9 @@ public sealed class DependencyWait(int maxStandstill, long receivedAt)
             (_last, _movedAt) = (lastApplied, now);
         }
 
+        // A part of a large transaction is progress too.
+        _movedAt = Math.Max(_movedAt, other?.ReceivingAt ?? _movedAt);
+
         // Abandon the wait only if the other tree has contact with the active ensemble but makes no progress. Without contact, the record may still arrive
         // at any later time. If it never arrives, a promotion begins without this transaction.
         Result = DependencyResult.Abandoned;

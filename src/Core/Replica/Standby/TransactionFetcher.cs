@@ -37,7 +37,7 @@ internal sealed class TransactionFetcher(int rangeBytes)
             var next = long.MaxValue;
             foreach (var range in _pending)
             {
-                next = Math.Min(next, range.AskedAt + RetryTimeout);
+                next = Math.Min(next, RetryAt(range));
             }
 
             return next;
@@ -56,9 +56,9 @@ internal sealed class TransactionFetcher(int rangeBytes)
         List<Range>? wanted = null;
         foreach (var range in _pending)
         {
-            if (now - range.AskedAt >= RetryTimeout)
+            if (now >= RetryAt(range))
             {
-                (range.AskedAt, range.Attempts) = (now, range.Attempts + 1);
+                (range.AskedAt, range.Attempts, range.Received) = (now, range.Attempts + 1, null);
                 (wanted ??= []).Add(range);
             }
         }
@@ -93,6 +93,9 @@ internal sealed class TransactionFetcher(int rangeBytes)
     /// <summary>Whether the response to this request is still needed.</summary>
     public bool IsPending(Range range) => _pending.Contains(range);
 
+    /// <summary>Delays the retry of a request, because a part of its response has arrived.</summary>
+    public static void OnReceiving(Range range, long now) => range.Received = (range.Received?.First ?? now, now);
+
     /// <summary>Processes a response.</summary>
     /// <param name="range">The range that was requested.</param>
     /// <param name="txns">The received transactions. The rest of an incomplete range is requested later.</param>
@@ -101,7 +104,7 @@ internal sealed class TransactionFetcher(int rangeBytes)
     /// <returns>The transactions that can be used now, in order.</returns>
     public IReadOnlyList<Txn> Take(Range range, IReadOnlyList<Txn> txns, Zxid last, long now)
     {
-        _answerTime = ((_answerTime * 7) + (now - range.AskedAt)) / 8;
+        _answerTime = ((_answerTime * 7) + ((range.Received?.First ?? now) - range.AskedAt)) / 8;
         _minTimeout = range.After == last ? MinRetryTimeout : _minTimeout;
         var index = _pending.IndexOf(range);
         _pending.RemoveAt(index);
@@ -156,6 +159,11 @@ internal sealed class TransactionFetcher(int rangeBytes)
         _buffered = 0;
     }
 
+    /// <summary>A retry sends the whole response again, so a longer transfer may pause for longer.</summary>
+    private long RetryAt(Range range) => range.Received is var (first, last)
+        ? last + Math.Clamp(last - first, RetryTimeout, MaxRetryTimeout)
+        : range.AskedAt + RetryTimeout;
+
     /// <summary>A request for consecutive transactions.</summary>
     /// <param name="after">The transaction that precedes the range.</param>
     /// <param name="maxTxns">The number of transactions; 0 for all that follow.</param>
@@ -171,5 +179,8 @@ internal sealed class TransactionFetcher(int rangeBytes)
         public long AskedAt { get; set; }
 
         public int Attempts { get; set; }
+
+        /// <summary>Monotonic ms at which parts of a response have arrived since <see cref="AskedAt"/>.</summary>
+        public (long First, long Last)? Received { get; set; }
     }
 }
