@@ -352,6 +352,8 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
 
     internal RecipeState Recipes { get; } = new();
 
+    internal WorkerCoverage Workers { get; } = new();
+
     /// <inheritdoc cref="SessionScheduler.KeepsContext"/>
     internal bool KeepsContext => _session.Scheduler.KeepsContext;
 

@@ -75,7 +75,7 @@ public sealed class TxConsoleTests : IAsyncLifetime
         EnlistedDatabase orders = new("db1:5432/orders", "1/1"), stock = new("db2:5432/st\u001bock", "2/1");
         var record = new EnlistedTransactionRecord { Program = "shop", Host = "web-1", Process = 7, Transaction = transaction, Databases = [orders] };
         var committed = await store.CreateAsync(record);
-        record = record with { Databases = [orders, stock] };
+        record = record with { Databases = [orders with { Xids = ["734"] }, stock] };
         await store.WriteAsync(committed, record);
         Assert.True((await client.MultiAsync(EnlistedTransactionStore.Commit(committed, record))).Succeeded);
         await store.WriteAsync(committed, record with { Decision = EnlistedTransactionRecord.Commit, Databases = [orders with { IsFinished = true }, stock] });
@@ -107,6 +107,9 @@ public sealed class TxConsoleTests : IAsyncLifetime
         // Shows transactions by the id that the program received, by the name of a prepared transaction, and after their record was removed.
         string[] past = ["begins in db1:5432/orders", "continues in db2:5432/st ock", "decides commit: all databases have prepared", "has finished, and holds no locks"];
         await ShowsAsync(transaction, [$"{committed} committed\n  db2:5432/st ock has not finished, and may hold locks", .. past]);
+        await ShowsAsync(
+            committed, "its xid in db1:5432/orders is 734", "Recover in AddGrainKeeperTransactions", "pg_upgrade",
+            $"gk deleteall /grainkeeper/transactions/{committed}\n");
         await ShowsAsync(aborted + "/2", $"{aborted} aborted\n", "begins in db1:5432/orders, db2:5432/st ock", "can no longer commit: it has given up, or its session has ended");
         var (code, _, refusal) = await GkAsync(["tx", "resolve", aborted + "/2", "commit", "--yes"]);
         Assert.Equal(ExitCode.Failed, code);
@@ -114,6 +117,10 @@ public sealed class TxConsoleTests : IAsyncLifetime
         await store.DeleteAsync(committed, -1, default);
         await ShowsAsync(transaction, [$"{committed} committed\n", .. past, "is removed: all databases have committed"]);
         Assert.Contains("no server knows transaction", (await GkAsync(["tx", "show", Guid.NewGuid().ToString()])).Error, StringComparison.Ordinal);
+
+        // A restored database has prepared it again.
+        await store.MarkInDoubtAsync(committed, null, stock, default);
+        await ShowsAsync(committed, "restore, of the ensemble or of a database", "is 734", "is prepared, and in doubt");
 
         foreach (var (decision, outcome) in new[] { ("commit", "committed"), ("abort", "aborted") })
         {

@@ -34,6 +34,9 @@ public static class GrainKeeperTransactionHosting
         {
             var options = new TransactionRecoveryOptions();
             configure(provider, options);
+
+            // The host creates all its services before it starts one, which could commit at once.
+            options.Databases.ForEach(d => provider.GetService<IGrainKeeperClient>()?.Unwrap()?.Workers.AddWorker(d));
             return new TransactionRecoveryService(
                 provider.GetService<IGrainKeeperClient>() ?? throw new InvalidOperationException("AddGrainKeeperTransactions needs a client: call AddGrainKeeperClient too"),
                 options.Databases.Count > 0 ? [.. options.Databases] : throw new InvalidOperationException("AddGrainKeeperTransactions needs the databases of the transactions: name them with Recover"),

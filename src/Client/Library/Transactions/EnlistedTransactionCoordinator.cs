@@ -472,6 +472,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
     {
         try
         {
+            client.Workers.NotePreparing(resource, client.Logger);
             return (await Required.PrepareAsync(resource, branch, cancellationToken).OnPool(), null);
         }
         catch (OperationCanceledException)

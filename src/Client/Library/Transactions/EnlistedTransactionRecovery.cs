@@ -48,6 +48,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     private const int DeliveryBatchSize = 100;
 
     private readonly EnlistedTransactionStore _store = new(client);
+    private readonly WorkerCoverage _coverage = client.Unwrap()?.Workers ?? new();
 
     // The transactions that all databases have finished, and when this worker learned this. Their records are read
     // again only if a database lists them, because under load there are thousands.
@@ -152,6 +153,8 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         var lineage = await _store.ReadLineageAsync(cancellationToken).OnPool();
         var began = _time.GetTimestamp();
         var prepared = await database.ListAsync(string.Empty, cancellationToken).OnPool();
+        _coverage.NoteIdentity(database, prepared.DatabaseId);
+        _coverage.WarnOfWaiting(all, _time, logger);
         if (!_inherited.TryGetValue(database, out var inherited) || inherited.Seen != lineage)
         {
             _inherited[database] = (lineage, lineage.MayHaveLost(0) ? [.. prepared.Branches.Select(b => b.Name)] : []);

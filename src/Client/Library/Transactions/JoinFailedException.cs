@@ -37,9 +37,10 @@ public sealed class JoinFailedException : GrainKeeperException
             + "service had prepared: begin another transaction",
         JoinFailure.Timeout => "the service has not prepared within its BranchOptions.Timeout, or is stopping: try "
             + "again, or raise that limit",
-        JoinFailure.LockWait => "the service has waited for a lock for longer than its BranchOptions.LockWait. Each "
-            + "call is a database transaction of its own, so an earlier call of the same transaction, or an attempt "
-            + "whose response was lost, may hold the lock: change each row in only one call",
+        JoinFailure.LockWait => "the service has waited for a lock for longer than its BranchOptions.LockWait. Another "
+            + "transaction may hold it: try again. If 'gk tx list' shows an old one in the service's database, run a "
+            + "recovery worker for it (AddGrainKeeperTransactions). An earlier call of the same transaction, or an "
+            + "attempt whose response was lost, may hold it too: change each row in only one call",
         _ => "the service has failed temporarily, as its log shows: try again",
     };
 }

@@ -80,10 +80,22 @@ internal static class TxShowCommand
             branch.IsRunning ? "running" : TxOutput.NameOf(branch.Outcome);
 
         static IEnumerable<string> Locks(EnlistedTransactionHistory? history, TransactionOutcome? outcome) =>
-            from database in outcome is TransactionOutcome.InDoubt ? [] : history?.Locked ?? []
-            select $"{database} has not finished, and may hold locks: "
-                + $"its prepared transactions are named {history!.Id}/…";
+            outcome is not TransactionOutcome.InDoubt && history?.Locked.ToList() is [_, ..] locked
+                ? [.. locked.Select(database => $"{database} has not finished, and may hold locks: "
+                    + $"its prepared transactions are named {history.Id}/…"), .. Remedies(history.Id!)]
+                : [];
     }
+
+    /// <summary>The record does not show why a database has not finished, so this names all causes.</summary>
+    private static string[] Remedies(string id) =>
+    [
+        "a recovery worker normally finishes it within seconds. If it stays:",
+        "- start the database if it is down",
+        "- run a program that passes it to Recover in AddGrainKeeperTransactions; for grains, start a silo",
+        "- if it has a new identity, as after pg_upgrade, no worker recognizes it. When only such databases remain, and",
+        "  none has it prepared, compare their data, and run this in the transaction's tree and chroot:",
+        $"  gk deleteall {EnlistedTransactionStore.PathOf(id)}",
+    ];
 
     /// <summary>Reads what the servers know, and the record of a transaction over a program's own connections.</summary>
     private static async Task<Findings> ReadAsync(
