@@ -44,6 +44,7 @@ public sealed class DatabaseTests
         File.SetUnixFileMode(path, UnixFileMode.UserRead | UnixFileMode.UserWrite);
         string[] settings = ["transactions.postgres.orders.file=" + path, "secret=0123456789abcdef", "clientPort=2181"];
         Assert.Equal(Connection, Assert.Single(temporaryConfiguration.Load(settings).Databases).ConnectionString);
+        Assert.Equal(path, Assert.Single(temporaryConfiguration.Load(settings).Databases).ConnectionFile);
         Assert.Empty(temporaryConfiguration.Load(settings).Warnings);
         File.SetUnixFileMode(path, UnixFileMode.UserRead | UnixFileMode.UserWrite | UnixFileMode.OtherRead);
         Assert.Equal($"run: chmod 600 {path}", Assert.Single(temporaryConfiguration.Load(settings).Warnings).Remedy);

@@ -16,7 +16,12 @@ internal static class DatabaseKeys
         "transactions.postgres.NAME",
         "as in Npgsql, with `Host`, at most 4,096 characters", "connection string. Secret") { Default = "required without a file", Form = ValueSyntax.Secret };
 
-    private static readonly TextKey ConnectionFile = new("transactions.postgres.NAME.file", "path", "file with only the connection string. Mode 600") { Form = ValueSyntax.Path };
+    private static readonly TextKey ConnectionFile = new(
+        "transactions.postgres.NAME.file", "path",
+        "file with only the connection string. Its password is read again when a login fails. Mode 600")
+    {
+        Form = ValueSyntax.Path,
+    };
 
     private static readonly TextKey Allow = new(
         "transactions.postgres.NAME.allow", "`digest:user:hash`, `x509:subject`",
@@ -78,7 +83,11 @@ internal static class DatabaseKeys
             return null;
         }
 
-        return new PostgresOptions { Name = name, ConnectionString = connection, LogTree = tree, Allow = ReadAllow(values, key + ".allow") };
+        return new PostgresOptions
+        {
+            Name = name, ConnectionString = connection, ConnectionFile = values.Text(key + ".file"), LogTree = tree,
+            Allow = ReadAllow(values, key + ".allow"),
+        };
     }
 
     private static IReadOnlyList<Identity> ReadAllow(ValueReader values, string key)
@@ -127,11 +136,9 @@ internal static class DatabaseKeys
         var setting = values.Find(file)!;
         try
         {
-            using var reader = new StreamReader(path);
-            var read = new char[PostgresConnectionString.MaxLength + 1];
-            var length = reader.ReadBlock(read);
+            var read = PostgresConnectionString.ReadFile(path);
             values.WarnIfReadableByOthers(setting, path);
-            return Checked(values, setting, new string(read, 0, length).Trim());
+            return Checked(values, setting, read);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {

@@ -1,5 +1,6 @@
 using System.Data.Common;
 using GrainKeeper.Grains.Transactions.Postgres;
+using Microsoft.Extensions.Logging;
 using Npgsql;
 
 namespace GrainKeeper.Silo.Postgres;
@@ -73,7 +74,8 @@ internal static class PostgresDataSourceFactory
     /// string.
     /// </summary>
     /// <param name="options">The database.</param>
-    public static PrimaryConnectionPool Open(PostgresOptions options)
+    /// <param name="logger">Receives the results of reading the password again.</param>
+    public static PrimaryConnectionPool Open(PostgresOptions options, ILogger logger)
     {
         var text = new NpgsqlConnectionStringBuilder(Normalize(options.ConnectionString))
         {
@@ -103,7 +105,9 @@ internal static class PostgresDataSourceFactory
 
         text.ApplicationName ??= $"GrainKeeper {options}";
         text.Remove(TargetSession);
-        return new PrimaryConnectionPool([.. text.Host!.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries).Select(host =>
-            NpgsqlDataSource.Create(new NpgsqlConnectionStringBuilder(text.ConnectionString) { Host = host }))]);
+        var names = text.Host!.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries);
+        NpgsqlDataSource[] hosts = [.. names.Select(host =>
+            NpgsqlDataSource.Create(new NpgsqlConnectionStringBuilder(text.ConnectionString) { Host = host }))];
+        return new PrimaryConnectionPool(hosts, new PostgresLogin(options, hosts, logger));
     }
 }

@@ -43,7 +43,7 @@ internal sealed class PostgresParticipant : IDurableResource, IAsyncDisposable
     {
         (Options, _identity, _limits, _logger) = (options, identity, limits, logger);
         _preparing = new SemaphoreSlim(options.MaxPreparing);
-        _connections = PostgresDataSourceFactory.Open(options);
+        _connections = PostgresDataSourceFactory.Open(options, logger);
         (_fence, _prefix) = (new PostgresFence(identity), PreparedTransactionId.PrefixOf(identity));
         _finisher = new PostgresFinisher(options, _connections, limits, AtAsync, logger);
     }

@@ -9,7 +9,9 @@ namespace GrainKeeper.Silo.Postgres;
 /// tries one host after another, so a machine that has lost power delays every connection.
 /// </summary>
 /// <param name="hosts">A pool for each host.</param>
-internal sealed class PrimaryConnectionPool(IReadOnlyList<NpgsqlDataSource> hosts) : IAsyncDisposable
+/// <param name="login">Opens the connections of these pools.</param>
+internal sealed class PrimaryConnectionPool(IReadOnlyList<NpgsqlDataSource> hosts, PostgresLogin login)
+    : IAsyncDisposable
 {
     // The time limit for the last known primary to respond. A pooled connection to a machine that has lost power still looks open, and only a missing
     // response reveals the failure.
@@ -51,9 +53,10 @@ internal sealed class PrimaryConnectionPool(IReadOnlyList<NpgsqlDataSource> host
     }
 
     /// <returns>Null when the server accepts no writes.</returns>
-    private static async Task<NpgsqlConnection?> TryOpenAsync(NpgsqlDataSource host, string[] timeouts, CancellationToken token)
+    private async Task<NpgsqlConnection?> TryOpenAsync(
+        NpgsqlDataSource host, string[] timeouts, CancellationToken token)
     {
-        var connection = await host.OpenConnectionAsync(token);
+        var connection = await login.OpenAsync(host, token);
         try
         {
             await using var command = PostgresCommands.Command(

@@ -22,6 +22,16 @@ public static class PostgresConnectionString
     /// </summary>
     /// <exception cref="ArgumentException">It cannot be parsed.</exception>
     public static string Normalize(string text) => IPostgresPackage.Find()?.Normalize(text) ?? text;
+
+    /// <summary>Reads a file with a connection string. It reads enough for <see cref="Check"/> to refuse it.</summary>
+    /// <exception cref="IOException">The file cannot be read.</exception>
+    /// <exception cref="UnauthorizedAccessException">The file may not be read.</exception>
+    internal static string ReadFile(string path)
+    {
+        using var reader = new StreamReader(path);
+        var read = new char[MaxLength + 1];
+        return new string(read, 0, reader.ReadBlock(read)).Trim();
+    }
 }
 
 /// <summary>The functions that need Npgsql. They are implemented in a separate package, which brings the dependency on Npgsql.</summary>

@@ -41,6 +41,9 @@ public sealed record PostgresOptions
     /// <summary>The participant's id.</summary>
     public ParticipantId Participant => new(Prefix + Name);
 
+    /// <summary>The file from which <see cref="ConnectionString"/> was read; null if there is none.</summary>
+    internal string? ConnectionFile { get; init; }
+
     /// <summary>Returns the participant's name, without the connection string.</summary>
     public override string ToString() => Participant.Name;
 
