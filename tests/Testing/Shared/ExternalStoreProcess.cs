@@ -78,7 +78,15 @@ public sealed class ExternalStoreProcess : IDisposable
     /// <param name="postgres">The port of the PostgreSQL server.</param>
     /// <param name="password">The password of its only user, <c>pooled</c>.</param>
     /// <param name="size">The number of server connections for each database.</param>
-    public static async Task<ExternalStoreProcess> StartPgBouncerAsync(int postgres, string password, int size = 20)
+    public static Task<ExternalStoreProcess> StartPgBouncerAsync(int postgres, string password, int size = 20) =>
+        StartPgBouncerAsync($"* = host=127.0.0.1 port={postgres} user=gk", password, $"default_pool_size = {size}");
+
+    /// <summary>Starts PgBouncer, which pools transactions.</summary>
+    /// <param name="databases">The lines of its section <c>databases</c>.</param>
+    /// <param name="password">The password of its only user, <c>pooled</c>.</param>
+    /// <param name="options">Further lines of its section <c>pgbouncer</c>.</param>
+    public static async Task<ExternalStoreProcess> StartPgBouncerAsync(
+        string databases, string password, string options)
     {
         var directory = new TemporaryDirectory();
         var port = LoopbackPorts.Take();
@@ -86,13 +94,13 @@ public sealed class ExternalStoreProcess : IDisposable
         await File.WriteAllTextAsync(directory.Below("users"), $"\"pooled\" \"{password}\"\n");
         await File.WriteAllTextAsync(settings, $"""
             [databases]
-            * = host=127.0.0.1 port={postgres} user=gk
+            {databases}
             [pgbouncer]
             listen_addr = 127.0.0.1
             listen_port = {port}
             unix_socket_dir =
             pool_mode = transaction
-            default_pool_size = {size}
+            {options}
             auth_type = md5
             auth_file = {directory.Below("users")}
 

@@ -13,7 +13,7 @@ public sealed class PortForward : IAsyncDisposable
     // The values of these options on Linux.
     private const int Tcp = 6;
     private const int MaxSegment = 2;
-    private readonly TcpListener _listener = new(IPAddress.Loopback, 0);
+    private readonly TcpListener _listener;
     private readonly CancellationTokenSource _stop = new();
     private readonly int _target;
     private readonly Task _accepting;
@@ -23,9 +23,11 @@ public sealed class PortForward : IAsyncDisposable
     private int _roundTrips;
 
     /// <param name="target">The target port.</param>
-    public PortForward(int target)
+    /// <param name="listenAt">A loopback address and port; by default a free port of 127.0.0.1.</param>
+    public PortForward(int target, IPEndPoint? listenAt = null)
     {
         _target = target;
+        _listener = new TcpListener(listenAt ?? new IPEndPoint(IPAddress.Loopback, 0));
         _listener.Start();
         _accepting = Task.Run(AcceptAsync);
     }

@@ -30,12 +30,13 @@ public static class ExceptionOutcomes
 
         /// <summary>
         /// Whether the cause can pass, so that a later attempt may succeed. A <see cref="DbException"/> gives its own
-        /// answer, and other libraries' exceptions that of their inner exception. False for a cancellation, and for a
-        /// database without prepared transactions.
+        /// answer, and other libraries' exceptions that of their inner exception. True for each outage of a database,
+        /// also while it has no primary. False for a cancellation, and for a database without prepared transactions.
         /// </summary>
         public bool IsTransient => error switch
         {
             IFailure failure => failure.IsTransient,
+            _ when DatabaseOutages.IsOutage(error) => true,
             DbException database => database.IsTransient && !LacksPreparedTransactions(database),
             OperationCanceledException => false,
             TransactionInDoubtException or TransactionAbortedException { InnerException: null or TimeoutException } =>

@@ -39,6 +39,7 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
 
         RefuseScope();
         var (wasOpened, rest) = (false, default(Task));
+        var ownsSession = _connection.State == ConnectionState.Closed;
         try
         {
             await target.WhileOpenAsync(UseAsync, token).OnPool();
@@ -49,10 +50,11 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
         }
         catch (Exception e) when (DatabaseErrors.CauseOf(e) is { } cause && (wasOpened || cause.IsOutage()))
         {
+            await (ownsSession ? DatabaseCalls.EndFailedOpeningAsync(_connection) : Task.CompletedTask).OnPool();
             cause.ThrowIfUnusable(_table, _first.Guard.LockPath);
             throw Lose(cause.Message, e);
         }
-        catch (Exception e) when (e is GrainKeeperException || DatabaseErrors.IsNetworkFailure(e))
+        catch (Exception e) when (e is GrainKeeperException || DatabaseOutages.IsNetworkFailure(e))
         {
             throw Lose(e.Message, e);
         }
@@ -63,7 +65,16 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
         async Task UseAsync()
         {
             wasOpened = true;
-            await ClaimAsync().OnPool();
+            try
+            {
+                await ClaimAsync().OnPool();
+            }
+            catch (DbException e) when (ownsSession && DatabaseOutages.IsReadOnlyMySql(e))
+            {
+                await DatabaseCalls.LeaveMySqlReplicaAsync(_connection).OnPool();
+                throw;
+            }
+
             await (rest ??= next?.Invoke() ?? Task.CompletedTask).EndedOnPool();
         }
     }

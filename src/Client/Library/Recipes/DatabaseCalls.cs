@@ -31,6 +31,19 @@ internal readonly struct DatabaseCalls(CancellationToken token)
         }
     }
 
+    /// <summary>
+    /// Ends a session with a read-only server, because MySqlConnector's pool would return it for every further attempt.
+    /// A new session may reach the primary. Never throws.
+    /// </summary>
+    internal static async Task LeaveMySqlReplicaAsync(DbConnection connection) =>
+        await new DatabaseCalls(CancellationToken.None) { TimeoutSeconds = 5 }
+            .RunAsync(connection, null, "KILL CONNECTION_ID()").EndedOnPool();
+
+    /// <summary>Closes a connection that MySqlConnector has left connecting, as it does without its socket.</summary>
+    internal static async Task EndFailedOpeningAsync(DbConnection connection) =>
+        await (connection.State == ConnectionState.Connecting ? connection.CloseAsync() : Task.CompletedTask)
+            .EndedOnPool();
+
     /// <summary>Opens a closed connection for the duration of some work.</summary>
     internal async Task WhileOpenAsync(DbConnection connection, Func<Task> work)
     {

@@ -1,6 +1,5 @@
 using System.Data.Common;
 using System.Globalization;
-using System.Net.Sockets;
 using GrainKeeper.Client.Errors;
 
 namespace GrainKeeper.Client.Recipes;
@@ -28,16 +27,12 @@ internal static class DatabaseErrors
 
     /// <summary>Whether the same statement may succeed later.</summary>
     internal static bool IsTemporary(this DbException error) => error.IsTransient || error.IsConflict()
-        || error.SqlState is ['0', '8', ..] || IsNetworkFailure(error.InnerException)
+        || error.SqlState is ['0', '8', ..] and not DatabaseOutages.PoolerError || DatabaseOutages.IsOutage(error)
         || SqlServerNumber(error) is -2 or 1222 || IsSqlite(error, "is locked");
 
     /// <summary>Whether a failed opening may succeed later. SQL Server refuses logins with the numbers 184xx.</summary>
     internal static bool IsOutage(this DbException error) =>
         error.IsTemporary() || SqlServerNumber(error) is < 18400 or > 18499;
-
-    internal static bool IsNetworkFailure(Exception? error) =>
-        error is SocketException or TimeoutException or EndOfStreamException
-            or IOException { InnerException: SocketException };
 
     /// <summary>Explains a missing table or permission. Providers without an SQLSTATE name the table.</summary>
     internal static void ThrowIfUnusable(this DbException error, LockTable table, string path)

@@ -410,5 +410,5 @@ internal class GuardedRun(GuardTarget target, GuardOptions options)
     private bool IsTemporary(Exception error) => DatabaseErrors.CauseOf(error) is { } cause
         ? cause.IsTemporary() || !IsOpen
         : !IsOpen && error is not GrainKeeperException
-            && (DatabaseErrors.IsNetworkFailure(error) || error.GetBaseException() is InvalidOperationException);
+            && (DatabaseOutages.IsNetworkFailure(error) || error.GetBaseException() is InvalidOperationException);
 }

@@ -47,7 +47,8 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
     /// <remarks>
     /// An exception of the work ends the candidacy, and is thrown. If it only reports an outage or a lost lock, it goes
     /// to <see cref="GrainKeeperClientOptions.CallbackFailed"/> instead, and the client campaigns again. So does a
-    /// <see cref="CommitAbortedException"/>, because outages and conflicts abort transactions too.
+    /// <see cref="CommitAbortedException"/>, because outages and conflicts abort transactions too, and a driver's
+    /// exception for an outage of its database.
     /// </remarks>
     public async Task RunAsync(ReadOnlyMemory<byte> name, Func<Holding, CancellationToken, Task> lead, CancellationToken cancellationToken)
     {
@@ -64,8 +65,9 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
                 hasFailed = false;
             }
             catch (Exception e) when (!client.IsSessionEnded
-                && e is LockLostException or CommitAbortedException or GrainKeeperException { IsTransient: true }
-                    or SessionExpiredException or GrainKeeperException { IsOutcomeUnknown: true })
+                && (e is LockLostException or CommitAbortedException or GrainKeeperException { IsTransient: true }
+                    or SessionExpiredException or GrainKeeperException { IsOutcomeUnknown: true }
+                    || (e is not GrainKeeperException && DatabaseOutages.IsCausedByOutage(e))))
             {
                 hasFailed = true;
                 client.ReportCallbackFailure(e);

@@ -18,6 +18,9 @@ internal sealed record DriverEnlistment(
 
     internal delegate Task<DbTransaction?> Enlist(DriverEnlistment request, CancellationToken token);
 
+    /// <summary>Whether the program has passed a closed connection, so that its session may be ended.</summary>
+    public bool OwnsSession { get; init; }
+
     private static Enlist? Postgres => field ??=
         Type.GetType($"{Namespace}.NpgsqlTransactionExtensions, GrainKeeper.Client.Npgsql")
             ?.GetMethod(Method, Internal)?.CreateDelegate<Enlist>();

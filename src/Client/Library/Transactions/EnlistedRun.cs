@@ -47,6 +47,9 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
         }
     }
 
+    internal DriverEnlistment EnlistmentIn(TransactionBuilder transaction, IsolationLevel isolation) =>
+        new(transaction, connection, isolation, NeedsLocal: false) { OwnsSession = _wasClosed };
+
     internal virtual Task EnlistAsync(DriverEnlistment enlistment, CancellationToken token) =>
         enlistment.RunAsync(token);
 
@@ -97,7 +100,7 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
         {
             transaction = await transactions.BeginAsync(options.Settings, token).ConfigureAwait(true);
             await using var end = transaction.ConfigureAwait(true);
-            await EnlistAsync(new(transaction, connection, options.IsolationLevel, false), token).ConfigureAwait(true);
+            await EnlistAsync(EnlistmentIn(transaction, options.IsolationLevel), token).ConfigureAwait(true);
             await grains.EnlistAsync(transaction, () => WorkAsync(() => work(transaction, token), token), token)
                 .ConfigureAwait(true);
 
@@ -125,6 +128,8 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
         finally
         {
             await EndAsync(hasCommitted).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await (_wasClosed ? DatabaseCalls.EndFailedOpeningAsync(connection) : Task.CompletedTask)
+                .ConfigureAwait(true);
         }
     }
 }

@@ -89,7 +89,7 @@ public static class ServiceTransactions
         {
             var (context, run) = (created = await database.Create(end).OnPool()).Value;
             branch.AcceptsConnections = true;
-            await run.EnlistAsync(new(branch, run.Connection, options.IsolationLevel, false), end).OnPool();
+            await run.EnlistAsync(run.EnlistmentIn(branch, options.IsolationLevel), end).OnPool();
             branch.AcceptsConnections = false;
             Task<T> result = null!;
             await run.WorkAsync(() => result = work(branch, context, end), end).OnPool();

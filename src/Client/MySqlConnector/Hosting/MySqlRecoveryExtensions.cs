@@ -16,6 +16,18 @@ public static class MySqlRecoveryExtensions
         this TransactionRecoveryOptions options, params IEnumerable<MySqlDataSource> databases)
     {
         ArgumentNullException.ThrowIfNull(options);
-        return options.Recover(databases.Select(d => new MySqlRecoverableDatabase(d.CreateConnection())));
+        return options.Recover(databases.Select(d => new MySqlRecoverableDatabase(ConnectionOf(d))));
+    }
+
+    // A connection keeps the password callback that its data source had, which is none before Password is first set.
+    private static MySqlConnection ConnectionOf(MySqlDataSource source)
+    {
+        var connection = source.CreateConnection();
+        connection.ProvidePasswordCallback ??= login =>
+        {
+            using var present = source.CreateConnection();
+            return present.ProvidePasswordCallback?.Invoke(login) ?? string.Empty;
+        };
+        return connection;
     }
 }

@@ -1,5 +1,7 @@
 using System.Data;
 using System.Data.Common;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Recipes;
 using MySqlConnector;
 
 namespace GrainKeeper.Client.Transactions;
@@ -28,7 +30,7 @@ public static class MySqlTransactionExtensions
     /// </exception>
     /// <exception cref="NotSupportedException">The driver would enlist the connection in an active scope.</exception>
     /// <exception cref="MySqlException">The database is not available.</exception>
-    /// <exception cref="Errors.GrainKeeperException">The record of the transaction cannot be created.</exception>
+    /// <exception cref="GrainKeeperException">The record of the transaction cannot be created.</exception>
     public static Task EnlistAsync(
         this TransactionBuilder transaction,
         MySqlConnection connection,
@@ -37,7 +39,7 @@ public static class MySqlTransactionExtensions
     {
         ArgumentNullException.ThrowIfNull(transaction);
         ArgumentNullException.ThrowIfNull(connection);
-        return BeginAsync(transaction, connection, isolation, hasLocal: false, cancellationToken);
+        return BeginAsync(transaction, connection, isolation, hasLocal: false, ownsSession: false, cancellationToken);
     }
 
     /// <summary>
@@ -62,7 +64,7 @@ public static class MySqlTransactionExtensions
         ArgumentNullException.ThrowIfNull(transaction);
         ArgumentNullException.ThrowIfNull(connection);
         RollbackObserver.RequireSupport();
-        return BeginAsync(transaction, connection, isolation, hasLocal: true, cancellationToken)!;
+        return BeginAsync(transaction, connection, isolation, hasLocal: true, ownsSession: false, cancellationToken)!;
     }
 
     /// <summary>Always refuses: MySQL and MariaDB cannot take part in a <c>TransactionScope</c>.</summary>
@@ -80,9 +82,14 @@ public static class MySqlTransactionExtensions
     internal static async Task<DbTransaction?> EnlistForRunAsync(DriverEnlistment request, CancellationToken token)
     {
         var (transaction, connection) = (request.Transaction, (MySqlConnection)request.Connection);
-        return request.NeedsLocal
-            ? await transaction.EnlistWithTransactionAsync(connection, request.Isolation, token).ConfigureAwait(false)
-            : await BeginAsync(transaction, connection, request.Isolation, false, token).ConfigureAwait(false);
+        if (request.NeedsLocal)
+        {
+            RollbackObserver.RequireSupport();
+        }
+
+        return await BeginAsync(
+            transaction, connection, request.Isolation, request.NeedsLocal, request.OwnsSession, token)
+            .ConfigureAwait(false);
     }
 
     private static async Task<MySqlTransaction?> BeginAsync(
@@ -90,6 +97,7 @@ public static class MySqlTransactionExtensions
         MySqlConnection connection,
         IsolationLevel isolation,
         bool hasLocal,
+        bool ownsSession,
         CancellationToken cancellationToken)
     {
         var level = isolation switch
@@ -117,9 +125,21 @@ public static class MySqlTransactionExtensions
         if (connection.State == ConnectionState.Closed)
         {
             await connection.OpenAsync(cancellationToken).ConfigureAwait(false);
+            ownsSession = true;
         }
 
-        var database = await XaDatabase.ReadAsync(connection, cancellationToken).ConfigureAwait(false);
+        XaDatabase database;
+        try
+        {
+            database = await XaDatabase.ReadAsync(connection, cancellationToken).ConfigureAwait(false);
+        }
+        catch (InvalidOperationException e) when (ownsSession && DatabaseOutages.IsOutage(e))
+        {
+            await DatabaseCalls.LeaveMySqlReplicaAsync(connection).ConfigureAwait(false);
+            await connection.CloseAsync().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            throw;
+        }
+
         var resource = new MySqlResource(connection, settings, database)
         {
             Reopening = new ReopeningRule(transaction.Flow),

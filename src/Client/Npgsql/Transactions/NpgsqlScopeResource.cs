@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using System.Globalization;
 using System.Transactions;
+using GrainKeeper.Client.Errors;
 using Npgsql;
 
 namespace GrainKeeper.Client.Transactions;
@@ -179,8 +180,13 @@ internal sealed class NpgsqlScopeResource : IClaimableResource, IEndableResource
     private Task<bool> IsCommittedAsync(CancellationToken cancellationToken) =>
         CommitChecks.AreCommittedAsync(_observers, _database, _xids, cancellationToken);
 
-    private Task ConfirmAsync(NpgsqlConnection observer, CancellationToken cancellationToken) =>
-        _hasStandby ? PreparedTransactionCommands.ConfirmAsync(observer, cancellationToken) : Task.CompletedTask;
+    private async Task ConfirmAsync(NpgsqlConnection observer, CancellationToken token)
+    {
+        if (_hasStandby && !await PreparedTransactionCommands.TryConfirmAsync(observer, token).ConfigureAwait(false))
+        {
+            throw DatabaseOutages.Create(StandbyWaitObserver.Explanation);
+        }
+    }
 
     private static string PrefixOf(string branch) => branch[..(branch.IndexOf('/', StringComparison.Ordinal) + 1)];
 

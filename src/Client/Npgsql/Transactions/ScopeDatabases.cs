@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Globalization;
+using GrainKeeper.Client.Errors;
 using Npgsql;
 
 namespace GrainKeeper.Client.Transactions;
@@ -107,7 +108,7 @@ internal sealed record ScopeListing(bool HasStandby, List<(string Database, int 
         var rows = (await PreparedTransactionCommands.QueryAsync(observer, [query], token).ConfigureAwait(false))[0];
         if ((bool)rows[0][0])
         {
-            throw new InvalidOperationException(
+            throw DatabaseOutages.Create(
                 "the server is a standby: add Target Session Attributes=primary to the connection string");
         }
 

@@ -10,13 +10,13 @@ internal sealed record ScopeSettings(bool EnlistsItself, string OfObservers)
 {
     // A connection string may contain a new password each time.
     private const int MaxCached = 256;
-    private static readonly ConcurrentDictionary<string, ScopeSettings> _cached = [];
+    private static readonly ConcurrentDictionary<(string Text, string Target), ScopeSettings> _cached = [];
 
     /// <summary>Returns the settings of a program's connection.</summary>
     public static ScopeSettings Of(NpgsqlConnection connection)
     {
-        var text = connection.ConnectionString;
-        if (_cached.TryGetValue(text, out var known))
+        var (text, target) = (connection.ConnectionString, PrimaryTarget.Of(connection));
+        if (_cached.TryGetValue((text, target), out var known))
         {
             return known;
         }
@@ -24,6 +24,10 @@ internal sealed record ScopeSettings(bool EnlistsItself, string OfObservers)
         var settings = new NpgsqlConnectionStringBuilder(text) { Password = null };
         var enlistsItself = settings.Enlist;
         (settings.Enlist, settings.NoResetOnClose) = (false, true);
+        if (settings.Host?.Contains(',', StringComparison.Ordinal) == true)
+        {
+            settings.TargetSessionAttributes = target;
+        }
 
         // Equal settings would select the program's pool, which may be full.
         settings.MaxPoolSize += settings.MaxPoolSize < int.MaxValue ? 1 : -1;
@@ -32,6 +36,6 @@ internal sealed record ScopeSettings(bool EnlistsItself, string OfObservers)
             _cached.Clear();
         }
 
-        return _cached[text] = new ScopeSettings(enlistsItself, settings.ConnectionString);
+        return _cached[(text, target)] = new ScopeSettings(enlistsItself, settings.ConnectionString);
     }
 }

@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using System.Data;
 using System.Security.Authentication;
 using System.Transactions;
+using GrainKeeper.Client.Errors;
 using Npgsql;
 
 namespace GrainKeeper.Client.Transactions;
@@ -16,6 +17,9 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed class SeparateConnections(NpgsqlConnection original, string settings)
 {
     private const string InvalidAuthorization = "28";
+
+    // The connect timeout per host, in seconds, of a search for the primary.
+    private const int SearchSeconds = 3;
 
     // The time in ms for which a password that was found unchanged is not requested again.
     private const int PasswordCheckInterval = 100;
@@ -102,9 +106,7 @@ internal sealed class SeparateConnections(NpgsqlConnection original, string sett
 
             try
             {
-                // The template's connection string still contains the password, because the template is never opened.
-                var clone = (NpgsqlConnection)((ICloneable)template.Connection).Clone();
-                return await OpenAsync(clone, cancellationToken).ConfigureAwait(false);
+                return await OpenCloneAsync(template.Connection, cancellationToken).ConfigureAwait(false);
             }
             catch (Exception e) when (IsRefused(e))
             {
@@ -121,6 +123,27 @@ internal sealed class SeparateConnections(NpgsqlConnection original, string sett
     {
         using var outside = new TransactionScope(TransactionScopeOption.Suppress, TransactionScopeAsyncFlowOption.Enabled);
         return await OpenAsync((NpgsqlConnection)((ICloneable)original).Clone(), cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>
+    /// Npgsql skips a host for <c>Host Recheck Seconds</c> after it was down or a standby. The program's pool may
+    /// already use that host, so after an outage this asks all hosts again, without a pool.
+    /// </summary>
+    private async Task<NpgsqlConnection> OpenCloneAsync(NpgsqlConnection template, CancellationToken token)
+    {
+        try
+        {
+            // The template's connection string still contains the password, because the template is never opened.
+            return await OpenAsync((NpgsqlConnection)((ICloneable)template).Clone(), token).ConfigureAwait(false);
+        }
+        catch (NpgsqlException e) when (DatabaseOutages.IsOutage(e)
+            && new NpgsqlConnectionStringBuilder(Settings) is { HostRecheckSeconds: > 0 } search
+            && search.Host!.Contains(',', StringComparison.Ordinal))
+        {
+            (search.HostRecheckSeconds, search.Pooling, search.Timeout) = (0, false, SearchSeconds);
+            var fresh = await template.CloneWithAsync(search.ConnectionString, token).ConfigureAwait(false);
+            return await OpenAsync(fresh, token).ConfigureAwait(false);
+        }
     }
 
     private static async Task<NpgsqlConnection> OpenAsync(NpgsqlConnection connection, CancellationToken cancellationToken)
@@ -143,8 +166,8 @@ internal sealed class SeparateConnections(NpgsqlConnection original, string sett
         null => false,
         AuthenticationException => true,
 
-        // PgBouncer uses this code for a wrong password.
-        PostgresException { SqlState: PostgresErrorCodes.ProtocolViolation } => true,
+        // PgBouncer uses this code for a wrong password, and for its outages.
+        PostgresException { SqlState: PostgresErrorCodes.ProtocolViolation } => !DatabaseOutages.IsOutage(error),
         PostgresException e => e.SqlState.StartsWith(InvalidAuthorization, StringComparison.Ordinal),
         AggregateException e => e.InnerExceptions.Any(IsRefused),
         _ => IsRefused(error.InnerException),
