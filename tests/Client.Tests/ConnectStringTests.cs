@@ -56,6 +56,18 @@ public sealed class ConnectStringTests
         Assert.Contains(why, Assert.Throws<FormatException>(() => ConnectString.Parse(text)).Message, StringComparison.Ordinal);
 
     [Fact]
+    public async Task Parse_of_200_000_servers_ends_quickly_and_counts_each_server_once()
+    {
+        var error = await Assert.ThrowsAsync<FormatException>(() => Parse(i => $"host{i}:1"));
+        Assert.Equal("200000 servers are listed, at most 255 are allowed", error.Message);
+        Assert.Equal(255, (await Parse(i => $"{(i % 2 == 0 ? "host" : "HOST")}{i % 255}:1")).Servers.Count);
+
+        static Task<ConnectString> Parse(Func<int, string> server) => Task
+            .Run(() => ConnectString.Parse(string.Join(',', Enumerable.Range(0, 200_000).Select(server))))
+            .WaitAsync(TimeSpan.FromSeconds(10));
+    }
+
+    [Fact]
     public void Parse_does_not_repeat_credentials_in_its_error()
     {
         var error = Assert.Throws<FormatException>(() => ConnectString.Parse("zk://ann:secret@a:1/app")).Message;

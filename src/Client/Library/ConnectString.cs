@@ -27,6 +27,7 @@ public sealed record ConnectString(IReadOnlyList<ServerEndpoint> Servers, string
     public static ConnectString Parse(string text)
     {
         var servers = new List<ServerEndpoint>();
+        var known = new HashSet<(string Host, int Port)>();
         string? chroot = null;
         var parts = text.Trim().Split(',');
         for (var i = 0; i < parts.Length; i++)
@@ -41,7 +42,7 @@ public sealed record ConnectString(IReadOnlyList<ServerEndpoint> Servers, string
 
             if (slash != 0 && part.Length > 0)
             {
-                AddOnce(servers, ParseServer((slash < 0 ? part : part[..slash]).Trim()));
+                AddOnce(servers, known, ParseServer((slash < 0 ? part : part[..slash]).Trim()));
             }
 
             if (slash >= 0 || (chroot is { Length: > 0 } && part.Length > 0))
@@ -64,9 +65,9 @@ public sealed record ConnectString(IReadOnlyList<ServerEndpoint> Servers, string
     /// <summary>Returns a text from which <see cref="Parse"/> creates an equal connect string.</summary>
     public override string ToString() => string.Join(',', Servers) + Chroot;
 
-    private static void AddOnce(List<ServerEndpoint> servers, ServerEndpoint server)
+    private static void AddOnce(List<ServerEndpoint> servers, HashSet<(string, int)> known, ServerEndpoint server)
     {
-        if (!servers.Exists(s => s.Port == server.Port && string.Equals(s.Host, server.Host, StringComparison.OrdinalIgnoreCase)))
+        if (known.Add((server.Host.ToUpperInvariant(), server.Port)))
         {
             servers.Add(server);
         }
