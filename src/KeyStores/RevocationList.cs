@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using System.Formats.Asn1;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Contracts.Certificates;
@@ -7,6 +8,7 @@ using Org.BouncyCastle.Asn1.Pkcs;
 using Org.BouncyCastle.Asn1.X509;
 using Org.BouncyCastle.Crypto;
 using Org.BouncyCastle.Crypto.Engines;
+using Org.BouncyCastle.Crypto.Operators;
 using Org.BouncyCastle.Crypto.Signers;
 using Org.BouncyCastle.Math;
 using Org.BouncyCastle.Security;
@@ -23,17 +25,21 @@ internal sealed class RevocationList
     /// <summary>The id of the extension of a certificate that has the addresses of its lists.</summary>
     public const string AddressExtension = "2.5.29.31";
 
+    // It lacks the entries, so it cannot verify its own signature.
     private readonly X509Crl _list;
-    private readonly HashSet<BigInteger> _revoked;
+    private readonly ReadOnlyMemory<byte> _signed;
+    private readonly RevocationEntries _revoked;
     private readonly IssuingDistributionPoint? _scope;
 
     // Verifying the signature would cost more than the rest of a handshake.
     private readonly ConcurrentDictionary<string, bool> _isSignedBy = [];
 
-    private RevocationList(X509Crl list)
+    private RevocationList(ReadOnlyMemory<byte> encoded)
     {
-        _list = list;
-        _revoked = [.. list.GetRevokedCertificates()?.Select(entry => entry.SerialNumber) ?? []];
+        var parts = RevocationListEncoding.Split(encoded);
+        var list = new X509Crl(parts.WithoutEntries);
+        (_list, _signed, _revoked) = (list, parts.Signed, new RevocationEntries(parts.Entries));
+        IssuerKey = NameKey.Of(list.IssuerDN);
         _scope = list.GetExtensionValue(X509Extensions.IssuingDistributionPoint) is { } scope
             ? IssuingDistributionPoint.GetInstance(Asn1Object.FromByteArray(scope.GetOctets()))
             : null;
@@ -52,6 +58,9 @@ internal sealed class RevocationList
 
     /// <summary>The name of its authority, for messages.</summary>
     public string Issuer => CertificateValidator.OneLine(_list.IssuerDN.ToString());
+
+    /// <summary>The <see cref="NameKey"/> of its authority.</summary>
+    public string IssuerKey { get; }
 
     /// <summary>
     /// Whether it can prove that a certificate is not revoked. A delta list cannot, nor can a list for only some
@@ -76,14 +85,12 @@ internal sealed class RevocationList
     public byte[]? Signer { get; private set; }
 
     /// <summary>The revoked certificates, with the times of their revocation in UTC.</summary>
-    public IEnumerable<(byte[] SerialNumber, DateTime RevokedAt)> Entries =>
-        _list.GetRevokedCertificates()?.Select(e => (e.SerialNumber.ToByteArray(), e.RevocationDate)) ?? [];
+    public IEnumerable<(byte[] SerialNumber, DateTime RevokedAt)> Entries => _revoked.All;
 
-    /// <summary>Reads one list in DER or PEM format.</summary>
+    /// <summary>Reads one list in DER, PEM or PKCS#7 format.</summary>
     /// <exception cref="CryptographicException">The content is not a list.</exception>
-    public static RevocationList Read(Stream content) => Parse(
-        "the revocation list",
-        () => new RevocationList(new X509CrlParser().ReadCrl(content) ?? throw new FormatException("unknown format")));
+    public static RevocationList Read(byte[] content) =>
+        Parse("the revocation list", () => new RevocationList(RevocationListEncoding.FindIn(content)));
 
     /// <summary>Returns the list that a part of a file consists of, or null.</summary>
     /// <exception cref="CryptographicException">The part is a damaged list in PEM format.</exception>
@@ -93,7 +100,7 @@ internal sealed class RevocationList
         {
             return part.Label is not (Label or CertificateFilePart.Der) ? null : Parse(
                 $"a revocation list in {file}",
-                () => new RevocationList(new X509Crl(part.Content ?? throw new FormatException("it is not Base64"))));
+                () => new RevocationList(part.Content ?? throw new FormatException("it is not Base64")));
         }
         catch (CryptographicException) when (part.Label is CertificateFilePart.Der)
         {
@@ -111,9 +118,16 @@ internal sealed class RevocationList
     public static (int Count, string Digest) DigestEntries(IEnumerable<RevocationList> lists)
     {
         using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
-        var numbers = lists.SelectMany(list => list._revoked).Distinct().Order().ToList();
-        numbers.ForEach(number => hash.AppendData(new DerInteger(number).GetEncoded()));
-        return (numbers.Count, Convert.ToHexString(hash.GetHashAndReset()));
+        var (count, writer) = (0, new AsnWriter(AsnEncodingRules.DER));
+        foreach (var number in RevocationEntries.Merge(lists.Select(list => list._revoked)))
+        {
+            writer.Reset();
+            writer.WriteInteger(number.Span);
+            hash.AppendData(writer.Encode());
+            count++;
+        }
+
+        return (count, Convert.ToHexString(hash.GetHashAndReset()));
     }
 
     /// <summary>Whether this list makes an earlier one of the same authority unnecessary.</summary>
@@ -138,16 +152,14 @@ internal sealed class RevocationList
         _isSignedBy.GetOrAdd(authority.GetCertHashString(HashAlgorithmName.SHA256), _ => Verify(authority));
 
     /// <summary>Whether the list revokes a certificate of its authority.</summary>
-    public bool Contains(X509Certificate2 certificate) =>
-        _revoked.Contains(new BigInteger(certificate.SerialNumberBytes.ToArray()));
+    public bool Contains(X509Certificate2 certificate) => RevokedAt(certificate) is not null;
 
     /// <summary>
     /// Whether the list revokes a certificate that another key of its authority has signed. An entry from before the
     /// certificate's start belongs to an authority that only has the same name.
     /// </summary>
-    public bool ContainsOfOtherKey(X509Certificate2 certificate) => Contains(certificate)
-        && _list.GetRevokedCertificate(new BigInteger(certificate.SerialNumberBytes.ToArray())).RevocationDate
-            >= certificate.NotBefore.ToUniversalTime();
+    public bool ContainsOfOtherKey(X509Certificate2 certificate) =>
+        RevokedAt(certificate) >= certificate.NotBefore.ToUniversalTime();
 
     /// <summary>
     /// Whether a certificate's absence from the list proves that it is not revoked. An expired list proves nothing,
@@ -165,6 +177,9 @@ internal sealed class RevocationList
         return _scope is null || (!(isAuthority ? _scope.OnlyContainsUserCerts : _scope.OnlyContainsCACerts)
             && (_scope.DistributionPoint is not { } point || NamesOf(point).Intersect(AddressesIn(certificate)).Any()));
     }
+
+    private DateTime? RevokedAt(X509Certificate2 certificate) =>
+        _revoked.Find(new BigInteger(certificate.SerialNumberBytes.ToArray()).ToByteArray());
 
     private bool Verify(X509Certificate2 authority)
     {
@@ -191,7 +206,13 @@ internal sealed class RevocationList
         var algorithm = _list.CertificateList.SignatureAlgorithm;
         if (!algorithm.Algorithm.Equals(PkcsObjectIdentifiers.IdRsassaPss))
         {
-            return _list.IsSignatureValid(key);
+            var calculator = new Asn1VerifierFactory(algorithm, key).CreateCalculator();
+            using (var stream = calculator.Stream)
+            {
+                stream.Write(_signed.Span);
+            }
+
+            return IsNamedInSignedPart(algorithm) && calculator.GetResult().IsVerified(_list.GetSignature());
         }
 
         // The library assumes a salt as long as the hash, but openssl uses the longest that fits.
@@ -202,9 +223,14 @@ internal sealed class RevocationList
             DigestUtilities.GetDigest(AlgorithmIdentifier.GetInstance(pss.MaskGenAlgorithm.Parameters).Algorithm),
             pss.SaltLength.IntValueExact);
         verifier.Init(forSigning: false, key);
-        verifier.BlockUpdate(_list.GetTbsCertList());
+        verifier.BlockUpdate(_signed.Span);
         return verifier.VerifySignature(_list.GetSignature());
     }
+
+    /// <summary>RFC 5280, 5.1.1.2. Absent parameters are equivalent to NULL.</summary>
+    private bool IsNamedInSignedPart(AlgorithmIdentifier algorithm) =>
+        _list.CertificateList.TbsCertList.Signature is var signed && signed.Algorithm.Equals(algorithm.Algorithm)
+        && (signed.Parameters ?? DerNull.Instance).Equals(algorithm.Parameters ?? DerNull.Instance);
 
     private static string[] ReadAddresses(byte[] points) =>
     [

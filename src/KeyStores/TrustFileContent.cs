@@ -10,27 +10,32 @@ namespace GrainKeeper.KeyStores;
 /// <summary>The authorities and revocation lists in a trust store, and its parts that are neither.</summary>
 internal sealed partial class TrustFileContent
 {
+    /// <summary>The most unusable parts that are described. Reports show only the first ones.</summary>
+    private const int MaxUnusable = 100;
+
     private readonly List<RevocationList> _lists = [];
     private readonly List<(string What, string Remedy)> _unusable = [];
 
-    /// <param name="file">The trust store.</param>
-    /// <param name="password">Its password.</param>
-    /// <param name="needsLists">Whether a damaged list in PEM format makes the file invalid.</param>
-    /// <exception cref="CryptographicException">The file is invalid.</exception>
-    /// <exception cref="IOException">The file cannot be read.</exception>
-    public TrustFileContent(string file, string? password, bool needsLists)
+    private TrustFileContent(string file, string? password, bool needsLists)
     {
         var content = LimitedFile.ReadBytes(file);
         Authorities = CertificateFileLoader.ReadAuthorities(content, file, password);
         var isKeyStore = CertificateFileLoader.IsKeyStore(content);
-        var line = 1;
+        var (line, loaded) = (1, 0);
         foreach (var part in CertificateFilePart.Split(content))
         {
-            if (ReadList(part, file, needsLists) is { } list)
+            // Parsing a certificate again would double the time for a large bundle.
+            if (part is { Label: CertificateFilePart.Certificate or CertificateFilePart.Der, IsFramed: true }
+                && loaded < Authorities.Count
+                && Authorities[loaded].RawDataMemory.Span.SequenceEqual(part.Content))
+            {
+                loaded++;
+            }
+            else if (ReadList(part, file, needsLists) is { } list)
             {
                 _lists.Add(list);
             }
-            else if (!isKeyStore && Describe(part) is var (what, remedy))
+            else if (!isKeyStore && _unusable.Count < MaxUnusable && Describe(part) is var (what, remedy))
             {
                 var blank = part.Raw.Span.IndexOfAnyExcept("\r\n"u8);
                 _unusable.Add(($"line {line + part.Raw.Span[..blank].Count((byte)'\n')} of {file} {what}", remedy));
@@ -46,6 +51,14 @@ internal sealed partial class TrustFileContent
 
     /// <summary>Describes the parts that have no effect, except explanatory text and private keys.</summary>
     public IReadOnlyList<(string What, string Remedy)> Unusable => _unusable;
+
+    /// <param name="file">The trust store.</param>
+    /// <param name="password">Its password.</param>
+    /// <param name="needsLists">Whether a damaged list in PEM format makes the file invalid.</param>
+    /// <exception cref="CryptographicException">The file is invalid.</exception>
+    /// <exception cref="IOException">The file cannot be read.</exception>
+    public static TrustFileContent Load(string file, string? password, bool needsLists) =>
+        LimitedFile.WithinHeap(file, () => new TrustFileContent(file, password, needsLists));
 
     private static RevocationList? ReadList(CertificateFilePart part, string file, bool needsLists)
     {

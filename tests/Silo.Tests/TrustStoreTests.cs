@@ -1,8 +1,10 @@
+using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using GrainKeeper.Contracts.Certificates;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Inspection;
+using GrainKeeper.KeyStores;
 using GrainKeeper.Silo.Commands;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
@@ -42,6 +44,7 @@ public sealed class TrustStoreTests : IDisposable
     [Theory]
     [InlineData(OpenSslAuthority.Ecdsa, "")]
     [InlineData("rsa:2048", "")]
+    [InlineData("ed25519", "")]
     [InlineData("rsa:2048", Pss)]
     [InlineData("rsa:2048", Pss + " -sigopt rsa_pss_saltlen:digest")]
     [InlineData("rsa:2048", Pss + " -md sha384 -sigopt rsa_mgf1_md:sha256")]
@@ -132,6 +135,71 @@ public sealed class TrustStoreTests : IDisposable
         var wide = Encoding.Unicode.GetBytes(Encoding.ASCII.GetString(_authority.Pem));
         Write([.. Encoding.Unicode.Preamble], wide, Bytes("<html></html>"));
         Assert.StartsWith(line + NoData, Assert.Single(Warnings()));
+    }
+
+    [Theory]
+    [InlineData("ssl.quorum", "sslQuorum=true")]
+    [InlineData("ssl", "secureClientPort=2281")]
+    public void Check_refuses_exactly_the_damaged_files_that_prevent_the_start_and_names_them(string keys, string port)
+    {
+        Create();
+        var (pem, list, own) = (_authority.Pem, _authority.List(), _authority.PathOf("valid.crt"));
+        var (certificate, der) = (_authority.Run("x509 -in ca.crt " + Der), _authority.List(Der));
+        byte[][] files =
+        [
+            .. Damage(der).SelectMany(d => new byte[][] { [.. pem, .. Block("X509 CRL", d)], [.. pem, .. d] }),
+            .. Damage(certificate).Select(d => (byte[])[.. pem, .. Block("CERTIFICATE", d), .. list]),
+            .. Damage(list).Select(d => (byte[])[.. pem, .. d]),
+        ];
+        var sources = new ConfigurationSources
+        {
+            File = _file.File,
+            Settings =
+                [port, $"{keys}.crl=true", $"{keys}.trustStore.location={Trust}", $"{keys}.keyStore.location={own}"],
+        };
+        foreach (var file in files)
+        {
+            Write(file);
+            var report = ServerConfigurationLoader.Examine(sources);
+            var atStart = Record.Exception(() => new PeerCertificates(new(own, null, Trust, null, new(true, null))));
+            Assert.Equal(atStart is null, CheckCommand.Run(report, TextWriter.Null, TextWriter.Null) == 0);
+            Assert.All(report.Problems.Where(p => p.IsError || p.Key == "TLS"), p => Assert.Contains(Trust, p.What));
+            if (atStart is not null)
+            {
+                Assert.Contains(Trust, StartupDiagnostics.Explain(ServerConfiguration.Defaults, atStart).Message);
+            }
+        }
+
+        static byte[] Block(string label, byte[] content) => Bytes(PemEncoding.WriteString(label, content) + "\n");
+
+        static IEnumerable<byte[]> Damage(byte[] all) => Enumerable.Range(0, all.Length).Where(i => i % 7 == 0)
+            .SelectMany(i => new byte[][] { all[..i], [.. all[..i], (byte)(all[i] ^ 0x55), .. all[(i + 1)..]] });
+    }
+
+    [Theory]
+    [InlineData("ssl.quorum", "sslQuorum=true\nserver.1=a:11:12")]
+    [InlineData("ssl", "secureClientPort=2281\nserver.1=a:11:12:witness\nserver.2=b:11:12\nserver.3=c:11:12")]
+    public void Damaged_list_only_warns_if_the_server_works_without_its_trust_store(string keys, string lines)
+    {
+        Create();
+        Write(_authority.Pem, _authority.List()[..99]);
+        using var file = new TemporaryConfiguration($"dataDir=/data\nid=1\n{lines}\n{keys}.crl=true\n"
+            + $"{keys}.trustStore.location={Trust}\n{keys}.keyStore.location={_authority.PathOf("valid.crt")}\n");
+
+        var report = ServerConfigurationLoader.Examine(new ConfigurationSources { File = file.File });
+        Assert.NotNull(report.Configuration);
+        Assert.StartsWith($"a revocation list in {Trust} cannot", report.Problems.Single(p => p.Key == "TLS").What);
+    }
+
+    [Fact]
+    public void Download_may_be_in_DER_PEM_or_PKCS7_format()
+    {
+        Create();
+        const string Bundle = "crl2pkcs7 -in list -certfile ca.crt " + Der;
+        byte[][] downloads = [_authority.List(Der), _authority.List("-text"), _authority.Run(Bundle)];
+        using var signer = X509CertificateLoader.LoadCertificate(_authority.Pem);
+        Assert.All(downloads.Select(RevocationList.Read), list => Assert.Equal(
+            (true, true, false), (list.IsSignedBy(signer), list.Contains(_revoked), list.Contains(_valid))));
     }
 
     [Fact]

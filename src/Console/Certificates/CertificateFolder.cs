@@ -3,6 +3,7 @@ using System.Security.Cryptography.Pkcs;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using GrainKeeper.Console.Commands;
+using GrainKeeper.Contracts.Certificates;
 using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Storage.Files;
 
@@ -71,7 +72,8 @@ internal sealed class CertificateFolder(string directory)
         try
         {
             return new LocalCertificateAuthority(X509Certificate2.CreateFromPem(
-                LimitedFile.ReadText(AuthorityFile), LimitedFile.ReadText(AuthorityKeyFile)));
+                PemText.Only(LimitedFile.ReadText(AuthorityFile), CertificateFilePart.Certificate),
+                PemText.Only(LimitedFile.ReadText(AuthorityKeyFile), "PRIVATE KEY")));
         }
         catch (Exception e) when (e is CryptographicException or ArgumentException)
         {
@@ -119,7 +121,8 @@ internal sealed class CertificateFolder(string directory)
     {
         try
         {
-            return X509Certificate2.CreateFromPem(LimitedFile.ReadText(file));
+            return X509Certificate2.CreateFromPem(
+                PemText.Only(LimitedFile.ReadText(file), CertificateFilePart.Certificate));
         }
         catch (Exception e) when (e is CryptographicException or FileNotFoundException or DirectoryNotFoundException)
         {

@@ -2,7 +2,6 @@ using System.Collections.Concurrent;
 using System.Net.Security;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
-using System.Text;
 using System.Text.RegularExpressions;
 using GrainKeeper.Contracts.Platforms;
 
@@ -17,7 +16,10 @@ public static partial class CertificateFileLoader
     /// <summary>Loads a certificate with its private key, and the certificates of its authorities, in any order. If several certificates have a key, the first one that is valid now is used.</summary>
     /// <exception cref="CryptographicException">The file has no usable certificate and key. The message names the file, and never contains the password.</exception>
     /// <exception cref="IOException">The file cannot be read.</exception>
-    public static CertificateWithChain LoadWithChain(string path, string? password)
+    public static CertificateWithChain LoadWithChain(string path, string? password) =>
+        LimitedFile.WithinHeap(path, () => ReadWithChain(path, password));
+
+    private static CertificateWithChain ReadWithChain(string path, string? password)
     {
         var (certificates, pem) = Load(LimitedFile.ReadBytes(path), path, password, isTrustStore: false);
         var keyFile = Path.ChangeExtension(path, ".key");
@@ -26,6 +28,14 @@ public static partial class CertificateFileLoader
         {
             // Kubernetes and cert-manager store tls.crt and tls.key.
             pem = LimitedFile.ReadText(keyFile);
+            try
+            {
+                CertificateFilePart.CheckCount(pem.AsSpan().Count(PemText.Begin));
+            }
+            catch (CryptographicException e)
+            {
+                throw new CryptographicException($"{keyFile}: {e.Message}", e);
+            }
         }
 
         var owned = pem is null ? certificates.Where(c => c.HasPrivateKey).ToList() : JoinKeys(certificates, pem, path, password);
@@ -45,7 +55,7 @@ public static partial class CertificateFileLoader
     /// <exception cref="CryptographicException">The file has no readable certificate. The message names the file, and never contains the password.</exception>
     /// <exception cref="IOException">The file cannot be read.</exception>
     public static X509Certificate2Collection LoadAuthorities(string path, string? password) =>
-        ReadAuthorities(LimitedFile.ReadBytes(path), path, password);
+        LimitedFile.WithinHeap(path, () => ReadAuthorities(LimitedFile.ReadBytes(path), path, password));
 
     /// <summary>Like <see cref="LoadAuthorities"/>, for the content of the file.</summary>
     internal static X509Certificate2Collection ReadAuthorities(byte[] content, string path, string? password) =>
@@ -80,8 +90,8 @@ public static partial class CertificateFileLoader
                 if (authorities.Count < parts.Count(p => p.Label is CertificateFilePart.Certificate))
                 {
                     // Throws for a well-formed block without a certificate, so a reload keeps the previous authorities.
-                    using var reader = new StreamReader(new MemoryStream(content, writable: false));
-                    certificates.ImportFromPem(reader.ReadToEnd());
+                    var text = LimitedFile.Decode(content);
+                    certificates.ImportFromPem(PemText.Only(text, CertificateFilePart.Certificate));
                 }
 
                 return ([.. authorities], null);
@@ -90,7 +100,7 @@ public static partial class CertificateFileLoader
             pem = FindPem(content, path, password, isTrustStore);
             if (pem is not null)
             {
-                certificates.ImportFromPem(pem);
+                certificates.ImportFromPem(PemText.Only(pem, CertificateFilePart.Certificate));
             }
             else if (X509Certificate2.GetCertContentType(content) is X509ContentType.Cert)
             {
@@ -119,12 +129,10 @@ public static partial class CertificateFileLoader
                 throw new CryptographicException($"it is a Java key store of type JCEKS, which is not supported; convert it: {Convert(path)}");
             default:
                 // openssl can write a long human-readable text before each certificate. Editors on Windows may save files in UTF-16.
-                using (var reader = new StreamReader(new MemoryStream(content, writable: false), Encoding.UTF8))
-                {
-                    return reader.ReadToEnd() is var text && text.Contains("-----BEGIN ", StringComparison.Ordinal)
-                        ? Joint().Replace(text, "$1\n")
-                        : RequireKnownForm(content, path);
-                }
+                var text = LimitedFile.Decode(content);
+                var blocks = text.AsSpan().Count(PemText.Begin);
+                CertificateFilePart.CheckCount(blocks);
+                return blocks > 0 ? Joint().Replace(text, "$1\n") : RequireKnownForm(content, path);
         }
     }
 
@@ -155,49 +163,51 @@ public static partial class CertificateFileLoader
     {
         var owned = new List<X509Certificate2>();
         Exception? problem = null;
-        foreach (var (key, isEncrypted) in FindKeys(text, path, password))
+        List<PemKey> keys = [.. FindKeys(text, path, password).Distinct()];
+        var candidates = PrivateKeyMatcher.FindCandidates(keys, certificates, password);
+        foreach (var ((key, isEncrypted), certificate) in candidates)
         {
-            foreach (var certificate in certificates)
+            try
             {
-                try
+                var pem = certificate.ExportCertificatePem();
+                owned.Add(isEncrypted
+                    ? X509Certificate2.CreateFromEncryptedPem(pem, key, password)
+                    : X509Certificate2.CreateFromPem(pem, key));
+                if (CertificateValidator.DescribeExpiry(certificate) is null)
                 {
-                    var pem = certificate.ExportCertificatePem();
-                    owned.Add(isEncrypted ? X509Certificate2.CreateFromEncryptedPem(pem, key, password) : X509Certificate2.CreateFromPem(pem, key));
+                    break;
                 }
-                catch (Exception e) when (e is ArgumentException or CryptographicException)
-                {
-                    // The key may belong to another certificate in the file.
-                    problem ??= e;
-                }
+            }
+            catch (Exception e) when (e is ArgumentException or CryptographicException)
+            {
+                // The key may belong to another certificate in the file.
+                problem ??= e;
             }
         }
 
         return owned.Count > 0 || problem is null ? owned : throw new CryptographicException($"{path} has no usable certificate and key: {problem.Message}", problem);
     }
 
-    private static IEnumerable<(string Key, bool IsEncrypted)> FindKeys(string text, string path, string? password)
+    private static IEnumerable<PemKey> FindKeys(string text, string path, string? password)
     {
         // .NET follows RFC 7468, which has no headers. Before PKCS#8, openssl described the encryption of keys in such headers.
-        foreach (var key in OlderEncryptedKey().Matches(text).Select(m => m.Value))
+        var older = PemText.Sections(text).Where(section => OlderEncryptedKey().IsMatch(section.Span));
+        foreach (var key in older.Select(section => OlderEncryptedKey().Match(section.ToString()).Value))
         {
             RequirePassword(path, password);
-            yield return ((KeyStorePackage.Reader ?? throw new CryptographicException(
+            yield return new((KeyStorePackage.Reader ?? throw new CryptographicException(
                 $"the private key in {path} uses an older encryption format of openssl: {KeyStorePackage.Remedy}, or convert it: openssl pkcs8 -topk8 -in {path} -out KEY.pem, and append it to the certificate")).DecryptKey(key, password!, path), false);
         }
 
-        for (var rest = text; PemEncoding.TryFind(rest, out var found); rest = rest[found.Location.End..])
+        foreach (var key in PemText.Blocks(text, "PRIVATE KEY"))
         {
-            var label = rest[found.Label];
-            if (label.EndsWith("PRIVATE KEY", StringComparison.Ordinal))
+            var isEncrypted = key.StartsWith(PemText.Begin + "ENCRYPTED", StringComparison.Ordinal);
+            if (isEncrypted)
             {
-                var isEncrypted = label.StartsWith("ENCRYPTED", StringComparison.Ordinal);
-                if (isEncrypted)
-                {
-                    RequirePassword(path, password);
-                }
-
-                yield return (rest[found.Location], isEncrypted);
+                RequirePassword(path, password);
             }
+
+            yield return new(key, isEncrypted);
         }
     }
 

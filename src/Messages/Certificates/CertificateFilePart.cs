@@ -2,6 +2,7 @@ using System.Formats.Asn1;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
+using GrainKeeper.Contracts.Platforms;
 
 namespace GrainKeeper.Contracts.Certificates;
 
@@ -20,11 +21,27 @@ internal sealed record CertificateFilePart(string? Label, ReadOnlyMemory<byte> R
 
     public const string Certificate = "CERTIFICATE";
 
+    /// <summary>The most PEM blocks and DER values in a file, including damaged ones.</summary>
+    public const int MaxBlocks = 100_000;
+
     private const int MaxLabelLength = 64;
 
     private static ReadOnlySpan<byte> Begin => "-----BEGIN "u8;
 
+    private static ReadOnlySpan<byte> WhiteSpace => " \t\r\n"u8;
+
+    /// <exception cref="CryptographicException">A file has too many blocks.</exception>
+    public static void CheckCount(int blocks)
+    {
+        if (blocks > MaxBlocks)
+        {
+            throw new CryptographicException(
+                $"it has more than {MaxBlocks} certificates, keys and lists: remove those that are not needed");
+        }
+    }
+
     /// <summary>Splits a file into its parts.</summary>
+    /// <exception cref="CryptographicException">The file has too many blocks.</exception>
     public static List<CertificateFilePart> Split(byte[] file)
     {
         if (file is not ([0xFF, 0xFE, ..] or [0xFE, 0xFF, ..] or [0, 0, 0xFE, 0xFF, ..]))
@@ -33,12 +50,11 @@ internal sealed record CertificateFilePart(string? Label, ReadOnlyMemory<byte> R
         }
 
         // Editors on Windows may save a file in UTF-16. A part that is appended later has its own encoding.
-        using var reader = new StreamReader(new MemoryStream(file, writable: false));
         var appended = Scan(file).FindAll(part => part.Content is not null);
         var tail = file[(Array.LastIndexOf(file, (byte)0) + 1)..];
         return
         [
-            .. Scan(Encoding.UTF8.GetBytes(reader.ReadToEnd())),
+            .. Scan(Encoding.UTF8.GetBytes(LimitedFile.Decode(file))),
             .. appended is [] && Ascii.IsValid(tail) ? Scan(tail) : appended,
         ];
     }
@@ -61,6 +77,7 @@ internal sealed record CertificateFilePart(string? Label, ReadOnlyMemory<byte> R
     private static List<CertificateFilePart> Scan(ReadOnlyMemory<byte> rest)
     {
         List<CertificateFilePart> parts = [];
+        var blocks = 0;
         while (!rest.IsEmpty)
         {
             // A truncated DER value must not extend into the next block.
@@ -71,6 +88,8 @@ internal sealed record CertificateFilePart(string? Label, ReadOnlyMemory<byte> R
                 var isSeparate = before is [] or [.., (byte)'\n' or (byte)'\r' or (byte)' ' or (byte)'\t']
                     || before.EndsWith(Encoding.UTF8.Preamble);
                 parts.Add(ReadBlock(section, isSeparate) ?? ReadBinary(section, isSeparate));
+                blocks += parts[^1].Label is not null || section.Span.StartsWith(Begin) ? 1 : 0;
+                CheckCount(blocks);
             }
 
             rest = rest[end..];
@@ -99,14 +118,46 @@ internal sealed record CertificateFilePart(string? Label, ReadOnlyMemory<byte> R
         var length = framed >= 0 ? framed
             : bytes[start..].IndexOf((byte)'-') is >= 0 and var hyphen ? hyphen
             : bytes.Length - start;
-        var content = new byte[length];
         return new(
             Encoding.ASCII.GetString(label),
             section[..(start + length + (framed >= 0 ? last.Length : 0))],
-            Convert.TryFromBase64String(Encoding.Latin1.GetString(bytes.Slice(start, length)), content, out var count)
-                ? content[..count]
-                : null,
+            FromBase64(bytes.Slice(start, length)),
             isSeparate && framed >= 0);
+    }
+
+    /// <summary>Returns null for invalid text. Decodes in pieces, because a list may have many megabytes.</summary>
+    private static byte[]? FromBase64(ReadOnlySpan<byte> text)
+    {
+        var digits = text.Length - text.CountAny(WhiteSpace);
+        var padding = text.Count((byte)'=');
+        if (digits % 4 != 0 || padding > 2 || text.TrimEnd(" \t\r\n="u8).Contains((byte)'='))
+        {
+            return null;
+        }
+
+        var content = new byte[(digits / 4 * 3) - padding];
+        Span<char> piece = stackalloc char[1024];
+        var (filled, written) = (0, 0);
+        foreach (var digit in text)
+        {
+            if (digit is (byte)' ' or (byte)'\t' or (byte)'\r' or (byte)'\n')
+            {
+                continue;
+            }
+
+            piece[filled++] = (char)digit;
+            if (--digits == 0 || filled == piece.Length)
+            {
+                if (!Convert.TryFromBase64Chars(piece[..filled], content.AsSpan(written), out var count))
+                {
+                    return null;
+                }
+
+                (filled, written) = (0, written + count);
+            }
+        }
+
+        return content;
     }
 
     /// <summary>Reads a DER sequence, or the bytes before the next. A long one starts with invalid UTF-8.</summary>
@@ -116,7 +167,8 @@ internal sealed record CertificateFilePart(string? Label, ReadOnlyMemory<byte> R
         var start = 0;
         while (start < bytes.Length && bytes[start..] is not [0x30, >= 0x81 and <= 0x84, ..])
         {
-            start++;
+            var next = bytes[Math.Min(start + 2, bytes.Length)..].IndexOfAnyInRange((byte)0x81, (byte)0x84);
+            start = next < 0 ? bytes.Length : start + 1 + next;
         }
 
         return start == 0 && AsnDecoder.TryReadEncodedValue(bytes, AsnEncodingRules.DER, out _, out _, out _, out var n)

@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Security.Cryptography;
 
 namespace GrainKeeper.Contracts.Platforms;
 
@@ -11,38 +12,84 @@ internal static class LimitedFile
     /// <exception cref="IOException">The file cannot be read or is too large.</exception>
     public static byte[] ReadBytes(string path, int maxBytes = DefaultMaxBytes)
     {
-        using var file = new FileStream(path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite);
-        return TryRead(file, maxBytes) ?? throw new IOException(string.Create(
-            CultureInfo.InvariantCulture, $"{path} is too large: it exceeds the maximum of {maxBytes} bytes"));
+        using var file = Open(path);
+        return TryRead(file, maxBytes) ?? throw TooLarge(path, maxBytes);
     }
 
     /// <exception cref="IOException">The file cannot be read or is too large.</exception>
-    public static string ReadText(string path, int maxBytes = DefaultMaxBytes)
+    public static string ReadText(string path, int maxBytes = DefaultMaxBytes) => Decode(ReadBytes(path, maxBytes));
+
+    /// <summary>Decodes UTF-8, or the encoding that a byte order mark names, without intermediate copies.</summary>
+    public static string Decode(byte[] content)
     {
-        using var reader = new StreamReader(new MemoryStream(ReadBytes(path, maxBytes)));
-        return reader.ReadToEnd();
+        using var reader = new StreamReader(new MemoryStream(content, writable: false));
+        reader.Peek();
+        var mark = reader.CurrentEncoding.Preamble;
+        return reader.CurrentEncoding.GetString(content.AsSpan(content.AsSpan().StartsWith(mark) ? mark.Length : 0));
+    }
+
+    /// <summary>Returns the SHA-256 of a file, without holding its content in memory.</summary>
+    /// <exception cref="IOException">The file cannot be read or is too large.</exception>
+    public static byte[] Hash(string path)
+    {
+        using var file = Open(path);
+        using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
+        return TryCopy(file, DefaultMaxBytes, hash.AppendData)
+            ? hash.GetHashAndReset()
+            : throw TooLarge(path, DefaultMaxBytes);
+    }
+
+    /// <summary>Runs a function that reads and parses a file, and reports a lack of memory as an error of it.</summary>
+    /// <exception cref="IOException">The heap is too small for the file.</exception>
+    public static T WithinHeap<T>(string path, Func<T> load)
+    {
+        try
+        {
+            return load();
+        }
+        catch (OutOfMemoryException)
+        {
+            var heap = GC.GetGCMemoryInfo().TotalAvailableMemoryBytes >> 20;
+            throw new IOException(
+                $"{path} is damaged, or too large for the heap of {heap} MiB: use a smaller file, or more memory");
+        }
     }
 
     /// <summary>Reads a stream to its end. Returns null as soon as it exceeds the limit.</summary>
     public static byte[]? TryRead(Stream stream, int maxBytes)
     {
+        var expected = stream.CanSeek ? Math.Max(stream.Length - stream.Position, 0) : 0;
+        using var read = new MemoryStream(expected > maxBytes ? 0 : (int)expected);
+        return !TryCopy(stream, maxBytes, read.Write) ? null
+            : read.Length == read.Capacity ? read.GetBuffer()
+            : read.ToArray();
+    }
+
+    private static FileStream Open(string path) => new(path, FileMode.Open, FileAccess.Read, FileShare.ReadWrite);
+
+    private static IOException TooLarge(string path, int maxBytes) => new(string.Create(
+        CultureInfo.InvariantCulture, $"{path} is too large: it exceeds the maximum of {maxBytes} bytes"));
+
+    private static bool TryCopy(Stream stream, int maxBytes, Action<byte[], int, int> write)
+    {
         if (stream.CanSeek && stream.Length - stream.Position > maxBytes)
         {
-            return null;
+            return false;
         }
 
-        using var read = new MemoryStream();
+        var total = 0L;
         var part = new byte[16 * 1024];
         for (int count; (count = stream.Read(part)) > 0;)
         {
-            if (read.Length + count > maxBytes)
+            total += count;
+            if (total > maxBytes)
             {
-                return null;
+                return false;
             }
 
-            read.Write(part, 0, count);
+            write(part, 0, count);
         }
 
-        return read.ToArray();
+        return true;
     }
 }

@@ -26,11 +26,15 @@ internal static partial class PropertiesFile
                 continue;
             }
 
+            // The rest of a continued line ends in an even number of backslashes, so only the next line matters.
+            var joined = new StringBuilder();
             while (EndsInOddBackslashes(logical) && i + 1 < lines.Length)
             {
-                logical = logical[..^1] + lines[++i].TrimStart();
+                joined.Append(logical.AsSpan(..^1));
+                logical = lines[++i].TrimStart();
             }
 
+            logical = joined.Append(logical).ToString();
             var (key, value) = Divide(logical);
             settings.Add(new Setting(key, value, string.Create(CultureInfo.InvariantCulture, $"{name}:{first}"))
             {

@@ -1,5 +1,7 @@
 using System.Security.Cryptography;
 using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.KeyStores;
 using GrainKeeper.Silo.Endpoint;
 
 namespace GrainKeeper.Silo.Configuration;
@@ -85,7 +87,12 @@ internal static class TlsKeys
         }
 
         var (certificate, password) = ClientPortCertificate.Read(values, "secureClientPort");
-        var (trust, trustPassword) = ClientAuthorities.Read(values, rule == ClientCertificateRule.None ? null : "secureClientPort, unless ssl.clientAuth=none");
+
+        // A witness votes without this trust store, so a damaged list causes only a warning there.
+        var (trust, trustPassword) = ClientAuthorities.Read(
+            values,
+            rule == ClientCertificateRule.None ? null : "secureClientPort, unless ssl.clientAuth=none",
+            ClientRestrictions.ChecksRevocation(values) && configuration.FindSelf()?.Role != MemberRole.Witness);
         var isOnlyLocal = ClientKeys.IsLoopback(configuration.Clients.ClientAddress)
             && configuration.FindSelf() is { } own && !ClientKeys.IsLoopback(own.Host);
         if ((configuration.Clients.ClientPort is null || isOnlyLocal) && !values.Has(GatewayPortUnification))
@@ -119,7 +126,10 @@ internal static class TlsKeys
         }
 
         var (certificate, password) = PeerCertificate.Read(values, "sslQuorum=true");
-        var (trust, trustPassword) = PeerAuthorities.Read(values, "sslQuorum=true");
+
+        // A single server works without this trust store, so a damaged list causes only a warning there.
+        var needsLists = PeerRestrictions.ChecksRevocation(values) && configuration.Servers.Count > 1;
+        var (trust, trustPassword) = PeerAuthorities.Read(values, "sslQuorum=true", needsLists);
         var tls = new PeerTlsOptions(
             certificate ?? string.Empty, password, trust ?? string.Empty, trustPassword, VerifiesHosts.Read(values));
         var restrictions = PeerRestrictions.Read(values, certificate, password);
@@ -152,7 +162,8 @@ internal sealed class CertificateKeys(string store, bool isOwn, string meaning)
     /// <summary>Returns the full path of the file and its password after a successful test load. The path is null after an error, or if the file is neither configured nor required.</summary>
     /// <param name="values">The settings.</param>
     /// <param name="neededWith">The setting that requires the file; null if the file is optional.</param>
-    public (string? File, string? Password) Read(ValueReader values, string? neededWith)
+    /// <param name="needsLists">Whether a damaged revocation list prevents the start.</param>
+    public (string? File, string? Password) Read(ValueReader values, string? neededWith, bool needsLists = false)
     {
         var file = neededWith is null && !values.Has(Location) ? null : FindFile(values, neededWith);
         var password = ReadPassword(values, file);
@@ -162,7 +173,7 @@ internal sealed class CertificateKeys(string store, bool isOwn, string meaning)
             values.Settings.SecretFiles.Add(Path.GetExtension(file) == ".crt" && File.Exists(key) ? key : file);
         }
 
-        return (file is not null && CanBeLoaded(values, file, password) ? file : null, password);
+        return (file is not null && CanBeLoaded(values, file, password, needsLists) ? file : null, password);
     }
 
     private string? FindFile(ValueReader values, string? neededWith)
@@ -182,25 +193,27 @@ internal sealed class CertificateKeys(string store, bool isOwn, string meaning)
         return null;
     }
 
-    private bool CanBeLoaded(ValueReader values, string file, string? password)
+    private bool CanBeLoaded(ValueReader values, string file, string? password, bool needsLists)
     {
-        if (FindLoadProblem(file, password) is not { } problem)
+        if (FindLoadProblem(file, password, needsLists) is not { } problem)
         {
             return true;
         }
 
-        var content = isOwn ? "the server's certificate and its private key" : "the authorities' certificates";
+        var content = isOwn ? "the server's certificate and its private key"
+            : needsLists ? "the authorities' certificates and no damaged revocation list"
+            : "the authorities' certificates";
         values.Error(Location, $"the file cannot be loaded: {problem}", $"use a {Forms} file with {content}, and set its password if it has one");
         return false;
     }
 
-    private string? FindLoadProblem(string file, string? password)
+    private string? FindLoadProblem(string file, string? password, bool needsLists = false)
     {
         try
         {
             _ = isOwn
                 ? (object)CertificateFileLoader.LoadShared(file, password)
-                : CertificateFileLoader.LoadAuthorities(file, password);
+                : TrustFileContent.Load(file, password, needsLists);
             return null;
         }
         catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)

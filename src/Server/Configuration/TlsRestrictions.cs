@@ -27,6 +27,8 @@ internal sealed class TlsRestrictionKeys(string prefix)
 
     public ConfigurationKey[] All => [_crl, _suites];
 
+    public bool ChecksRevocation(ValueReader values) => _crl.IsOn(values);
+
     /// <param name="values">The settings.</param>
     /// <param name="certificate">The server's own certificate file; null if it cannot be loaded.</param>
     /// <param name="password">The password of that file.</param>

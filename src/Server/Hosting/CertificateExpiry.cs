@@ -39,6 +39,8 @@ internal sealed record CertificateExpiry(
     public static CertificateReport Examine(TlsFiles files, PeerCertificates loaded)
     {
         var (own, trust) = (loaded.Own, loaded.Trust);
+        CheckDates(files.Certificate, own.Intermediates);
+        CheckDates(files.Trust, trust.Authorities);
         var above = own.Intermediates.Where(c => c.Subject != own.Certificate.Subject);
         List<CertificateExpiry> expiries =
         [
@@ -94,6 +96,23 @@ internal sealed record CertificateExpiry(
         .Where(e => e.From > now || e.Until - now < e.Notice)
         .OrderBy(e => e.Kind == "authority").ThenBy(e => e.Until)
         .Select(e => e.Describe(now)).Distinct().Take(MaxProblems);
+
+    /// <summary>.NET loads a certificate with a damaged date, and throws only when that date is read.</summary>
+    private static void CheckDates(string? file, X509Certificate2Collection certificates)
+    {
+        foreach (var certificate in certificates)
+        {
+            try
+            {
+                _ = (certificate.NotBefore, certificate.NotAfter);
+            }
+            catch (Exception e) when (e is CryptographicException or ArgumentException)
+            {
+                var name = CertificateValidator.NameOf(certificate);
+                throw new CryptographicException($"the certificate {name} in {file} has a damaged date", e);
+            }
+        }
+    }
 
     private static IEnumerable<X509Certificate2> Newest(IEnumerable<X509Certificate2> certificates) =>
         certificates.GroupBy(c => c.Subject).Select(namesakes => namesakes.MaxBy(c => c.NotAfter)!);

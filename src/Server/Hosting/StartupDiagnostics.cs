@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
+using System.Security.Cryptography;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Silo.Admin;
 using GrainKeeper.Silo.Configuration;
@@ -107,7 +108,9 @@ internal static class StartupDiagnostics
         for (var e = error; e is not null; e = e is AggregateException { InnerExceptions.Count: > 0 } many ? many.InnerExceptions[0] : e.InnerException)
         {
             seen = e;
-            if (e is ServerStartException or StorageException or AddressInUseException)
+
+            // For a certificate file, only the outer exception has the path.
+            if (e is ServerStartException or StorageException or AddressInUseException or CryptographicException)
             {
                 break;
             }

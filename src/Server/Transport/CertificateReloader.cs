@@ -150,7 +150,7 @@ internal sealed class CertificateReloader<T>
         using var hash = IncrementalHash.CreateHash(HashAlgorithmName.SHA256);
         foreach (var file in _files)
         {
-            hash.AppendData(SHA256.HashData(LimitedFile.ReadBytes(file)));
+            hash.AppendData(LimitedFile.Hash(file));
         }
 
         return hash.GetHashAndReset();

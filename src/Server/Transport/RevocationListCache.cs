@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.KeyStores;
 
 namespace GrainKeeper.Silo.Transport;
@@ -87,7 +88,8 @@ internal sealed class RevocationListCache(TimeProvider time, TimeSpan timeout)
             using var http = new HttpClient { Timeout = timeout, MaxResponseContentBufferSize = MaxBytes };
             using var request = new HttpRequestMessage(HttpMethod.Get, uri);
             using var response = http.Send(request);
-            var list = RevocationList.Read(response.EnsureSuccessStatusCode().Content.ReadAsStream());
+            using var body = response.EnsureSuccessStatusCode().Content.ReadAsStream();
+            var list = RevocationList.Read(LimitedFile.TryRead(body, MaxBytes)!);
             if (!list.IsSignedBy(issuer))
             {
                 return "the certificate's authority has not signed the list";
@@ -101,6 +103,10 @@ internal sealed class RevocationListCache(TimeProvider time, TimeSpan timeout)
 
             entry.List = list;
             return null;
+        }
+        catch (HttpRequestException e) when (e.HttpRequestError is HttpRequestError.ConfigurationLimitExceeded)
+        {
+            return $"the response exceeds the maximum of {MaxBytes} bytes; append the list to the trust store";
         }
         catch (Exception e)
         {

@@ -30,6 +30,7 @@ internal sealed class TrustStore
     private readonly string? _file;
     private readonly TrustFileContent? _content;
     private readonly bool _checksRevocation;
+    private readonly Lazy<ILookup<string, X509Certificate2>> _byName;
 
     // The last certificate of each authority and addresses whose list was unavailable.
     private ConcurrentDictionary<string, Outage> _outages = [];
@@ -43,8 +44,9 @@ internal sealed class TrustStore
     public TrustStore(string? file, string? password, TlsRestrictions restrictions)
     {
         (_file, _checksRevocation) = (file, restrictions.ChecksRevocation);
-        _content = file is null ? null : new TrustFileContent(file, password, _checksRevocation);
+        _content = file is null ? null : TrustFileContent.Load(file, password, _checksRevocation);
         Authorities = _content?.Authorities ?? [];
+        _byName = new(() => Authorities.ToLookup(NameKey.Of));
         var hashes = Authorities.Select(a => a.GetCertHashString(HashAlgorithmName.SHA256)).Distinct();
         AuthoritiesId = string.Concat(hashes.Order(StringComparer.Ordinal));
     }
@@ -99,22 +101,27 @@ internal sealed class TrustStore
     {
         _outages = used.AuthoritiesId == AuthoritiesId ? used._outages : _outages;
         List<RevocationList> kept = [], dormant = [];
+
+        // The search for a successor begins with the likeliest: the last list of the same series.
+        var (bySeries, byIssuer) = (Lists.Reverse().ToLookup(l => l.Series), Lists.ToLookup(l => l.IssuerKey));
         foreach (var list in used.KeptLists.Concat(used._dormantLists).Concat(used.Lists))
         {
             // A list without a known signer has had no effect.
-            if ((used.Authorities.FirstOrDefault(list.IsSignedBy)?.RawData ?? list.Signer) is not { } raw)
+            if ((used.FindSigner(list)?.RawData ?? list.Signer) is not { } raw)
             {
                 continue;
             }
 
             using var signer = X509CertificateLoader.LoadCertificate(raw);
-            if (Lists.Concat(kept).Concat(dormant).Any(l => l.Replaces(list, Downloads.Now) && l.IsSignedBy(signer)))
+            var others = kept.Concat(dormant).Where(l => l.IssuerKey == list.IssuerKey);
+            if (bySeries[list.Series].Concat(byIssuer[list.IssuerKey]).Concat(others)
+                .Any(l => l.Replaces(list, Downloads.Now) && l.IsSignedBy(signer)))
             {
                 continue;
             }
 
             // Of some intermediate authorities, only a client's chain shows the root, so their removal is unknown.
-            if (Authorities.Any(list.IsSignedBy) || Trusts(signer)
+            if (FindSigner(list) is not null || Trusts(signer)
                 || !(used.Trusts(signer) || used._dormantLists.Contains(list)))
             {
                 kept.Add(list);
@@ -135,16 +142,17 @@ internal sealed class TrustStore
         using var sent = new X509Chain();
         sent.ChainPolicy.ExtraStore.AddRange(own.Intermediates);
         var parts = (_content?.Unusable ?? []).ToList();
+        var complete = Lists.Where(list => list.IsComplete).Select(list => list.Issuer).ToHashSet();
         foreach (var list in Lists)
         {
-            if (!Authorities.Any(list.IsSignedBy) && !own.Intermediates.Any(c => Trusts(c, sent) && list.IsSignedBy(c)))
+            if (FindSigner(list) is null && !own.Intermediates.Any(c => Trusts(c, sent) && list.IsSignedBy(c)))
             {
                 parts.Add((
                     $"the revocation list of {list.Issuer} in {_file} is not signed by an authority in that file, so "
                         + "revoked certificates may be admitted",
                     "Use the list of the right authority, or append the intermediate authority that has signed it"));
             }
-            else if (list.IsIndirect || (!list.IsComplete && !Lists.Any(l => l.IsComplete && l.Issuer == list.Issuer)))
+            else if (list.IsIndirect || !complete.Contains(list.Issuer))
             {
                 parts.Add((
                     $"the revocation list of {list.Issuer} in {_file} is a delta, partial or indirect list, or has an "
@@ -196,6 +204,9 @@ internal sealed class TrustStore
     /// <summary>The last failure is reported, so the supported addresses come last.</summary>
     private static IEnumerable<string> Order(string[] addresses) =>
         addresses.OrderBy(address => address.StartsWith("http", StringComparison.OrdinalIgnoreCase));
+
+    private X509Certificate2? FindSigner(RevocationList list) =>
+        _byName.Value[list.IssuerKey].FirstOrDefault(list.IsSignedBy);
 
     private bool Trusts(X509Certificate2 certificate, X509Chain? sent = null) =>
         FindPath(certificate, sent, ignoresTime: true).Problem is null;

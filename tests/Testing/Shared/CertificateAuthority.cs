@@ -1,3 +1,4 @@
+using System.Formats.Asn1;
 using System.Net;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
@@ -104,6 +105,40 @@ public sealed class CertificateAuthority : IDisposable
 
         var signed = list.Build(_root, 1, issuedAt.AddDays(1), HashAlgorithmName.SHA256, thisUpdate: issuedAt);
         return PemEncoding.WriteString("X509 CRL", signed) + "\n";
+    }
+
+    /// <summary>Issues a revocation list in DER format with these serial numbers, which is valid for a day.</summary>
+    /// <remarks>The builder of .NET would need minutes for a large list, because its buffer grows in steps.</remarks>
+    public byte[] RevokeNumbers(IReadOnlyCollection<byte[]> serialNumbers)
+    {
+        var (fields, now) = (new AsnWriter(AsnEncodingRules.DER, 40 * serialNumbers.Count), DateTimeOffset.UtcNow);
+        using var key = _root.GetECDsaPrivateKey()!;
+        var signer = X509SignatureGenerator.CreateForECDsa(key);
+        var algorithm = signer.GetSignatureAlgorithmIdentifier(HashAlgorithmName.SHA256);
+        using (fields.PushSequence())
+        {
+            fields.WriteEncodedValue(algorithm);
+            fields.WriteEncodedValue(_root.SubjectName.RawData);
+            fields.WriteUtcTime(now);
+            fields.WriteUtcTime(now.AddDays(1));
+            using var entries = fields.PushSequence();
+            foreach (var number in serialNumbers)
+            {
+                using var entry = fields.PushSequence();
+                fields.WriteInteger(number);
+                fields.WriteUtcTime(now);
+            }
+        }
+
+        var list = new AsnWriter(AsnEncodingRules.DER);
+        using (list.PushSequence())
+        {
+            fields.CopyTo(list);
+            list.WriteEncodedValue(algorithm);
+            list.WriteBitString(signer.SignData(fields.Encode(), HashAlgorithmName.SHA256));
+        }
+
+        return list.Encode();
     }
 
     /// <inheritdoc/>
