@@ -1,6 +1,6 @@
 # Sourced by ./test --long. Each part runs alone, and builds what it needs.
 parts=(tests moves portable platforms browser samples services clickhouse tutorial regions packages
-  kubernetes guard seeds explore combined client broken coverage faults bench)
+  kubernetes guard databases seeds explore combined client broken coverage faults bench)
 
 # run_long [MINUTES] [PART...]: runs the parts, and prints the result and the time of each.
 run_long() {
@@ -119,6 +119,9 @@ long_guard() {
   GRAINKEEPER_EARLIER_CLIENT=$earlier/tests/Client.Tests/bin/Release/net10.0/GrainKeeper.Client.Tests.dll \
     dotnet test tests/Client.Tests -c Release --filter Part=guard --logger 'console;verbosity=detailed'
 }
+
+# The procedures of the manual for databases, under load. GRAINKEEPER_MYSQLD selects MySQL.
+long_databases() { built tests/Client.Tests && built src/Silo && built src/Console && tests/Databases/try; }
 
 # ClickHouse's current engine has 550 MB.
 long_clickhouse() { built Orleans.sln && tests/ClickHouse/try; }

@@ -32,6 +32,7 @@
   - { name: Across services, href: transactions-services.md }
   - { name: PostgreSQL on the servers, href: transactions-postgres.md }
   - { name: Grains on the servers, href: transactions-grains.md }
+  - { name: Operate the databases, href: databases.md }
   - { name: Transactions in doubt, href: transactions-in-doubt.md }
 - name: Operate servers
   expanded: true

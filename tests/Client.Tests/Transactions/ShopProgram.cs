@@ -49,6 +49,13 @@ internal static class ShopProgram
             return;
         }
 
+        if (args is [nameof(OrderLoadProgram), var servers, var callers, var password, .. var databases])
+        {
+            await OrderLoadProgram.RunAsync(
+                servers, int.Parse(callers, CultureInfo.InvariantCulture), password, databases);
+            return;
+        }
+
         if (args[0] == nameof(BusyProgramTests))
         {
             BusyProgramTests.Run(args[1], args[2]);
