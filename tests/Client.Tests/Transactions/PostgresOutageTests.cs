@@ -150,6 +150,34 @@ public sealed class PostgresOutageTests(PostgresOutageTests.Servers servers, Gra
     }
 
     [Fact]
+    public async Task Commit_after_a_keepalive_has_found_the_connection_broken_is_transient()
+    {
+        await using var connection = new NpgsqlConnection(servers.TextOf("primary", ";Keepalive=1"));
+        await using var transaction = await _client.Transactions.BeginAsync();
+        await transaction.EnlistAsync(connection);
+        await Servers.RunAsync(servers.Primary, $"SELECT pg_terminate_backend({connection.ProcessID})");
+        await Eventually.Is(() => connection.State == System.Data.ConnectionState.Closed, "the keepalive");
+
+        var error = await Assert.ThrowsAsync<CommitAbortedException>(() => transaction.CommitOrThrowAsync());
+
+        Assert.Equal((true, true), (error.IsTransient, error.IsNotApplied));
+    }
+
+    [Fact]
+    public async Task Worker_skips_a_read_only_primary_if_the_program_does()
+    {
+        using var fenced = await Servers.StartAsync("default_transaction_read_only=on");
+        await using var hosts = NpgsqlDataSource.Create(
+            servers.TextOf($"{fenced.Port},primary", ";Target Session Attributes=read-write"));
+        await using var primary = NpgsqlDataSource.Create(servers.TextOf("primary"));
+        await using NpgsqlRecoverableDatabase worker = new(hosts), direct = new(primary);
+
+        var found = await worker.ListAsync("none", default);
+
+        Assert.Equal((await direct.ListAsync("none", default)).Server, found.Server);
+    }
+
+    [Fact]
     public async Task Worker_does_not_take_an_outage_behind_PgBouncer_for_a_wrong_password()
     {
         var text = servers.TextOf("pooler", ";Username=pooled;Password=right;Database=down;Application Name=worker");

@@ -160,8 +160,7 @@ internal sealed class MySqlRecoverableDatabase(MySqlConnection original) : IReco
             if (_connection is not { State: ConnectionState.Open })
             {
                 await DisposeAsync().ConfigureAwait(false);
-                _connection = XaCommands.Separate(original);
-                await _connection.OpenAsync(cancellationToken).ConfigureAwait(false);
+                _connection = await PrimaryConnection.OpenAsync(original, cancellationToken).ConfigureAwait(false);
                 limit.CancelAfter(Limit);
                 await XaCommands.RunAsync(_connection, "SET autocommit = 1", limit.Token).ConfigureAwait(false);
             }

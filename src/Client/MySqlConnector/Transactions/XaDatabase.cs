@@ -80,12 +80,12 @@ internal sealed class XaDatabase
             return database;
         }
 
+        await PrimaryConnection.RequireWritableAsync(connection, token).ConfigureAwait(false);
+
         // Use another session, because CREATE TABLE commits an open transaction.
-        var separate = XaCommands.Separate(connection);
+        var separate = await PrimaryConnection.OpenAsync(connection, token).ConfigureAwait(false);
         await using var end = separate.ConfigureAwait(false);
-        await separate.OpenAsync(token).ConfigureAwait(false);
-        var readOnly = await XaCommands.QueryAsync(separate, "SELECT @@read_only", token).ConfigureAwait(false);
-        RequireWritable(readOnly[0][0]);
+        await PrimaryConnection.RequireWritableAsync(separate, token).ConfigureAwait(false);
         var create = $"{Tables}; INSERT IGNORE INTO grainkeeper_identity VALUES (1, '{Guid.NewGuid():N}'); COMMIT";
         try
         {
@@ -195,21 +195,12 @@ internal sealed class XaDatabase
     private static bool IsPlain(string text) =>
         text.Length <= MaxNameLength && text.All(c => char.IsAsciiHexDigit(c) || c is '-' or '/');
 
-    // MySQL would commit a prepared branch even on a read-only replica.
-    private static void RequireWritable(string? readOnly)
-    {
-        if (readOnly is not ("0" or "OFF"))
-        {
-            throw new InvalidOperationException("the server is read-only, as replicas are: connect to the primary");
-        }
-    }
-
     private static async Task<XaDatabase?> TryReadAsync(MySqlConnection connection, CancellationToken token)
     {
         try
         {
             var row = (await XaCommands.QueryAsync(connection, Query, token).ConfigureAwait(false))[0];
-            RequireWritable(row[3]);
+            PrimaryConnection.RequireWritable(row[3]);
             var seconds = long.Parse(row[4]!, CultureInfo.InvariantCulture);
             return row[0] is { } identity ? new(identity, row[1]!, row[2]!, seconds, row[5] == "1", row[6]!) : null;
         }

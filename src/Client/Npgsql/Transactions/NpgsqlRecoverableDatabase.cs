@@ -50,7 +50,8 @@ internal sealed class NpgsqlRecoverableDatabase : IRecoverableDatabase
         var original = (source is NpgsqlMultiHostDataSource hosts ? hosts.WithTargetSession(TargetSessionAttributes.Primary) : source).CreateConnection();
         if (settings.Host?.Contains(',', StringComparison.Ordinal) == true)
         {
-            settings.TargetSessionAttributes = "primary";
+            using var own = source.CreateConnection();
+            settings.TargetSessionAttributes = PrimaryTarget.Of(own);
             var slow = new SeparateConnections(original, settings);
             settings.Timeout = HostSeconds;
             _connections = [new SeparateConnections(original, settings), slow];

@@ -1,6 +1,7 @@
 using System.Data;
 using System.Diagnostics;
 using System.Globalization;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using Npgsql;
 
@@ -124,6 +125,11 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
     public async Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken)
     {
         Release();
+        if (_connection.FullState == ConnectionState.Broken)
+        {
+            throw DatabaseOutages.Create("the connection was lost before the commit, which rolled back its changes");
+        }
+
         if (!IsSameSession)
         {
             throw new InvalidOperationException("the connection was closed before the commit, which rolled back its changes: keep it open until the outcome is known");
@@ -161,7 +167,7 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
         return !isEnlisted ? throw new InvalidOperationException(
                 "the transaction that was enlisted has already ended: the program, or a retry, has committed it or "
                 + "rolled it back itself. Earlier changes may be committed")
-            : standby.WasInterrupted ? throw new InvalidOperationException(StandbyWaitObserver.Explanation)
+            : standby.WasInterrupted ? throw DatabaseOutages.Create(StandbyWaitObserver.Explanation)
             : _xid;
     }
 
