@@ -57,6 +57,31 @@ public sealed class RestoredDatabaseTests(ShopDatabases shop) : RecipeTest
         await AssertOnlyInDoubtRemainAsync(client, worker, restarted, replayed);
     }
 
+    [Fact]
+    public async Task Rollback_in_MySQL_is_flushed_and_survives_a_crash()
+    {
+        await using var server = await MySqlServer.StartAsync("--innodb-flush-log-at-trx-commit=1");
+        await using var stock = new MySqlConnection(server.TextOf("stock") + ";Pooling=false");
+        await stock.OpenAsync();
+        var branch = Guid.NewGuid() + "/1";
+        var database = await XaDatabase.ReadAsync(stock, default);
+        var resource = new MySqlResource(stock, new(stock.ConnectionString), database);
+        await resource.BeginAsync(branch, null, default);
+        await XaCommands.RunAsync(stock, "INSERT INTO taken VALUES (1)", default);
+        await resource.PrepareAsync(branch, default);
+
+        await resource.RollbackAsync(branch, default);
+        server.Process.Kill();
+        await server.Process.StartAgainAsync();
+
+        Assert.Equal(0, await server.CountUnfinishedAsync("stock"));
+        Assert.False(await server.IsTakenAsync(1));
+
+        // MariaDB soon flushes in the background, so a crash is too late to show a missing flush.
+        var flushes = await server.CountAsync("SELECT count(*) FROM stock.grainkeeper_commits");
+        Assert.Equal(await server.IsMariaDbAsync() ? 1 : 0, flushes);
+    }
+
     [Theory]
     [InlineData(false)]
     [InlineData(true)]

@@ -53,6 +53,15 @@ internal sealed class MySqlRecoverableDatabase(MySqlConnection original) : IReco
     public Task RollbackAsync(string branch, CancellationToken cancellationToken) =>
         FinishAsync("ROLLBACK", branch, cancellationToken);
 
+    /// <summary>Makes earlier rollbacks durable. A worker need not, because it keeps their records.</summary>
+    public Task FlushRollbacksAsync(CancellationToken cancellationToken) => UseAsync(
+        async (connection, database, token) =>
+        {
+            await XaCommands.RunAsync(connection, "DO 0" + database.FlushRollbacks(), token).ConfigureAwait(false);
+            return true;
+        },
+        cancellationToken);
+
     public Task<string?> VerifyAsync(IReadOnlyList<string> xids, CancellationToken cancellationToken) => UseAsync(
         async (connection, database, token) =>
             await database.FindUncommittedAsync(connection, xids, token).ConfigureAwait(false) is not { } branch ? null

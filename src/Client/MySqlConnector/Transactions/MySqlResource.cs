@@ -162,6 +162,7 @@ internal sealed class MySqlResource(
             var separate = new MySqlRecoverableDatabase(_template);
             await using var end = separate.ConfigureAwait(false);
             await separate.RollbackAsync(_branch!, cancellationToken).ConfigureAwait(false);
+            await separate.FlushRollbacksAsync(cancellationToken).ConfigureAwait(false);
         }
     }
 
@@ -242,7 +243,8 @@ internal sealed class MySqlResource(
         // XA END fails if the branch is prepared, or after a deadlock. XA ROLLBACK is needed nevertheless.
         await RunAsync($"XA END {Xid}", XaCommands.WrongState).ConfigureAwait(false);
         await RunAsync($"XA ROLLBACK {Xid}", XaCommands.UnknownXid).ConfigureAwait(false);
-        await execute(Unlock + database.EndReplayMode + _restoreLimits).ConfigureAwait(false);
+        var flush = _marker is null ? string.Empty : database.FlushRollbacks();
+        await execute(Unlock + database.EndReplayMode + _restoreLimits + flush).ConfigureAwait(false);
 
         async Task RunAsync(string statement, int harmless)
         {

@@ -123,6 +123,12 @@ internal sealed class XaDatabase
             ? $"SET pseudo_slave_mode = 1; XA PREPARE {XidOf(branch)}{EndReplayMode}"
             : $"XA PREPARE {XidOf(branch)}");
 
+    /// <summary>
+    /// Returns what follows a statement to make earlier rollbacks durable. MariaDB does not flush XA ROLLBACK, so a
+    /// crash would bring the branch back after its record was deleted. The commit of a row flushes it.
+    /// </summary>
+    public string FlushRollbacks() => _isMariaDb ? $"; {Insert(NewMarker($"{Guid.NewGuid():N}"))}; COMMIT" : "";
+
     /// <summary>Lists the prepared branches of this database.</summary>
     public async Task<List<string>> ListAsync(MySqlConnection connection, CancellationToken token)
     {
