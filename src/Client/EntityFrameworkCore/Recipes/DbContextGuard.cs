@@ -9,10 +9,13 @@ public static class DbContextGuard
     /// <summary>Adds the interceptors that a guard needs. They restrict only contexts that you guard.</summary>
     public static DbContextOptionsBuilder UseLockGuard(this DbContextOptionsBuilder options)
     {
+        if (ContextTarget.InterceptorsOf(options.Options).Contains(GuardInterceptor.Instance))
+        {
+            return options;
+        }
+
         QueryTags.AddTo(options);
-        return ContextTarget.InterceptorsOf(options.Options).Contains(GuardInterceptor.Instance)
-            ? options
-            : options.AddInterceptors(GuardInterceptor.Instance, RawSql.QueryMarker, IncludeObserver.Instance);
+        return options.AddInterceptors(GuardInterceptor.Instance, RawSql.QueryMarker, IncludeObserver.Instance);
     }
 
     /// <inheritdoc cref="UseLockGuard(DbContextOptionsBuilder)"/>

@@ -1,4 +1,5 @@
 using System.Data.Common;
+using System.Text;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.Diagnostics;
 using Microsoft.EntityFrameworkCore.Infrastructure;
@@ -69,25 +70,56 @@ internal sealed class QueryTags : DbCommandInterceptor, IDbContextOptionsExtensi
         return result;
     }
 
-    /// <summary>Removes our tags, and returns them. EF Core writes all tags first, and then an empty line.</summary>
-    private static string[] Remove(DbCommand command)
+    /// <summary>
+    /// Removes our tags, and returns them. EF Core writes all tags together, and then an empty line. A program's SQL
+    /// generator may put other text before them. What looks like a tag within a literal counts too, but stays.
+    /// </summary>
+    private static List<string> Remove(DbCommand command)
     {
-        var (text, line) = (command.CommandText, Environment.NewLine);
-        if (!text.StartsWith(Comment, StringComparison.Ordinal)
-            || text.IndexOf(line + line, StringComparison.Ordinal) is not (>= 0 and var end))
+        var (text, tags) = (command.CommandText, new List<string>());
+        if (!text.Contains(Comment + Prefix, StringComparison.Ordinal))
         {
-            return [];
+            return tags;
         }
 
-        var tags = text[..end].Split(line).ToLookup(tag => tag.StartsWith(Comment + Prefix, StringComparison.Ordinal));
-        if (tags.Contains(true))
+        var kept = new StringBuilder(text.Length);
+        var (isInLiteral, hasOwnTag, followsOurs) = (false, false, false);
+        foreach (var line in text.Split(Environment.NewLine))
         {
-            command.CommandText = tags.Contains(false)
-                ? string.Join(line, tags[false]) + text[end..]
-                : text[(end + (2 * line.Length))..];
+            var start = line.IndexOf(Comment + Prefix, StringComparison.Ordinal);
+            var comment = FindComment(line, ref isInLiteral);
+            tags.AddRange(start < 0 ? [] : [line[(start + Comment.Length)..]]);
+            var isOurs = start >= 0 && start == comment;
+            if (isOurs)
+            {
+                kept.Append(line, 0, start);
+            }
+            else if (line.Length > 0 || hasOwnTag || !followsOurs)
+            {
+                kept.AppendLine(line);
+            }
+
+            (hasOwnTag, followsOurs) = (isOurs ? hasOwnTag : comment >= 0, isOurs);
         }
 
-        return [.. tags[true].Select(tag => tag[Comment.Length..])];
+        command.CommandText = kept.ToString(0, Math.Max(0, kept.Length - Environment.NewLine.Length));
+        return tags;
+    }
+
+    /// <summary>Returns the position of a line's comment, or -1.</summary>
+    private static int FindComment(string line, ref bool isInLiteral)
+    {
+        for (var i = 0; i < line.Length; i++)
+        {
+            if (!isInLiteral && line.AsSpan(i).StartsWith(Comment))
+            {
+                return i;
+            }
+
+            isInLiteral ^= line[i] == '\'';
+        }
+
+        return -1;
     }
 
     private sealed class ExtensionInfo(QueryTags extension) : DbContextOptionsExtensionInfo(extension)
