@@ -97,8 +97,27 @@ public sealed class MySqlOutageTests(MySqlOutageTests.Servers servers, GrainKeep
         }
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Program_that_opens_its_connections_reaches_the_primary_among_several_hosts(bool isGuard)
+    {
+        await using var source = new MySqlDataSource(servers.TextOf($"{Replica},{Primary}"));
+
+        Assert.True((await Record.ExceptionAsync(UseAsync))?.IsTransient);
+        await UseAsync();
+
+        async Task UseAsync()
+        {
+            await using var connection = await source.OpenConnectionAsync();
+            await using var transaction = await _client.Transactions.BeginAsync();
+            await using var held = isGuard ? await _client.GetLock("/opened").AcquireAsync(connection) : null;
+            await (isGuard ? Task.CompletedTask : transaction.EnlistAsync(connection));
+        }
+    }
+
     [Fact]
-    public async Task Replica_does_not_end_a_session_that_the_program_has_opened()
+    public async Task Only_host_does_not_end_a_session_that_the_program_has_opened()
     {
         await using var connection = new MySqlConnection(servers.TextOf(Replica));
         await connection.OpenAsync();

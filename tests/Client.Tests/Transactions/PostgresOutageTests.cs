@@ -164,6 +164,26 @@ public sealed class PostgresOutageTests(PostgresOutageTests.Servers servers, Gra
     }
 
     [Fact]
+    public async Task Work_is_repeated_after_a_keepalive_has_found_the_connection_broken()
+    {
+        await using var connection = new NpgsqlConnection(servers.TextOf("primary", ";Keepalive=1"));
+        var attempts = 0;
+
+        await _client.Transactions.RunAsync(connection, async (_, token) =>
+        {
+            if (++attempts == 1)
+            {
+                await Servers.RunAsync(servers.Primary, $"SELECT pg_terminate_backend({connection.ProcessID})");
+                await Eventually.Is(() => connection.State == System.Data.ConnectionState.Closed, "the keepalive");
+            }
+
+            await new NpgsqlCommand("SELECT 1", connection).ExecuteNonQueryAsync(token);
+        });
+
+        Assert.Equal(2, attempts);
+    }
+
+    [Fact]
     public async Task Worker_skips_a_read_only_primary_if_the_program_does()
     {
         using var fenced = await Servers.StartAsync("default_transaction_read_only=on");

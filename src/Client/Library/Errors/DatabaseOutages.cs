@@ -25,6 +25,9 @@ internal static class DatabaseOutages
     /// <summary>Creates the exception for an outage that GrainKeeper detects itself, such as a replica.</summary>
     internal static InvalidOperationException Create(string message) => new(message) { Data = { [Mark] = true } };
 
+    /// <summary>Notes that an outage has caused an exception that does not show it.</summary>
+    internal static void Note(Exception error) => error.Data[Mark] = true;
+
     /// <summary>Whether an exception itself reports an outage, and not only wraps one that does.</summary>
     internal static bool IsOutage(Exception error) => error switch
     {

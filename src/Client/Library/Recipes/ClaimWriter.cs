@@ -69,7 +69,8 @@ internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, Ca
             {
                 await ClaimAsync().OnPool();
             }
-            catch (DbException e) when (ownsSession && DatabaseOutages.IsReadOnlyMySql(e))
+            catch (DbException e) when (DatabaseOutages.IsReadOnlyMySql(e)
+                && (ownsSession || DatabaseCalls.HasSeveralHosts(_connection)))
             {
                 await DatabaseCalls.LeaveMySqlReplicaAsync(_connection).OnPool();
                 throw;

@@ -31,6 +31,10 @@ internal readonly struct DatabaseCalls(CancellationToken token)
         }
     }
 
+    /// <summary>Whether a connection names several hosts, so that the program expects to reach the primary.</summary>
+    internal static bool HasSeveralHosts(DbConnection connection) =>
+        connection.DataSource.Contains(',', StringComparison.Ordinal);
+
     /// <summary>
     /// Ends a session with a read-only server, because MySqlConnector's pool would return it for every further attempt.
     /// A new session may reach the primary. Never throws.

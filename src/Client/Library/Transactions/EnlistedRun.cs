@@ -66,6 +66,16 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
     internal static DbException? CauseOf(Exception error) =>
         DatabaseErrors.CauseOf(error is CommitAbortedException ? error.InnerException : error);
 
+    /// <summary>After a keepalive has found an outage, a statement fails as if the connection were closed.</summary>
+    internal static void NoteBrokenConnection(TransactionBuilder? transaction, Exception failure)
+    {
+        if (failure.GetBaseException() is InvalidOperationException refusal
+            && transaction?.Enlisted?.Resources.Any(r => r is IEndableResource { IsBroken: true }) == true)
+        {
+            DatabaseOutages.Note(refusal);
+        }
+    }
+
     /// <summary>Returns the exception for failed work that has ended a connection's transaction, or null.</summary>
     internal static GrainKeeperException? FindPartialCommit(TransactionBuilder? transaction, Exception failure)
     {
@@ -118,6 +128,7 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
                 throw partial;
             }
 
+            NoteBrokenConnection(transaction, e);
             if (CanPass(e))
             {
                 return e;

@@ -948,6 +948,9 @@ internal interface IEndableResource : ITransactionResource
 {
     /// <summary>After an abort: whether statements may have committed, because a transaction had ended early.</summary>
     bool MayHaveCommitted { get; }
+
+    /// <summary>Whether the driver has lost the connection, and the program has not closed it.</summary>
+    bool IsBroken => false;
 }
 
 /// <summary>A resource whose conflicts have no SQLSTATE.</summary>

@@ -133,7 +133,8 @@ public static class MySqlTransactionExtensions
         {
             database = await XaDatabase.ReadAsync(connection, cancellationToken).ConfigureAwait(false);
         }
-        catch (InvalidOperationException e) when (ownsSession && DatabaseOutages.IsOutage(e))
+        catch (InvalidOperationException e)
+            when (DatabaseOutages.IsOutage(e) && (ownsSession || DatabaseCalls.HasSeveralHosts(connection)))
         {
             await DatabaseCalls.LeaveMySqlReplicaAsync(connection).ConfigureAwait(false);
             await connection.CloseAsync().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);

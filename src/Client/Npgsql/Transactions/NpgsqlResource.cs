@@ -59,6 +59,8 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
 
     public bool MayHaveCommitted { get; private set; }
 
+    public bool IsBroken => _connection.FullState == ConnectionState.Broken;
+
     /// <summary>Decides which code may open the connection after it was closed.</summary>
     public ReopeningRule Reopening { get; set; } = new(null);
 
@@ -125,7 +127,7 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
     public async Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken)
     {
         Release();
-        if (_connection.FullState == ConnectionState.Broken)
+        if (IsBroken)
         {
             throw DatabaseOutages.Create("the connection was lost before the commit, which rolled back its changes");
         }
