@@ -7,7 +7,6 @@ using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit.Grains;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Standby;
 using Microsoft.Extensions.Logging;
 
