@@ -100,6 +100,14 @@ public sealed class OversizedInputTests : IDisposable
         Assert.Equal(("CN=own", "CN=own"), (own.Certificate.Subject, Assert.Single(trust.Authorities).Subject));
     }
 
+    [Fact]
+    public async Task File_with_too_many_valid_certificates_is_refused_before_they_are_loaded()
+    {
+        var path = Write("many.pem", Repeat(_authority.Pem + "\n", 20_001));
+        var refusal = await Assert.ThrowsAsync<CryptographicException>(() => Soon(() => Load(path)));
+        Assert.StartsWith(path + ": it has more than 20000 certificates", refusal.Message);
+    }
+
     [Theory]
     [InlineData(100_000, " has no certificate")]
     [InlineData(100_001, ": it has more than 100000 certificates, keys and lists")]

@@ -24,6 +24,9 @@ internal sealed record CertificateFilePart(string? Label, ReadOnlyMemory<byte> R
     /// <summary>The most PEM blocks and DER values in a file, including damaged ones.</summary>
     public const int MaxBlocks = 100_000;
 
+    /// <summary>The most of them that may be complete certificates. Loading one takes up to a millisecond.</summary>
+    public const int MaxCertificates = 20_000;
+
     private const int MaxLabelLength = 64;
 
     private static ReadOnlySpan<byte> Begin => "-----BEGIN "u8;
@@ -95,7 +98,11 @@ internal sealed record CertificateFilePart(string? Label, ReadOnlyMemory<byte> R
             rest = rest[end..];
         }
 
-        return parts;
+        return parts.Count(part => part is { Label: Certificate or Der, IsFramed: true, Content: not null })
+            > MaxCertificates
+            ? throw new CryptographicException(
+                $"it has more than {MaxCertificates} certificates: trust their authority instead of each one")
+            : parts;
     }
 
     private static CertificateFilePart? ReadBlock(ReadOnlyMemory<byte> section, bool isSeparate)
