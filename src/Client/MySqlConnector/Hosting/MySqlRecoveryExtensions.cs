@@ -19,7 +19,7 @@ public static class MySqlRecoveryExtensions
         return options.Recover(databases.Select(d => new MySqlRecoverableDatabase(ConnectionOf(d))));
     }
 
-    // A connection keeps the password callback that its data source had, which is none before Password is first set.
+    // A connection keeps the password callback that its data source had. It has one once Password was set.
     private static MySqlConnection ConnectionOf(MySqlDataSource source)
     {
         var connection = source.CreateConnection();

@@ -64,11 +64,21 @@ internal sealed class MySqlRecoverableDatabase(MySqlConnection original) : IReco
 
     public Task<string?> VerifyAsync(IReadOnlyList<string> xids, CancellationToken cancellationToken) => UseAsync(
         async (connection, database, token) =>
-            await database.FindUncommittedAsync(connection, xids, token).ConfigureAwait(false) is not { } branch ? null
-            : (await database.ListAsync(connection, token).ConfigureAwait(false)).Contains(branch)
-                || await database.FindUncommittedAsync(connection, xids, token).ConfigureAwait(false) != branch
-                ? throw new InvalidOperationException($"the XA transaction {branch} is still being finished")
-                : $"its XA transaction {branch} has no row in grainkeeper_commits",
+        {
+            if (await database.FindUncommittedAsync(connection, xids, token).ConfigureAwait(false) is { } branch)
+            {
+                return (await database.ListAsync(connection, token).ConfigureAwait(false)).Contains(branch)
+                    || await database.FindUncommittedAsync(connection, xids, token).ConfigureAwait(false) != branch
+                    ? throw new InvalidOperationException($"the XA transaction {branch} is still being finished")
+                    : $"its XA transaction {branch} has no row in grainkeeper_commits";
+            }
+
+            // A marker can be visible before a semi-synchronous replica has it. A later commit waits for that replica,
+            // and succeeds even if it is cancelled.
+            await XaCommands.RunAsync(connection, database.CommitRow(), token).ConfigureAwait(false);
+            token.ThrowIfCancellationRequested();
+            return null;
+        },
         cancellationToken);
 
     // The server does not report where a branch was prepared. But it cannot have been restored or promoted while this

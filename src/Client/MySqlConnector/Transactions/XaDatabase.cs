@@ -127,7 +127,10 @@ internal sealed class XaDatabase
     /// Returns what follows a statement to make earlier rollbacks durable. MariaDB does not flush XA ROLLBACK, so a
     /// crash would bring the branch back after its record was deleted. The commit of a row flushes it.
     /// </summary>
-    public string FlushRollbacks() => _isMariaDb ? $"; {Insert(NewMarker($"{Guid.NewGuid():N}"))}; COMMIT" : "";
+    public string FlushRollbacks() => _isMariaDb ? "; " + CommitRow() : string.Empty;
+
+    /// <summary>Returns the statements that commit a marker without a branch.</summary>
+    public string CommitRow() => Insert(NewMarker($"{Guid.NewGuid():N}")) + "; COMMIT";
 
     /// <summary>Lists the prepared branches of this database.</summary>
     public async Task<List<string>> ListAsync(MySqlConnection connection, CancellationToken token)
