@@ -289,7 +289,13 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
 
         Assert.IsType<TransactionOutcome.Aborted>(outcome);
         Assert.Equal((false, false), await shop.FindAsync(_order));
-        await RecoverUntilNothingRemainsAsync(client);
+
+        // A failover could undo the rollbacks, so their record stays.
+        await RecoverAsync(
+            new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance),
+            [new(shop.Orders), new(shop.Stock)],
+            async () => await shop.CountPreparedAsync() == 0 && await client.EnlistedTransactions.ListAsync()
+                .SingleAsync() is { State: EnlistedTransactionState.Aborted, IsFinished: true });
     }
 
     /// <summary>In a long run PostgreSQL fails over to its standby, and the leader of three servers is killed.</summary>
@@ -557,8 +563,10 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         await RecoverAsync(recovery, databases, async () => await shop.CountPreparedAsync() == 0 && (await client.EnlistedTransactions.ReadAsync(id, default))?.IsFinished != false);
         Assert.Equal((isCommitted, isCommitted), await shop.FindAsync(_order));
 
-        // The record of a committed transaction remains for a program that does not know the outcome.
-        Assert.Equal(isCommitted, await client.EnlistedTransactions.ReadAsync(id, default) is not null);
+        // The record remains for a program that does not know the outcome, or that prepares late.
+        Assert.Equal(
+            isCommitted ? EnlistedTransactionState.Committed : EnlistedTransactionState.Aborted,
+            (await client.EnlistedTransactions.ReadAsync(id, default))?.State);
         await RecoverAsync(recovery, databases, () =>
         {
             clock.Advance(EnlistedTransactionRecovery.OutcomeLifetime);

@@ -318,6 +318,22 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
     }
 
     [Fact]
+    public async Task Decision_after_one_restore_does_not_apply_to_another_database_of_the_next()
+    {
+        var client = await ConnectAsync();
+        var (store, id) = (client.EnlistedTransactions, await EndAsync(client, isCommitted: false));
+        EnlistedDatabase other = new("db1/stock", "1/3") { IsFinished = true };
+        await store.WriteAsync(id, new() { Decision = EnlistedTransactionRecord.Abort, Databases = [other] });
+        var database = new FakeDatabase { IsRecovered = true, Prepared = [id + "/1"] };
+
+        await new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance)
+            .RecoverAsync(database, [], default);
+
+        Assert.Empty(database.Calls);
+        Assert.Equal(EnlistedTransactionState.InDoubt, (await store.ReadAsync(id, default))!.State);
+    }
+
+    [Fact]
     public async Task Record_of_an_abort_stays_for_ten_minutes_and_a_promotion_leaves_no_doubt_about_it()
     {
         var before = await ConnectAsync();

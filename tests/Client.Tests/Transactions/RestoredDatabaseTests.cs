@@ -1,3 +1,5 @@
+using System.Transactions;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.Logging.Abstractions;
@@ -80,6 +82,47 @@ public sealed class RestoredDatabaseTests(ShopDatabases shop) : RecipeTest
         // MariaDB soon flushes in the background, so a crash is too late to show a missing flush.
         var flushes = await server.CountAsync("SELECT count(*) FROM stock.grainkeeper_commits");
         Assert.Equal(await server.IsMariaDbAsync() ? 1 : 0, flushes);
+    }
+
+    [Fact]
+    public async Task Commit_in_MySQL_is_not_verified_while_the_server_waits_for_its_replica()
+    {
+        await using var server = await MySqlServer.StartAsync("--server-id=1", "--log-bin");
+        await using var worker = new MySqlRecoverableDatabase(server.Stock.CreateConnection());
+        Assert.Null(await worker.VerifyAsync([], default));
+        var (install, setting) = await server.IsMariaDbAsync()
+            ? ("DO 0", "SET GLOBAL rpl_semi_sync_master_")
+            : ("INSTALL PLUGIN rpl_semi_sync_source SONAME 'semisync_source.so'", "SET GLOBAL rpl_semi_sync_source_");
+        await server.RunAsync($"{install}; {setting}timeout = 600000; {setting}enabled = 1");
+
+        var error = await Record.ExceptionAsync(() => worker.VerifyAsync([], default));
+
+        Assert.True(error?.IsTransient, $"{error}");
+    }
+
+    [Fact]
+    public async Task Scope_records_the_xids_of_connections_that_it_was_not_passed()
+    {
+        var client = await ConnectAsync();
+        var (xids, id) = (new List<string>(), default(string));
+        await using var named = shop.Stock.CreateConnection();
+        using (var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await client.Transactions.EnlistScopeAsync([named]);
+            id = (await client.EnlistedTransactions.ListAsync().SingleAsync()).Id;
+            await using NpgsqlConnection first = shop.Stock.OpenConnection(), second = shop.Stock.OpenConnection();
+            foreach (var connection in new[] { first, second })
+            {
+                var insert = $"INSERT INTO taken VALUES ({shop.NextOrder()}) RETURNING pg_current_xact_id()::text";
+                xids.Add((string)(await new NpgsqlCommand(insert, connection).ExecuteScalarAsync())!);
+            }
+
+            scope.Complete();
+        }
+
+        var record = (await client.EnlistedTransactions.ReadAsync(id, default))!.Record;
+        Assert.Equal(xids.Order(), Assert.Single(record.Databases).Xids.Order());
+        await Eventually.Is(async () => await shop.CountPreparedAsync(id) == 0, "the commit");
     }
 
     [Theory]

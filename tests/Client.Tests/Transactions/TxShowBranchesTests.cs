@@ -33,8 +33,11 @@ public sealed class TxShowBranchesTests
         await store.DeleteAsync(caller, -1, default);
         string[] committed = [$"{caller} committed", Branch(1, dropped, "aborted"), Branch(2, kept, "committed")];
         var locked = $"    items has not finished, and may hold locks: its prepared transactions are named {kept}/…";
-        Assert.Equal([.. committed, locked], await SummaryAsync(caller));
-        Assert.Equal([.. committed, locked], await SummaryAsync(transaction.Id));
+        var summary = (await SummaryAsync(caller)).ToList();
+        Assert.Equal([.. committed, locked], summary[..4]);
+        Assert.StartsWith("  a recovery worker normally finishes", summary[4], StringComparison.Ordinal);
+        Assert.Equal([$"    gk deleteall /grainkeeper/transactions/{kept}"], summary[9..]);
+        Assert.Equal(summary, await SummaryAsync(transaction.Id));
         Assert.Equal(
             [$"{dropped} aborted", "  its caller has not committed this call", $"  it is a branch of {caller}"],
             await SummaryAsync(dropped));

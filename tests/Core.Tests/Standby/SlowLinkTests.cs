@@ -10,7 +10,7 @@ using OpCode = GrainKeeper.Core.Jute.OpCode;
 
 namespace GrainKeeper.Core.Tests.Standby;
 
-/// <summary>Tests responses that need longer than any timeout of a standby, and links that fail meanwhile.</summary>
+/// <summary>Tests responses that need longer than any timeout of a standby, and links that fail in them.</summary>
 public sealed class SlowLinkTests
 {
     private const int Step = 500;
@@ -189,7 +189,7 @@ public sealed class SlowLinkTests
         return StandbyAnswer.Decode(effects.OfType<ReplicaEffect.AnswerRemote>().Single(a => a.Ticket == 1).Answer);
     }
 
-    /// <summary>Lets parts of a response arrive, and answers the requests for the position meanwhile.</summary>
+    /// <summary>Lets parts of a response arrive, and answers the requests for the position between them.</summary>
     private void Receive(long ticket, int milliseconds)
     {
         for (var (time, seen) = (0, 0); time < milliseconds; time += Step)

@@ -37,8 +37,11 @@ internal sealed record EnlistedTransaction(string Id, EnlistedTransactionState S
     };
 
     /// <summary>Describes it for a worker that has found it prepared in the database with an id.</summary>
-    public PreparedFinding FindingIn(string database) =>
-        new(Outcome, Record.Decision is not null && Record.Databases.Any(d => d.Id == database && d.IsFinished));
+    /// <remarks>A record that a worker has created names no program, and only the databases in doubt.</remarks>
+    public PreparedFinding FindingIn(string database) => new(
+        Outcome,
+        Record.Decision is not null && (Record.Databases.Any(d => d.Id == database && d.IsFinished)
+            || (IsFinished && Record is { Program: "", Transaction: null, Databases.Count: > 0 })));
 }
 
 /// <summary>The state of an enlisted transaction.</summary>

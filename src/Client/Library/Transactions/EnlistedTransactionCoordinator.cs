@@ -432,7 +432,7 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
         _record = _record with
         {
             HasUnlistedDatabases = HasUnlistedDatabases,
-            Databases = [.. _record.Databases.Select(d => d with { Xids = [.. _resources.Zip(votes).Where(r => r.First.DatabaseId == d.Id && r.Second.Xid is not null).Select(r => r.Second.Xid!)] })],
+            Databases = [.. _record.Databases.Select(d => d with { Xids = [.. XidsIn(d)] })],
         };
         _decidedAt = _time.GetTimestamp();
 
@@ -447,6 +447,11 @@ internal sealed class EnlistedTransactionCoordinator(GrainKeeperClient client, s
         }
 
         return outcome;
+
+        IEnumerable<string> XidsIn(EnlistedDatabase database) => _resources.Zip(votes)
+            .Where(r => r.First.DatabaseId == database.Id)
+            .SelectMany(r => (r.First as IObservingResource)?.Xids ?? (r.Second.Xid is { } xid ? [xid] : []))
+            .Distinct().Take(EnlistedTransactionStore.MaxDatabases);
     }
 
     private async Task<string?> FindObjectionAsync()
@@ -951,6 +956,13 @@ internal interface IEndableResource : ITransactionResource
 
     /// <summary>Whether the driver has lost the connection, and the program has not closed it.</summary>
     bool IsBroken => false;
+}
+
+/// <summary>A resource that stands for all connections of a scope to its database.</summary>
+internal interface IObservingResource : ITransactionResource
+{
+    /// <summary>After the prepare: the ids that the database has assigned to their transactions.</summary>
+    IReadOnlyList<string> Xids { get; }
 }
 
 /// <summary>A resource whose conflicts have no SQLSTATE.</summary>

@@ -420,7 +420,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     }
 
     /// <summary>
-    /// Marks the database as finished in the record. Deletes a record in doubt when its last database has finished.
+    /// Marks the database as finished in the record. Deletes the record if nothing needs it after its last database.
     /// </summary>
     private async Task UpdateAsync(IRecoverableDatabase database, string databaseId, EnlistedTransaction transaction, CancellationToken cancellationToken)
     {
@@ -451,8 +451,10 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
             record = record with { HasUnlistedDatabases = true };
         }
 
-        if (transaction.State == EnlistedTransactionState.InDoubt && !record.HasUnlistedDatabases
-            && record.Databases.All(d => d.IsFinished))
+        // Only databases that list their branches need the record of an abort.
+        var isNeeded = isCommitted || (transaction.State == EnlistedTransactionState.Aborted
+            && !(database is InquiringDatabase && record.Databases.Count == 1));
+        if (!isNeeded && !record.HasUnlistedDatabases && record.Databases.All(d => d.IsFinished))
         {
             await _store.DeleteAsync(transaction.Id, transaction.Version, cancellationToken).OnPool();
             await TryClearBarriersAsync(transaction, cancellationToken).OnPool();

@@ -39,8 +39,8 @@ public sealed class JoinFailedException : GrainKeeperException
             + "again, or raise that limit",
         JoinFailure.LockWait => "the service has waited for a lock for longer than its BranchOptions.LockWait. Another "
             + "transaction may hold it: try again. If 'gk tx list' shows an old one in the service's database, run a "
-            + "recovery worker for it (AddGrainKeeperTransactions). An earlier call of the same transaction, or an "
-            + "attempt whose response was lost, may hold it too: change each row in only one call",
+            + "recovery worker for it (AddGrainKeeperTransactions). Or an earlier call of the same transaction, or "
+            + "an attempt whose response was lost, holds it: change each row in only one call",
         _ => "the service has failed temporarily, as its log shows: try again",
     };
 }

@@ -10,7 +10,7 @@ namespace GrainKeeper.Client.Transactions;
 /// A connection in a <see cref="TransactionScope"/>. Npgsql prepares and finishes the connection's transaction itself.
 /// This class observes the transaction through a separate connection, and finishes it if Npgsql does not.
 /// </summary>
-internal sealed class NpgsqlScopeResource : IClaimableResource, IEndableResource
+internal sealed class NpgsqlScopeResource : IClaimableResource, IEndableResource, IObservingResource
 {
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
 
@@ -35,6 +35,8 @@ internal sealed class NpgsqlScopeResource : IClaimableResource, IEndableResource
     public string? Server => _database.Server;
 
     public bool MayHaveCommitted { get; private set; }
+
+    public IReadOnlyList<string> Xids => _xids;
 
     /// <summary>Observes a connection.</summary>
     /// <param name="connection">The connection.</param>

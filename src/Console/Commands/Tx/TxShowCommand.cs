@@ -48,7 +48,9 @@ internal static class TxShowCommand
 
             if (!found.IsKnown)
             {
-                await context.Terminal.Error.WriteLineAsync($"gk: no server knows transaction {timeline.Id}: it never started, or it has finished and its record was removed");
+                await context.Terminal.Error.WriteLineAsync(
+                    $"gk: no server knows transaction {timeline.Id}: it never started, or it has finished and its "
+                    + "record was removed. To search the log for a program's record, name its tree and chroot");
                 return ExitCode.Failed;
             }
 
@@ -66,8 +68,10 @@ internal static class TxShowCommand
         var branches = found.Branches.SelectMany((branch, i) => Locks(branch, branch.Outcome).Concat(Xids(branch))
             .Select(line => "  " + line)
             .Prepend($"branch {i + 1}: {branch.Id} {StateOf(branch)}, in {TransactionBranches.ProgramOf(branch)}"));
+        var waiting = found.Branches.Prepend(found.History).OfType<EnlistedTransactionHistory>()
+            .Where(each => Locks(each, each.Outcome).Any());
         return caller.Concat(Locks(found.History, found.Outcome)).Concat(Xids(found.History)).Concat(branches)
-            .Select(line => "  " + line);
+            .Concat(Remedies([.. waiting])).Select(line => "  " + line);
 
         // After a restore, PostgreSQL can state whether it has these. Other databases have longer ids.
         static IEnumerable<string> Xids(EnlistedTransactionHistory? history) =>
@@ -80,21 +84,20 @@ internal static class TxShowCommand
             branch.IsRunning ? "running" : TxOutput.NameOf(branch.Outcome);
 
         static IEnumerable<string> Locks(EnlistedTransactionHistory? history, TransactionOutcome? outcome) =>
-            outcome is not TransactionOutcome.InDoubt && history?.Locked.ToList() is [_, ..] locked
-                ? [.. locked.Select(database => $"{database} has not finished, and may hold locks: "
-                    + $"its prepared transactions are named {history.Id}/…"), .. Remedies(history.Id!)]
-                : [];
+            from database in outcome is TransactionOutcome.InDoubt ? [] : history?.Locked ?? []
+            select $"{database} has not finished, and may hold locks: "
+                + $"its prepared transactions are named {history!.Id}/…";
     }
 
-    /// <summary>The record does not show why a database has not finished, so this names all causes.</summary>
-    private static string[] Remedies(string id) =>
+    /// <summary>A record does not show why a database has not finished, so this names all causes.</summary>
+    private static string[] Remedies(List<EnlistedTransactionHistory> waiting) => waiting is [] ? [] :
     [
-        "a recovery worker normally finishes it within seconds. If it stays:",
+        "a recovery worker normally finishes a database within seconds. If it does not:",
         "- start the database if it is down",
         "- run a program that passes it to Recover in AddGrainKeeperTransactions; for grains, start a silo",
-        "- if it has a new identity, as after pg_upgrade, no worker recognizes it. When only such databases remain, and",
-        "  none has it prepared, compare their data, and run this in the transaction's tree and chroot:",
-        $"  gk deleteall {EnlistedTransactionStore.PathOf(id)}",
+        "- if it has a new identity, as after pg_upgrade, no worker recognizes it. When a record waits only for such",
+        "  databases, and none has it prepared, compare their data. Then remove it, in its tree and chroot:",
+        .. waiting.Select(each => $"  gk deleteall {EnlistedTransactionStore.PathOf(each.Id!)}"),
     ];
 
     /// <summary>Reads what the servers know, and the record of a transaction over a program's own connections.</summary>
