@@ -874,11 +874,6 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         // The record of a committed scope remains a few seconds longer.
         await Eventually.Is(async () => await client.EnlistedTransactions.ListAsync().AllAsync(t => t.IsFinished && t.Record.Transaction is null), "the end of the transaction");
     }
-
-    private async Task RecoverUntilNothingRemainsAsync(GrainKeeperClient client) => await RecoverAsync(
-        new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance),
-        [new(shop.Orders), new(shop.Stock)],
-        async () => await shop.CountPreparedAsync() == 0 && !await client.EnlistedTransactions.ListAsync().AnyAsync());
 }
 
 /// <summary>Wraps a connection, and calls a function that injects a failure after the connection has been prepared.</summary>
