@@ -51,7 +51,7 @@ public sealed partial class DependencyTests
         ["Jute"] = ["Quorum", "Wire"],
         ["Election"] = ["Quorum"],
         ["Balance"] = ["Quorum"],
-        ["AtomicCommit"] = ["Wire"],
+        ["AtomicCommit"] = ["Quorum", "Wire", "Standby"],
         ["Sasl"] = [],
         ["Streams"] = ["Wire"],
         ["Zab"] = ["Quorum", "Wire"],

@@ -3,7 +3,7 @@ using GrainKeeper.Client;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.History;
 using GrainKeeper.Console.Transfer;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Backups;

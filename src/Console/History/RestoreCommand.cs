@@ -6,7 +6,7 @@ using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Recovery;
 using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts.Restore;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Console.History;
 

@@ -5,7 +5,7 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Bulk;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Contracts.Restore;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Transfer;

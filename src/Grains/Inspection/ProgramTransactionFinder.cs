@@ -1,4 +1,5 @@
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Hosting;
@@ -33,14 +34,12 @@ internal sealed record ProgramTransaction(string Tree, StoredRecord Node, Enlist
     public const string Unknown = "unknown";
 
     /// <summary>One of the words of <see cref="TransactionState"/>, or <see cref="Unknown"/>.</summary>
-    public string State => Record switch
+    public string State => EnlistedTransactionRecord.StateOf(Record, Node.HasOwner, Node.MayLackDecision) switch
     {
-        null => Unknown,
-        _ when Node.HasOwner => "running",
-        { Decision: EnlistedTransactionRecord.Commit } => HasLocks ? "committing" : "committed",
-        { Decision: EnlistedTransactionRecord.Lost } => Undecided,
-        { Decision: null, IsRolledBack: false } when Node.MayLackDecision => Undecided,
-        { Decision: null or EnlistedTransactionRecord.Abort } => HasLocks ? "aborting" : "aborted",
+        EnlistedTransactionState.Open => "running",
+        EnlistedTransactionState.Committed => HasLocks ? "committing" : "committed",
+        EnlistedTransactionState.Aborted => HasLocks ? "aborting" : "aborted",
+        EnlistedTransactionState.InDoubt when Node.Removed is null => TransactionState.InDoubt,
         _ => Unknown,
     };
 
@@ -48,8 +47,6 @@ internal sealed record ProgramTransaction(string Tree, StoredRecord Node, Enlist
     public bool IsFinished => Node.Removed is not null || State is "committed" or "aborted";
 
     private bool HasLocks => Node.Removed is null && Record!.Unfinished.Any();
-
-    private string Undecided => Node.Removed is null ? TransactionState.InDoubt : Unknown;
 }
 
 /// <summary>Runs one search at a time, because each step of a search delays the writes of a tree.</summary>

@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reports;

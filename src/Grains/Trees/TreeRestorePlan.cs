@@ -1,7 +1,7 @@
 using System.Buffers;
 using System.Text;
 using GrainKeeper.Contracts.Restore;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Requests;

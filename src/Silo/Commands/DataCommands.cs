@@ -2,7 +2,7 @@ using System.CommandLine;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Contracts.Restore;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Storage;

@@ -4,7 +4,7 @@ using System.Security.Cryptography.X509Certificates;
 using System.Transactions;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Testing;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.Extensions.Logging.Abstractions;
@@ -569,7 +569,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
             (await client.EnlistedTransactions.ReadAsync(id, default))?.State);
         await RecoverAsync(recovery, databases, () =>
         {
-            clock.Advance(EnlistedTransactionRecovery.OutcomeLifetime);
+            clock.Advance(RecordLifetime.OfOutcome);
             return client.EnlistedTransactions.ReadAsync(id, default).ContinueWith(r => r.Result is null, TaskScheduler.Default);
         });
     }

@@ -1,6 +1,6 @@
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Console.Commands.Tx;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 

@@ -1,6 +1,7 @@
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Client.Transactions.Committing;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using Microsoft.Extensions.Logging.Abstractions;
 using Microsoft.Extensions.Logging.Testing;
 
@@ -85,9 +86,9 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
     public async Task Database_that_a_committed_scope_did_not_name_commits()
     {
         var client = await ConnectAsync();
-        await using var scope = new EnlistedTransactionCoordinator(client, null, TimeSpan.FromSeconds(60));
+        await using var scope = new EnlistedCommit(client, null, TimeSpan.FromSeconds(60));
         scope.Enlist(new FakeResource());
-        Assert.IsType<TransactionOutcome.Committed>(await scope.CommitAsync([], null, default));
+        Assert.IsType<TransactionOutcome.Committed>(await scope.CommitAsync(new MultiDecider([]), default));
         var id = await scope.GetIdAsync();
         await Eventually.Is(async () => (await client.EnlistedTransactions.ReadAsync(id, default))!.IsFinished, "the end in the named database");
         var other = new FakeDatabase { Prepared = [id + "/2"] };
@@ -119,9 +120,9 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         string id;
         await using (var program = await Replica.ConnectAsync())
         {
-            await using var scope = new EnlistedTransactionCoordinator(program, null, TimeSpan.FromSeconds(60));
+            await using var scope = new EnlistedCommit(program, null, TimeSpan.FromSeconds(60));
             scope.Enlist(new FakeResource());
-            Assert.IsType<TransactionOutcome.Committed>(await scope.CommitAsync([], null, default));
+            Assert.IsType<TransactionOutcome.Committed>(await scope.CommitAsync(new MultiDecider([]), default));
             id = await scope.GetIdAsync();
             await Eventually.Is(async () => (await program.EnlistedTransactions.ReadAsync(id, default))!.IsFinished, "the end in the database");
         }
@@ -153,7 +154,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         var (first, second) = (await CountAsync(), await CountAsync());
         Assert.Equal(first - 1, second);
         Assert.NotNull(await client.EnlistedTransactions.ReadAsync(id, default));
-        clock.Advance(EnlistedTransactionRecovery.OutcomeLifetime + TimeSpan.FromSeconds(1));
+        clock.Advance(RecordLifetime.OfOutcome + TimeSpan.FromSeconds(1));
         await CountAsync();
         Assert.Null(await client.EnlistedTransactions.ReadAsync(id, default));
 
@@ -352,7 +353,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         database.Prepared = [];
         await recovery.RecoverAsync(database, [], default);
         Assert.True((await client.EnlistedTransactions.ReadAsync(id, default))!.IsFinished);
-        clock.Advance(EnlistedTransactionRecovery.OutcomeLifetime + TimeSpan.FromSeconds(1));
+        clock.Advance(RecordLifetime.OfOutcome + TimeSpan.FromSeconds(1));
         await recovery.RecoverAsync(database, [], default);
         Assert.Null(await client.EnlistedTransactions.ReadAsync(id, default));
     }

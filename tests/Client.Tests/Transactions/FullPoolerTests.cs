@@ -1,6 +1,7 @@
 using System.Transactions;
 using GrainKeeper.Client.Transactions;
 using Npgsql;
+using static GrainKeeper.Client.Tests.Transactions.UncertainTransactionTests;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
@@ -39,13 +40,12 @@ public sealed class FullPoolerTests(ShopDatabases shop, ShopWorkers workers) : I
         using var cancel = new CancellationTokenSource();
         await using var transaction = await BeginSaleAsync(stock);
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => transaction.CommitAsync(
-            [],
-            async operations =>
+            Servers(async operations =>
             {
                 await cancel.CancelAsync();
                 await workers.Client.MultiAsync(operations);
                 return new TransactionOutcome.Committed("root:7:1");
-            },
+            }),
             cancel.Token));
         return true;
     });
@@ -58,11 +58,11 @@ public sealed class FullPoolerTests(ShopDatabases shop, ShopWorkers workers) : I
         using var cancel = new CancellationTokenSource();
         var (answer, order) = (new TaskCompletionSource<TransactionOutcome>(), shop.NextOrder());
         await using var transaction = await BeginSaleAsync(stock);
-        var ending = await Record.ExceptionAsync(() => transaction.CommitAsync([], SubmitAsync, cancel.Token));
+        var ending = await Record.ExceptionAsync(() => transaction.CommitAsync(Servers(SubmitAsync), cancel.Token));
         var writing = await Record.ExceptionAsync(
             () => ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({order})"));
         answer.SetResult(new TransactionOutcome.Aborted("root:7:1", [], "refused"));
-        Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync([], _ => answer.Task, default));
+        Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync(Servers(_ => answer.Task), default));
         Assert.Null(writing);
         Assert.Equal((cancels, true), (ending is OperationCanceledException, (await shop.FindAsync(order)).Taken));
         return false;
@@ -74,9 +74,9 @@ public sealed class FullPoolerTests(ShopDatabases shop, ShopWorkers workers) : I
         }
     });
 
-    private async Task<EnlistedTransactionCoordinator> BeginSaleAsync(NpgsqlConnection stock)
+    private async Task<EnlistedCommit> BeginSaleAsync(NpgsqlConnection stock)
     {
-        var transaction = new EnlistedTransactionCoordinator(workers.Client, "root:7:1", TimeSpan.FromSeconds(30));
+        var transaction = new EnlistedCommit(workers.Client, "root:7:1", TimeSpan.FromSeconds(30));
         transaction.Enlist(await NpgsqlResource.BeginAsync(stock, await stock.BeginTransactionAsync(), default));
         await SellAsync(stock);
         return transaction;

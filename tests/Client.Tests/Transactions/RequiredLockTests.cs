@@ -2,7 +2,8 @@ using System.Transactions;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Client.Transactions.Committing;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using Xunit.Abstractions;
 
 namespace GrainKeeper.Client.Tests.Transactions;
@@ -220,10 +221,10 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
     public async Task Disposal_of_the_client_waits_for_a_decided_commit_and_deletes_its_barrier()
     {
         var (client, commit) = (await ConnectAsync(), new TaskCompletionSource());
-        await using var scope = new EnlistedTransactionCoordinator(client, null, Limit);
+        await using var scope = new EnlistedCommit(client, null, Limit);
         scope.Required.Add(await AcquireAsync("lock", client));
         scope.Enlist(new SlowDatabase(() => commit.Task));
-        Assert.IsType<TransactionOutcome.Committed>(await scope.CommitAsync([], null, default));
+        Assert.IsType<TransactionOutcome.Committed>(await scope.CommitAsync(new MultiDecider([]), default));
         var disposing = client.DisposeAsync().AsTask();
         Assert.Equal((true, false), (await HasBarrierAsync(Queue), disposing.IsCompleted));
         commit.SetResult();

@@ -1,5 +1,6 @@
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Client.Transactions.Committing;
 using GrainKeeper.Testing;
 using Npgsql;
 
@@ -28,11 +29,13 @@ public sealed class StandbyConnectionTests(ShopDatabases shop) : RecipeTest
         await ShopDatabases.RunAsync(copy, "SELECT pg_promote()");
         var (first, second) = (await BeginAsync(stock), await BeginAsync(copy));
         Assert.Equal(first.DatabaseId, second.DatabaseId);
-        await using (var transaction = new EnlistedTransactionCoordinator(await ConnectAsync(), "root:7:1", TimeSpan.FromSeconds(20)))
+        await using (var transaction = new EnlistedCommit(await ConnectAsync(), "root:7:1", TimeSpan.FromSeconds(20)))
         {
             transaction.Enlist(first);
             transaction.Enlist(second);
-            Assert.Contains("SET grainkeeper.database", Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync([], null, default)).Reason, StringComparison.Ordinal);
+            var aborted = Assert.IsType<TransactionOutcome.Aborted>(
+                await transaction.CommitAsync(new MultiDecider([]), default));
+            Assert.Contains("SET grainkeeper.database", aborted.Reason, StringComparison.Ordinal);
         }
 
         await ShopDatabases.RunAsync(copy, "ALTER DATABASE stock SET grainkeeper.database = 'stock 2'");

@@ -3,7 +3,7 @@ using System.Text.Json;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Testing;
 

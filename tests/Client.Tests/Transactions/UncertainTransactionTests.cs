@@ -3,30 +3,38 @@ using System.Transactions;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Client.Transactions.Committing;
+using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
 /// <summary>Transactions over programs' own connections whose outcome is uncertain at first.</summary>
 public sealed class UncertainTransactionTests : RecipeTest
 {
+    private static ServerDecider Refusing =>
+        Servers(_ => throw new TransactionRefusedException("no participant 'account.bob' is known on server 2"));
+
+    /// <summary>Servers whose participants apply a commit at once.</summary>
+    internal static ServerDecider Servers(Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>> submit) =>
+        new([], submit, _ => Task.FromResult(true));
+
     [Fact]
     public async Task Refused_repetition_reports_that_the_first_attempt_has_committed()
     {
         var client = await ConnectAsync();
         var resource = new FakeResource();
-        await using var transaction = new EnlistedTransactionCoordinator(client, "root:7:1", TimeSpan.FromSeconds(60));
+        await using var transaction = new EnlistedCommit(client, "root:7:1", TimeSpan.FromSeconds(60));
         transaction.Enlist(resource);
         var doubt = await transaction.CommitAsync(
-            [],
-            async operations =>
+            Servers(async operations =>
             {
                 Assert.True((await client.MultiAsync(operations)).Succeeded);
                 return new TransactionOutcome.InDoubt("root:7:1", "the leader's answer was lost");
-            },
+            }),
             default);
         Assert.IsType<TransactionOutcome.InDoubt>(doubt);
         var connections = Replica.Dialled.Count;
-        Assert.Equal(new TransactionOutcome.Committed("root:7:1"), await transaction.CommitAsync([], _ => throw new TransactionRefusedException("no participant 'account.bob' is known on server 2"), default));
+        Assert.Equal(new TransactionOutcome.Committed("root:7:1"), await transaction.CommitAsync(Refusing, default));
 
         // The client has opened another connection: the first attempt might still lock the record, and waiting for that lock would block the program's own session.
         Assert.Equal(connections + 1, Replica.Dialled.Count);
@@ -38,11 +46,11 @@ public sealed class UncertainTransactionTests : RecipeTest
     {
         var client = await ConnectAsync();
         var resource = new FakeResource();
-        await using var transaction = new EnlistedTransactionCoordinator(client, "root:7:1", TimeSpan.FromSeconds(60));
+        await using var transaction = new EnlistedCommit(client, "root:7:1", TimeSpan.FromSeconds(60));
         transaction.Enlist(resource);
         await transaction.GetIdAsync();
         var connections = Replica.Dialled.Count;
-        await Assert.ThrowsAsync<TransactionRefusedException>(() => transaction.CommitAsync([], _ => throw new TransactionRefusedException("no participant 'account.bob' is known on server 2"), default));
+        await Assert.ThrowsAsync<TransactionRefusedException>(() => transaction.CommitAsync(Refusing, default));
         Assert.Equal(["prepare", "roll back"], resource.Calls);
         Assert.Equal(connections, Replica.Dialled.Count);
         await Eventually.Is(async () => !await client.EnlistedTransactions.ListAsync().AnyAsync(), "the deletion of the record");
@@ -54,7 +62,7 @@ public sealed class UncertainTransactionTests : RecipeTest
     {
         var client = await ConnectAsync();
         var rollingBack = new TaskCompletionSource();
-        var transaction = new EnlistedTransactionCoordinator(client, "root:7:1", TimeSpan.FromSeconds(60));
+        var transaction = new EnlistedCommit(client, "root:7:1", TimeSpan.FromSeconds(60));
         transaction.Enlist(new FakeResource { RollingBack = Task.FromException(new TimeoutException("no answer")) });
         transaction.Enlist(new FakeResource { RollingBack = rollingBack.Task });
         var id = await transaction.GetIdAsync();
@@ -78,16 +86,18 @@ public sealed class UncertainTransactionTests : RecipeTest
         await transaction.DisposeAsync();
 
         // Lets the first transaction's timeout pass: the second transaction tries to read its outcome until its own, longer timeout has expired.
-        Assert.IsType<TransactionOutcome.InDoubt>(await longer.CommitAsync([], _ => throw new TimeoutException("no answer"), default));
+        Assert.IsType<TransactionOutcome.InDoubt>(
+            await longer.CommitAsync(Servers(_ => throw new TimeoutException("no answer")), default));
         Replica.RegainQuorum();
         await Eventually.Is(async () => (await client.EnlistedTransactions.ReadAsync(id, default))?.State == EnlistedTransactionState.Aborted, "the end of the transaction");
 
-        async Task<EnlistedTransactionCoordinator> CommitInDoubtAsync(string ticket, TimeSpan limit)
+        async Task<EnlistedCommit> CommitInDoubtAsync(string ticket, TimeSpan limit)
         {
-            var coordinator = new EnlistedTransactionCoordinator(client, ticket, limit);
+            var coordinator = new EnlistedCommit(client, ticket, limit);
             coordinator.Enlist(new FakeResource());
             await coordinator.GetIdAsync();
-            Assert.IsType<TransactionOutcome.InDoubt>(await coordinator.CommitAsync([], _ => Task.FromResult<TransactionOutcome>(new TransactionOutcome.InDoubt(ticket, "no leader")), default));
+            var doubt = Task.FromResult<TransactionOutcome>(new TransactionOutcome.InDoubt(ticket, "no leader"));
+            Assert.IsType<TransactionOutcome.InDoubt>(await coordinator.CommitAsync(Servers(_ => doubt), default));
             return coordinator;
         }
     }
@@ -97,7 +107,7 @@ public sealed class UncertainTransactionTests : RecipeTest
     public async Task Scope_whose_outcome_cannot_be_read_pauses_between_its_attempts()
     {
         var client = await ConnectAsync(LoopbackReplica.Options() with { MaxFrame = 4_096 });
-        var coordinator = new EnlistedTransactionCoordinator(client, null, TimeSpan.FromSeconds(60));
+        var coordinator = new EnlistedCommit(client, null, TimeSpan.FromSeconds(60));
 
         // The long xid makes the decision too large to be sent. The record is then overwritten with an unknown format, so that the outcome cannot be read.
         var resource = new FakeResource { Xid = new string('7', 8_192) };
@@ -132,7 +142,7 @@ public sealed class UncertainTransactionTests : RecipeTest
         var limit = TimeSpan.FromSeconds(30);
         using var cancellation = new CancellationTokenSource();
         using var scope = new CommittableTransaction();
-        await using var coordinator = new EnlistedTransactionCoordinator(client, ticket, limit);
+        await using var coordinator = new EnlistedCommit(client, ticket, limit);
         Task<TransactionOutcome?> program = null!;
 
         // No answer arrives in here, so the program waits for the record before the write of the second database does.
@@ -150,7 +160,9 @@ public sealed class UncertainTransactionTests : RecipeTest
         Assert.Equal(new TransactionOutcome.Committed(ticket ?? await coordinator.GetIdAsync()), outcome);
 
         TransactionOutcome? Commit() =>
-            coordinator.CommitAsync([], null, default) is var commit && commit.Wait(limit) ? commit.Result : null;
+            coordinator.CommitAsync(new MultiDecider([]), default) is var commit && commit.Wait(limit)
+                ? commit.Result
+                : null;
     }
 
     [Fact]

@@ -1,7 +1,7 @@
 using System.Diagnostics.Metrics;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 

@@ -1,7 +1,8 @@
 using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Client.Transactions.Committing;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
@@ -75,9 +76,9 @@ public sealed class WorkerCoverageTests : RecipeTest
 
     private static async Task CommitAsync(GrainKeeperClient client, params Database[] databases)
     {
-        await using var transaction = new EnlistedTransactionCoordinator(client, "root:7:1", TimeSpan.FromSeconds(60));
+        await using var transaction = new EnlistedCommit(client, "root:7:1", TimeSpan.FromSeconds(60));
         Array.ForEach(databases, transaction.Enlist);
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync([], null, default));
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync(new MultiDecider([]), default));
     }
 
     private sealed class Database(string id) : ITransactionResource, IRecoverableDatabase

@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Grains.Inspection;
 

@@ -1,6 +1,6 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Simulation.Library;
 

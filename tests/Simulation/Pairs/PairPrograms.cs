@@ -2,8 +2,9 @@ using System.Globalization;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Client.Transactions.Committing;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Simulation.Pairs;
@@ -184,7 +185,7 @@ public sealed class PairPrograms : IDisposable
         var timeout = TimeSpan.FromSeconds(_random.Pick([1, 10]));
         var name = _random.Chance(0.3) ? null : "transaction";
         await using var coordinator =
-            new EnlistedTransactionCoordinator(process.Client, name, timeout) { DetectsRollbacks = name is null };
+            new EnlistedCommit(process.Client, name, timeout) { DetectsRollbacks = name is null };
         coordinator.Enlist(new Connection(0, process, this));
         var id = await coordinator.GetIdAsync();
         var transaction = _transactions[id] = new CheckedTransaction(id, _world);
@@ -206,7 +207,7 @@ public sealed class PairPrograms : IDisposable
         TransactionOutcome outcome;
         do
         {
-            outcome = await coordinator.CommitAsync([], null, CancellationToken.None);
+            outcome = await coordinator.CommitAsync(new MultiDecider([]), CancellationToken.None);
         }
         while (outcome is TransactionOutcome.InDoubt && _random.Chance(0.5));
 

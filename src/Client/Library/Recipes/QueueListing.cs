@@ -2,7 +2,7 @@ using System.Text;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Recipes;

@@ -1,7 +1,7 @@
 using System.Buffers.Text;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;
 

@@ -1,4 +1,3 @@
-using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit.Grains;
 using GrainKeeper.Core.AtomicCommit.Programs;
 
@@ -35,33 +34,4 @@ internal sealed record EnlistedTransaction(string Id, EnlistedTransactionState S
         EnlistedTransactionState.InDoubt => RecordedOutcome.InDoubt,
         _ => RecordedOutcome.Open,
     };
-
-    /// <summary>Describes it for a worker that has found it prepared in the database with an id.</summary>
-    /// <remarks>A record that a worker has created names no program, and only the databases in doubt.</remarks>
-    public PreparedFinding FindingIn(string database) => new(
-        Outcome,
-        Record.Decision is not null && (Record.Databases.Any(d => d.Id == database && d.IsFinished)
-            || (IsFinished && Record is { Program: "", Transaction: null, Databases.Count: > 0 })));
-}
-
-/// <summary>The state of an enlisted transaction.</summary>
-internal enum EnlistedTransactionState
-{
-    /// <summary>The session of its program exists: the program may still commit it.</summary>
-    Open,
-
-    /// <summary>It is committed. Databases that have not finished commit when they are available.</summary>
-    Committed,
-
-    /// <summary>It can no longer be committed. Databases that have not finished roll back when they are available.</summary>
-    Aborted,
-
-    /// <summary>
-    /// This session may not read the record, or this version does not know the record's
-    /// format. This process must neither commit nor roll back the transaction.
-    /// </summary>
-    Unknown,
-
-    /// <summary>A promotion or restore may have lost its decision. Only an operator may finish it.</summary>
-    InDoubt,
 }

@@ -1,44 +1,26 @@
 using System.Collections.Concurrent;
-using System.Globalization;
 using System.Runtime.ExceptionServices;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Telemetry;
-using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Core.AtomicCommit.Grains;
-using GrainKeeper.Core.Standby;
+using GrainKeeper.Client.Transactions.Recovery;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
-/// Finishes transactions over a program's own connections after the program has died. It never decides an outcome: it commits only after a commit decision, and rolls back only if no such decision can
-/// follow (see <see cref="EnlistedTransactionStore"/>). Any number of instances can therefore run at once. Each database has its own loop, so an unavailable database does not delay the others.
+/// Finishes transactions over a program's own connections after the program has died. It never decides an outcome, but
+/// follows the record (see <see cref="WorkerDecision"/>), so any number of instances can run at once. Each database has
+/// its own loop, so an unavailable database does not delay the others.
 /// </summary>
 /// <param name="client">A session in the tree with the records.</param>
 /// <param name="time">The clock.</param>
 /// <param name="logger">Logs finished transactions and errors.</param>
 internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, TimeProvider time, ILogger logger)
 {
-    /// <summary>
-    /// How long a record is kept after a worker has finished its transaction. The program can still learn of a commit.
-    /// The record of an abort lets workers roll back without an operator if the program prepares late, or if a failover
-    /// undoes a rollback. Each worker measures this time itself, because clocks differ.
-    /// </summary>
-    public static readonly TimeSpan OutcomeLifetime = TimeSpan.FromMinutes(10);
-
-    // Any worker deletes the record of a finished transaction after this time. This covers a program that exits soon after a
-    // TransactionScope: the program does not delete the scope's record, and its own worker stops before OutcomeLifetime has passed.
-    private static readonly TimeSpan RecordLifetime = TimeSpan.FromHours(1);
-
-    // The same for a scope with a database that its record does not list: no worker can know when that has finished.
-    private static readonly TimeSpan UnlistedLifetime = TimeSpan.FromDays(30);
-
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1.5);
-
-    // Workers skip transactions that were prepared less than this long ago, because a running program finishes them itself.
-    private static readonly TimeSpan Grace = TimeSpan.FromSeconds(1);
 
     // A transaction of another tree or application that is prepared for longer than this was probably forgotten, and is logged.
     private static readonly TimeSpan ForgottenAge = TimeSpan.FromMinutes(5);
@@ -62,10 +44,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
 
     // For each database, the prepared transactions of other trees that have already been logged.
     private readonly ConcurrentDictionary<IRecoverableDatabase, HashSet<string>> _forgotten = new();
-
-    // For each database, the branches in the first list after this worker had seen the last promotion. All other
-    // branches were prepared after the promotion, so the replaced ensemble cannot have committed them.
-    private readonly ConcurrentDictionary<IRecoverableDatabase, (Lineage Seen, HashSet<string> Names)> _inherited = [];
+    private readonly ConcurrentDictionary<IRecoverableDatabase, PreparedFinisher> _finishers = [];
 
     /// <summary>Finishes transactions in a database until the token is cancelled, and then disposes of the database.</summary>
     public async Task RunAsync(IRecoverableDatabase database, CancellationToken cancellationToken)
@@ -103,7 +82,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         {
             _servers.TryRemove(database, out _);
             _forgotten.TryRemove(database, out _);
-            _inherited.TryRemove(database, out _);
+            _finishers.TryRemove(database, out _);
             ClientTelemetry.RecordUnfinished(this, null);
         }
     }
@@ -154,18 +133,15 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         var prepared = await database.ListAsync(string.Empty, cancellationToken).OnPool();
         _coverage.NoteIdentity(database, prepared.DatabaseId);
         _coverage.WarnOfWaiting(all, _time, logger);
-        if (!_inherited.TryGetValue(database, out var inherited) || inherited.Seen != lineage)
-        {
-            _inherited[database] = (lineage, lineage.MayHaveLost(0) ? [.. prepared.Branches.Select(b => b.Name)] : []);
-        }
-
-        // Ignore malformed names: any database role can prepare a transaction whose name starts with the prefix.
-        var branches = prepared.Branches.Where(b => IsBranch(b.Name))
-            .ToLookup(b => ids.Contains(IdOf(b.Name)) || ended.ContainsKey(IdOf(b.Name)));
+        var finisher = _finishers.GetOrAdd(database, _ => new PreparedFinisher(_store, database, logger));
+        finisher.Listed.Note(lineage, prepared.Branches.Select(b => b.Name));
+        var branches = prepared.Branches.Where(b => PreparedFinisher.IsWellFormed(b.Name))
+            .ToLookup(b => PreparedFinisher.IdOf(b.Name) is var id && (ids.Contains(id) || ended.ContainsKey(id)));
         ReportForgotten(database, branches[false]);
         prepared = prepared with { Branches = [.. branches[true]] };
         var isUnique = IsUnique(database, prepared, began);
-        var remaining = await FinishAsync(database, prepared, ended, ids, cancellationToken).OnPool();
+        var records = await ReadRecordsAsync(prepared, ended, cancellationToken).OnPool();
+        var remaining = await finisher.FinishAsync(prepared, records, ids, cancellationToken).OnPool();
         var finished = ended.Values.Where(t => !remaining.Contains(t.Id) && (isUnique || t.State == EnlistedTransactionState.Aborted)).ToLookup(t => t.IsFinished);
         var changed = finished[false].Where(t => known.Contains(t.Id)).ToList();
         known.Clear();
@@ -194,11 +170,11 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         var epochs = all.GroupBy(t => t.ChangedIn, t => t.Changed)
             .Select(g => (Number: g.Key, First: g.Min(), Last: g.Max())).ToList();
         var latest = all.Select(t => t.Changed).DefaultIfEmpty().Max();
-        var outdated = finished.Where(t => epochs.Exists(e => e.Number >= t.ChangedIn
-                && e.Last - (e.Number == t.ChangedIn ? t.Changed : e.First) > RecordLifetime)
-            || t is { State: EnlistedTransactionState.Aborted, Record.Databases: [] }
-            || (_finished.TryGetValue(t.Id, out var known) && _time.GetElapsedTime(known.Since) > OutcomeLifetime));
-        outdated = outdated.Where(t => !t.Record.HasUnlistedDatabases || latest - t.Changed > UnlistedLifetime);
+        var outdated = finished.Where(t => RecordLifetime.HasEnded(t.Record, t.State, new RecordAge(
+            _finished.TryGetValue(t.Id, out var known) ? _time.GetElapsedTime(known.Since) : TimeSpan.Zero,
+            epochs.Where(e => e.Number >= t.ChangedIn)
+                .Max(e => e.Last - (e.Number == t.ChangedIn ? t.Changed : e.First)),
+            latest - t.Changed)));
         foreach (var some in outdated.Chunk(DeleteBatchSize))
         {
             await Task.WhenAll(some.Select(t => _store.DeleteAsync(t.Id, t.Version, cancellationToken))).OnPool();
@@ -271,108 +247,21 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         }
     }
 
-    // Npgsql's number is the process id of the connection, which can be negative behind PgBouncer.
-    private static bool IsBranch(string name) =>
-        name.Split('/') is [{ Length: 36 } id, var number] && Guid.TryParseExact(id, "D", out _)
-        && int.TryParse(number, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out _);
-
-    private static string IdOf(string branch) => branch[..branch.IndexOf('/', StringComparison.Ordinal)];
-
-    /// <summary>Commits or rolls back the prepared transactions.</summary>
-    /// <returns>The transactions that may still have a prepared branch.</returns>
-    private async Task<HashSet<string>> FinishAsync(
-        IRecoverableDatabase database, PreparedTransactions prepared, Dictionary<string, EnlistedTransaction> ended,
-        EnlistedTransactionIds ids, CancellationToken cancellationToken)
+    /// <summary>Returns the records of the prepared transactions, and of others that have ended.</summary>
+    private async Task<Dictionary<string, EnlistedTransaction>> ReadRecordsAsync(
+        PreparedTransactions prepared, Dictionary<string, EnlistedTransaction> ended, CancellationToken token)
     {
-        var remaining = new HashSet<string>(StringComparer.Ordinal);
-
         // A finished record changes if a worker finds its transaction prepared again, so read it again.
         var current = ended.Values.Where(t => !t.IsFinished).ToDictionary(t => t.Id, StringComparer.Ordinal);
-        var unread = prepared.Branches.Select(b => IdOf(b.Name)).Distinct().Where(id => !current.ContainsKey(id));
-        foreach (var (id, read) in await _store.ReadAsync([.. unread], ReadConsistency.Linearizable, cancellationToken)
-            .OnPool())
+        var unread = prepared.Branches.Select(b => PreparedFinisher.IdOf(b.Name)).Distinct()
+            .Where(id => !current.ContainsKey(id));
+        foreach (var (id, read) in await _store.ReadAsync([.. unread], ReadConsistency.Linearizable, token).OnPool())
         {
             current[id] = read;
             _finished.TryRemove(id, out _);
         }
 
-        foreach (var (branch, age) in prepared.Branches
-            .OrderBy(b => current.GetValueOrDefault(IdOf(b.Name))?.State == EnlistedTransactionState.Committed))
-        {
-            var id = IdOf(branch);
-            var found = current.GetValueOrDefault(id);
-            var finding = found?.FindingIn(prepared.DatabaseId) ?? default;
-            if (finding.Recorded == RecordedOutcome.Open || (age >= TimeSpan.Zero && age < Grace))
-            {
-                remaining.Add(id);
-                continue;
-            }
-
-            var isCommitted = finding.Recorded == RecordedOutcome.Commit;
-            try
-            {
-                if (finding.IsUnexpected && (await database.ListAsync(branch, cancellationToken).OnPool())
-                    .Branches.All(b => b.Name != branch))
-                {
-                    // It has finished since the database was first queried.
-                    continue;
-                }
-
-                var mayHaveReappeared = finding.IsUnexpected
-                    && await database.MayHaveReappearedAsync(branch, cancellationToken).OnPool();
-                var mayBeLost = found is null
-                    && await MayBeLostAsync(database, branch, ids, cancellationToken).OnPool();
-                if (finding.Decide(mayBeLost, mayHaveReappeared) == RecordedOutcome.InDoubt)
-                {
-                    remaining.Add(id);
-                    var locked = new EnlistedDatabase(database.Name, prepared.DatabaseId);
-                    await ReportInDoubtAsync(id, found, locked, cancellationToken).OnPool();
-                    continue;
-                }
-
-                await (isCommitted
-                    ? database.CommitAsync(branch, cancellationToken)
-                    : database.RollbackAsync(branch, cancellationToken)).OnPool();
-                if (found is null)
-                {
-                    logger.LogWarning(
-                        "Transaction {Id} was rolled back in {Database}, because it has no record. If a TransactionScope has used this database without naming it, its other databases may have committed: compare their data", id, database.Name);
-                    continue;
-                }
-
-                logger.LogInformation(
-                    "Transaction {Id} of {Program} on {Host} was {Finished} in {Database}, because the program did not finish it", id, found.Record.Program, found.Record.Host, isCommitted ? "committed" : "rolled back", database.Name);
-            }
-            catch (Exception e) when (e is not OutOfMemoryException && !cancellationToken.IsCancellationRequested)
-            {
-                remaining.Add(id);
-                logger.LogWarning("Transaction {Id} could not be {Finished} in {Database}, and holds locks there. Retrying: {Reason}", id, isCommitted ? "committed" : "rolled back", database.Name, e.Message);
-            }
-        }
-
-        return remaining;
-    }
-
-    /// <summary>Whether the tree may have lost the record of a branch. Call it after the record was read.</summary>
-    private async Task<bool> MayBeLostAsync(
-        IRecoverableDatabase database, string branch, EnlistedTransactionIds ids, CancellationToken token) =>
-        _inherited[database].Names.Contains(branch)
-            || (ids.FindZxid(IdOf(branch)) is { } zxid && !_inherited[database].Seen.MayHaveLost(zxid.Epoch.Value)
-                && await _store.IsRolledBackAsync(zxid, token).OnPool())
-            || _inherited[database].Seen != await _store.ReadLineageAsync(token).OnPool();
-
-    private async Task ReportInDoubtAsync(
-        string id, EnlistedTransaction? found, EnlistedDatabase database, CancellationToken token)
-    {
-        if (await _store.MarkInDoubtAsync(id, found, database, token).OnPool())
-        {
-            logger.LogError(
-                "Transaction {Id} stays prepared in {Database}, because a promotion or restore, of the ensemble or of "
-                    + "this database, may have lost its decision. If another database has its changes, commit it with "
-                    + "'gk tx resolve', else abort it",
-                id,
-                database.Name);
-        }
+        return current;
     }
 
     /// <summary>
@@ -444,17 +333,8 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
             return;
         }
 
-        var record = transaction.Record with { Databases = [.. transaction.Record.Databases.Select(d => d.Id == databaseId ? d with { IsFinished = true } : d)] };
-        if (database is InquiringDatabase && record.Decision is not null && own.Xids.Count == 0)
-        {
-            // An operator's decision names no branches. Inactive grains need it when they are next used.
-            record = record with { HasUnlistedDatabases = true };
-        }
-
-        // Only databases that list their branches need the record of an abort.
-        var isNeeded = isCommitted || (transaction.State == EnlistedTransactionState.Aborted
-            && !(database is InquiringDatabase && record.Databases.Count == 1));
-        if (!isNeeded && !record.HasUnlistedDatabases && record.Databases.All(d => d.IsFinished))
+        var isInquiring = database is InquiringDatabase;
+        if (RecordLifetime.AfterFinishing(transaction.Record, transaction.State, own, isInquiring) is not { } record)
         {
             await _store.DeleteAsync(transaction.Id, transaction.Version, cancellationToken).OnPool();
             await TryClearBarriersAsync(transaction, cancellationToken).OnPool();

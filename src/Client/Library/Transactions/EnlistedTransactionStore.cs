@@ -1,15 +1,12 @@
 using System.Buffers.Binary;
-using System.Globalization;
 using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
-using System.Text;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Standby;
-using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -26,9 +23,9 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     public const string Root = EnlistedTransactionRecord.Parent;
 
     /// <summary>The maximum number of databases and connections of a transaction.</summary>
-    public const int MaxDatabases = 64;
+    public const int MaxDatabases = EnlistedTransactionRecord.MaxDatabases;
 
-    private const string Owner = "owner";
+    private const string Owner = EnlistedTransactionRecord.Owner;
     private const int MaxAttempts = 10;
 
     // A record has at most 32 KiB, and one answer 16 MiB.
@@ -39,9 +36,6 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     /// <summary>Fills a buffer with the random bytes of ids.</summary>
     private Action<Span<byte>> FillRandom { get; } =
         ProgramContext.Active is { } context ? context.Numbers.NextBytes : RandomNumberGenerator.Fill;
-
-    /// <summary>The client's default ACL. Without one, new nodes get the ACL of their parent.</summary>
-    private AclList? ChosenAcl => (client as GrainKeeperClient)?.ProtectingAcl;
 
     /// <summary>Returns the path of a record.</summary>
     public static string PathOf(string id) => $"{Root}/{id}";
@@ -70,7 +64,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
 
         for (var attempt = 0; attempt < MaxAttempts; attempt++)
         {
-            var root = _root ??= await ReadRootAsync().OnPool();
+            var root = _root ??= await RecordRoot.ReadAsync(client, NextRandom).OnPool();
             var earliest = new Zxid(client.LastZxid + 1);
             var id = withZxid
                 ? root.Ids.Create(earliest, unchecked((uint)NextRandom()))
@@ -140,8 +134,7 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     {
         if (await ReadAsync(id, token).OnPool() is { State: EnlistedTransactionState.Committed } found)
         {
-            var all = found.Record.Databases.Select(d => databases.Contains(d.Id) ? d with { IsFinished = true } : d);
-            await WriteAsync(id, found.Record with { Databases = [.. all] }, found.Version, token).OnPool();
+            await WriteAsync(id, found.Record.WithFinished(databases), found.Version, token).OnPool();
         }
     }
 
@@ -256,9 +249,10 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
             is { Count: > 0 } undecided)
         {
             var lineage = await ReadLineageAsync(cancellationToken).OnPool();
-            foreach (var transaction in undecided.Where(t => lineage.MayHaveLost(t.Epoch) && !t.Record.IsRolledBack))
+            foreach (var t in undecided)
             {
-                found[transaction.Id] = transaction with { State = EnlistedTransactionState.InDoubt };
+                var state = EnlistedTransactionRecord.StateOf(t.Record, hasOwner: false, lineage.MayHaveLost(t.Epoch));
+                found[t.Id] = t with { State = state };
             }
         }
 
@@ -284,15 +278,12 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     public async Task<bool> MarkInDoubtAsync(
         string id, EnlistedTransaction? found, EnlistedDatabase database, CancellationToken token)
     {
-        var record = found?.Record ?? new EnlistedTransactionRecord();
-        if (record.Decision is not null && record.Unfinished.Any(d => d.Id == database.Id))
+        if ((found?.Record ?? new EnlistedTransactionRecord()).WithDoubtIn(database)?.Encode() is not { } data)
         {
             return false;
         }
 
-        EnlistedDatabase[] databases = [.. record.Databases.Where(d => d.Id != database.Id), database];
-        var data = (record with { Decision = EnlistedTransactionRecord.Lost, Databases = databases }).Encode();
-        var root = await ReadRootAsync().OnPool();
+        var root = await RecordRoot.ReadAsync(client, NextRandom).OnPool();
         TreeOperation change = found is null
             ? new TreeOperation.Create(PathOf(id), data, CreateMode.Persistent, root.Acl)
             : new TreeOperation.SetData(PathOf(id), data, found.Version);
@@ -360,7 +351,9 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         try
         {
             var node = await client.GetDataAsync(Root, null, ReadConsistency.Linearizable, cancellationToken).OnPool();
-            return node.Data.IsEmpty ? null : await IdsOfAsync(node.Data, cancellationToken).OnPool();
+            return node.Data.IsEmpty
+                ? null
+                : await RecordRoot.IdsOfAsync(client, node.Data, cancellationToken).OnPool();
         }
         catch (NoNodeException)
         {
@@ -372,25 +365,12 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
     public async Task<bool> IsOwnAsync(string id, CancellationToken token) =>
         (await ReadIdsAsync(token).OnPool())?.Contains(id) == true;
 
-    /// <summary>A detached standby has the same node as its original, but needs another prefix.</summary>
-    private async Task<EnlistedTransactionIds> IdsOfAsync(ReadOnlyMemory<byte> data, CancellationToken token)
-    {
-        var lineage = await ReadLineageAsync(token).OnPool();
-        return RecordRoot.IdsOf(data.Span, unchecked((ulong)lineage.Copy));
-    }
-
     private static EnlistedTransaction Read(string id, NodeData node, bool hasOwner)
     {
         var record = EnlistedTransactionRecord.Decode(node.Data.Span);
-        var state = record switch
-        {
-            null => EnlistedTransactionState.Unknown,
-            _ when hasOwner => EnlistedTransactionState.Open,
-            { Decision: null or EnlistedTransactionRecord.Abort } => EnlistedTransactionState.Aborted,
-            { Decision: EnlistedTransactionRecord.Commit } => EnlistedTransactionState.Committed,
-            { Decision: EnlistedTransactionRecord.Lost } => EnlistedTransactionState.InDoubt,
-            _ => EnlistedTransactionState.Unknown,
-        };
+
+        // Few records depend on the lineage, so the caller reads it later.
+        var state = EnlistedTransactionRecord.StateOf(record, hasOwner, mayLackDecision: false);
         return new EnlistedTransaction(id, state, record ?? new EnlistedTransactionRecord(), DateTimeOffset.FromUnixTimeMilliseconds(node.Stat.Ctime), node.Stat.Version)
         {
             Changed = DateTimeOffset.FromUnixTimeMilliseconds(node.Stat.Mtime),
@@ -411,87 +391,5 @@ internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, Enlist
         Span<byte> random = stackalloc byte[sizeof(ulong)];
         FillRandom(random);
         return BinaryPrimitives.ReadUInt64BigEndian(random);
-    }
-
-    /// <summary>Reads the parent of the records, and creates it if it is missing.</summary>
-    private async Task<RecordRoot> ReadRootAsync()
-    {
-        for (var attempt = 0; attempt < MaxAttempts; attempt++)
-        {
-            try
-            {
-                var node = await client.GetNodeAsync(Root, ReadConsistency.Linearizable).OnPool();
-                if (!node.Data.IsEmpty)
-                {
-                    var ids = await IdsOfAsync(node.Data, CancellationToken.None).OnPool();
-                    return new RecordRoot(ids, ChosenAcl ?? WholeOf(node.Acl, Root), node.Stat);
-                }
-
-                // The node exists without data: an administrator has created it in advance to choose its ACL. Assign the prefix of the ids now.
-                await client.SetDataAsync(Root, RecordRoot.NewData(NextRandom()), node.Stat.Version).OnPool();
-            }
-            catch (NoNodeException)
-            {
-                await CreateRootAsync(Root, RecordRoot.NewData(NextRandom())).OnPool();
-            }
-            catch (BadVersionException)
-            {
-                continue;
-            }
-        }
-
-        throw new GrainKeeperException(ErrorCode.NoNode, $"{Root} could not be created in {MaxAttempts} attempts: another program deletes it or its parent repeatedly", Root);
-    }
-
-    /// <summary>
-    /// Creates a node with the ACL of its nearest existing ancestor, so that every identity that may write to the
-    /// ancestor may also write transaction records.
-    /// </summary>
-    private async Task CreateRootAsync(string path, ReadOnlyMemory<byte> data)
-    {
-        var parent = path.LastIndexOf('/') is > 0 and var slash ? path[..slash] : "/";
-        try
-        {
-            var acl = ChosenAcl
-                ?? WholeOf((await client.GetNodeAsync(parent, ReadConsistency.Linearizable).OnPool()).Acl, parent);
-            await client.CreateAsync(path, data, CreateMode.Persistent, acl).OnPool();
-        }
-        catch (NodeExistsException)
-        {
-            return;
-        }
-        catch (NoNodeException) when (parent != "/")
-        {
-            await CreateRootAsync(parent, default).OnPool();
-        }
-    }
-
-    /// <summary>
-    /// Returns the ACL if it was read completely, and throws otherwise. Sessions without the admin permission receive
-    /// digest entries without their hashes, and no client could access a node with such an ACL.
-    /// </summary>
-    private static AclList WholeOf(AclList acl, string path) => !acl.Any(e => e.Scheme == "digest" && e.Id.EndsWith(":x", StringComparison.Ordinal)) ? acl : throw new NoAuthException(
-        $"the records of transactions get the ACL of {path}, which this session's identities may not read completely: let an administrator create {Root}, with all permissions (cdrwa) for each identity of the application", path);
-
-    /// <summary>The parent of the records.</summary>
-    /// <param name="Ids">The ids of its records.</param>
-    /// <param name="Acl">The ACL of new records.</param>
-    /// <param name="Stat">Its stat.</param>
-    private sealed record RecordRoot(EnlistedTransactionIds Ids, AclList Acl, Stat Stat)
-    {
-        private const int Digits = 16;
-
-        /// <summary>Returns 64 random bits in hexadecimal digits.</summary>
-        public static byte[] NewData(ulong random) =>
-            Encoding.ASCII.GetBytes(random.ToString("x16", CultureInfo.InvariantCulture));
-
-        /// <summary>Returns the ids that follow from the data.</summary>
-        /// <exception cref="FormatException">The node has other data.</exception>
-        public static EnlistedTransactionIds IdsOf(ReadOnlySpan<byte> data, ulong copy) => data.Length == Digits
-            && ulong.TryParse(data, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var stored)
-            ? new EnlistedTransactionIds(stored ^ copy)
-            : throw new FormatException($"node {Root} was not written by this library: its data has to be {Digits} hexadecimal digits, or empty");
-
-        public bool IsOf(Stat? stat) => stat is { } now && now.Czxid == Stat.Czxid && now.AVersion == Stat.AVersion && now.Version == Stat.Version;
     }
 }

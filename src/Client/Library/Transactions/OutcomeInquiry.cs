@@ -2,6 +2,7 @@ using System.Globalization;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Grains;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Client.Transactions;

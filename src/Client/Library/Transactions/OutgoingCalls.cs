@@ -1,7 +1,7 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;
 

@@ -3,6 +3,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Client.Transactions.Committing;
 using GrainKeeper.Contracts;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Sql;
@@ -29,7 +30,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
     private readonly RequiredHoldings _required = new();
     private readonly bool _isContinued;
     private IReadOnlyList<TreeOperation> _ownOperations = [];
-    private EnlistedTransactionCoordinator? _enlisted;
+    private EnlistedCommit? _enlisted;
     private Task<TransactionOutcome>? _underLocks;
     private bool _submitted;
     private bool _mayRun;
@@ -50,7 +51,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
     internal TimeSpan? LockWait => _settings.LockWait;
 
     /// <summary>The coordinator of the enlisted resources; null without any.</summary>
-    internal EnlistedTransactionCoordinator? Enlisted => _enlisted;
+    internal EnlistedCommit? Enlisted => _enlisted;
 
     /// <summary>In a branch: the transaction of its caller. Otherwise null.</summary>
     internal CallToken? Caller { get; init; }
@@ -287,15 +288,15 @@ public sealed class TransactionBuilder : IAsyncDisposable
     }
 
     /// <summary>Prepares a branch, votes, and follows the caller's decision.</summary>
-    /// <param name="vote">See <see cref="EnlistedTransactionCoordinator.Vote"/>.</param>
+    /// <param name="vote">See <see cref="CallerDecider"/>.</param>
     internal Task<TransactionOutcome> CommitAsBranchAsync(Func<IReadOnlyList<BranchVote>, Task<bool>> vote)
     {
         ObjectDisposedException.ThrowIf(Flow.Ended.IsCompleted, this);
         var coordinator = Coordinate();
         coordinator.EnsureRecord();
-        (_submitted, coordinator.Vote) = (true, vote);
+        _submitted = true;
         Flow.End();
-        return CommitEnlistedAsync(coordinator, CancellationToken.None);
+        return CommitEnlistedAsync(coordinator, CancellationToken.None, new CallerDecider(vote));
     }
 
     /// <summary>Returns the exception for an abort.</summary>
@@ -313,7 +314,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
         $"the branch of a called service cannot have the participant {participant}: add nodes, grains and the "
         + "servers' databases to the transaction of the outermost caller");
 
-    private EnlistedTransactionCoordinator Coordinate()
+    private EnlistedCommit Coordinate()
     {
         if (Volatile.Read(ref _enlisted) is null)
         {
@@ -373,11 +374,12 @@ public sealed class TransactionBuilder : IAsyncDisposable
     }
 
     private Task<TransactionOutcome> CommitEnlistedAsync(
-        EnlistedTransactionCoordinator coordinator, CancellationToken token)
+        EnlistedCommit coordinator, CancellationToken token, IDecider? decider = null)
     {
-        // If the session's tree is the only other participant, a single multi is faster than the servers' coordinator.
-        coordinator.WaitForServers = HasOtherParticipants ? WaitAsync : null;
-        var commit = coordinator.CommitAsync(_ownOperations, HasOtherParticipants ? DecideAsync : null, token);
+        decider ??= HasOtherParticipants
+            ? new ServerDecider(_ownOperations, DecideAsync, WaitAsync)
+            : new MultiDecider(_ownOperations);
+        var commit = coordinator.CommitAsync(decider, token);
 
         // It may end on the thread of another transaction, which has released their group of writes.
         return commit.WaitSharedAsync(CancellationToken.None);

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;

@@ -3,6 +3,7 @@ using System.Diagnostics;
 using System.Transactions;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Client.Transactions.Committing;
 using Microsoft.Extensions.Logging;
 using Npgsql;
 
@@ -135,7 +136,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
     private static readonly ConcurrentDictionary<Transaction, ScopeCommitter> _active = new();
     private readonly Transaction _transaction;
-    private readonly EnlistedTransactionCoordinator _coordinator;
+    private readonly EnlistedCommit _coordinator;
     private readonly ConcurrentDictionary<NpgsqlConnection, ScopeConnection> _connections = new();
     private readonly ConcurrentQueue<ScopeConnection> _withNewPasswords = new();
     private readonly ScopeDatabases _named = new();
@@ -148,7 +149,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     // The thread that has begun to prepare; 0 before that. While it runs, the program does not use the connections.
     private volatile int _preparingThread;
 
-    public ScopeCommitter(Transaction transaction, EnlistedTransactionCoordinator coordinator)
+    public ScopeCommitter(Transaction transaction, EnlistedCommit coordinator)
     {
         (_transaction, _coordinator) = (transaction.Clone(), coordinator);
         coordinator.CheckPrepared = CheckOtherSessionsAsync;
@@ -503,7 +504,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     {
         try
         {
-            return await _coordinator.CommitAsync([], null, CancellationToken.None).ConfigureAwait(false);
+            return await _coordinator.CommitAsync(new MultiDecider([]), CancellationToken.None).ConfigureAwait(false);
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {

@@ -8,6 +8,7 @@ using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Console.Commands.Tx;
 
@@ -248,7 +249,7 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     internal IEnumerable<string> Locked => current?.Unfinished.Select(d => EnlistedTransactionReader.Plain(d.Name)) ?? [];
 
     /// <summary>The outcome, which is final unless it is in doubt; null if it is no longer known.</summary>
-    internal TransactionOutcome? Outcome => (current?.State, Record) switch
+    internal TransactionOutcome? Outcome => (current?.State, LastStateOf(Record)) switch
     {
         (EnlistedTransactionState.Open, _) => new TransactionOutcome.InDoubt(Id!, "it is still running"),
         (EnlistedTransactionState.Unknown, _) => new TransactionOutcome.InDoubt(Id!, "its record may not be read, or has a form that this version does not know"),
@@ -256,9 +257,9 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
             Id!,
             "a promotion or restore, of the ensemble or of a database, may have lost its decision: compare the "
                 + "participants' data, and decide with 'gk tx resolve'"),
-        (_, null or { Decision: EnlistedTransactionRecord.Lost }) => null,
-        (_, { Decision: EnlistedTransactionRecord.Commit }) => new TransactionOutcome.Committed(Id!),
-        (_, { Decision: EnlistedTransactionRecord.Abort }) => new TransactionOutcome.Aborted(Id!, [], "by hand"),
+        (_, EnlistedTransactionState.Unknown or EnlistedTransactionState.InDoubt) => null,
+        (_, EnlistedTransactionState.Committed) => new TransactionOutcome.Committed(Id!),
+        _ when Record!.Decision is not null => new TransactionOutcome.Aborted(Id!, [], "by hand"),
         (null, _) when !IsComplete => null,
         _ when Caller is not null => new TransactionOutcome.Aborted(Id!, [], "its caller has not committed this call"),
         _ => new TransactionOutcome.Aborted(Id!, [], "its program has rolled it back, or its session has ended before the decision"),
@@ -290,11 +291,11 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
         else if (change.Type == NodeChangeType.Deleted)
         {
             _ownerDeleted = null;
-            Add(change, "record", _last switch
+            Add(change, "record", LastStateOf(_last) switch
             {
-                null or { Decision: EnlistedTransactionRecord.Lost } => "is removed",
-                { Decision: null or EnlistedTransactionRecord.Abort } => "is removed: all databases have rolled back",
-                _ => "is removed: all databases have committed",
+                EnlistedTransactionState.Aborted => "is removed: all databases have rolled back",
+                EnlistedTransactionState.Committed => "is removed: all databases have committed",
+                _ => "is removed",
             });
         }
         else if (record is not null)
@@ -315,6 +316,10 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
             Add(change, _last is null ? "program" : EnlistedTransactionReader.NameOf(_last), what);
         }
     }
+
+    /// <summary>The state of a record without its owner. The history shows all its changes.</summary>
+    private static EnlistedTransactionState LastStateOf(EnlistedTransactionRecord? record) =>
+        EnlistedTransactionRecord.StateOf(record, hasOwner: false, mayLackDecision: false);
 
     private void Add(NodeChange change, EnlistedTransactionRecord record)
     {

@@ -4,6 +4,7 @@ using GrainKeeper.Client.Transactions;
 using GrainKeeper.Console.History;
 using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Console.Commands.Tx;
 

@@ -3,6 +3,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Console.Commands.Tx;
 

@@ -2,6 +2,7 @@ using System.Text;
 using System.Text.Json;
 using System.Text.Json.Serialization;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Leader;
@@ -210,7 +211,7 @@ internal sealed partial record BarrierWait(
             }
 
             // The barrier's data has its path below the program's chroot.
-            var recordPath = $"{path[..^data.Path.Length]}/grainkeeper/transactions/{data.Record}";
+            var recordPath = $"{path[..^data.Path.Length]}{EnlistedTransactionRecord.Parent}/{data.Record}";
             var wait = new BarrierWait(data.Transaction is null ? null : id, record);
             return data.Record is not null && tree.TryFind(Encoding.UTF8.GetBytes(recordPath), out var found)
                 ? wait.WithRecord(tree, node, found, lineage)
@@ -238,8 +239,7 @@ internal sealed partial record BarrierWait(
 
     private BarrierWait? WithRecord(DataTree tree, NodeRef barrier, NodeRef node, Lineage lineage)
     {
-        if (node.Data.Length is 0 or > MaxData
-            || JsonSerializer.Deserialize(node.Data, Json.Default.RecordData) is not { Databases: { } all } record)
+        if (node.Data.Length is 0 or > MaxData || EnlistedTransactionRecord.DecodeProgress(node.Data) is not { } record)
         {
             return null;
         }
@@ -247,22 +247,18 @@ internal sealed partial record BarrierWait(
         // A decision to commit needs the record's owner and the holder's node.
         var isOpen = tree.TryFind([.. node.Path, .. "/owner"u8], out _) && HasHolder(barrier);
         var mayBeLost = lineage.MayHaveLost(new Zxid(node.Stat.Czxid).Epoch.Value);
+        var state = EnlistedTransactionRecord.StateOf(record, isOpen, mayBeLost);
         return this with
         {
-            HasDatabases = all.Any(d => d?.Finished != true),
+            HasDatabases = record.Unfinished.Any(),
             IsOpen = isOpen,
-            IsAborted = record.Decision == "abort" || (record.Decision is null && !isOpen && !mayBeLost),
+            IsAborted = state == EnlistedTransactionState.Aborted,
         };
     }
 
     private sealed record BarrierData(string? Path, string? Record, string? Transaction);
 
-    private sealed record RecordData(string? Decision, DatabaseData?[]? Databases);
-
-    private sealed record DatabaseData(bool Finished);
-
     [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase)]
     [JsonSerializable(typeof(BarrierData))]
-    [JsonSerializable(typeof(RecordData))]
     private sealed partial class Json : JsonSerializerContext;
 }

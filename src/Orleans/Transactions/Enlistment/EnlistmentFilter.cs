@@ -21,7 +21,7 @@ internal sealed class EnlistmentFilter(IServiceProvider services) : IIncomingGra
 
     /// <summary>Runs an enlisted transaction's calls, and sends the name of its record with them.</summary>
     public static async Task RunMarkedAsync(
-        TransactionInfo transaction, string record, EnlistedTransactionCoordinator coordinator, Func<Task> calls)
+        TransactionInfo transaction, string record, EnlistedCommit coordinator, Func<Task> calls)
     {
         RequestContext.Set(Key, transaction.Id + record);
         var running = Running.Value = new(new Caller(transaction.TransactionId, coordinator));
@@ -146,5 +146,5 @@ internal sealed class EnlistmentFilter(IServiceProvider services) : IIncomingGra
         }
     }
 
-    private sealed record Caller(Guid Id, EnlistedTransactionCoordinator Coordinator);
+    private sealed record Caller(Guid Id, EnlistedCommit Coordinator);
 }

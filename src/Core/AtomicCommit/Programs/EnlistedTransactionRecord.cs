@@ -1,13 +1,19 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
 
-namespace GrainKeeper.Contracts.Transactions;
+namespace GrainKeeper.Core.AtomicCommit.Programs;
 
 /// <summary>The record of a transaction over a program's own database connections: the data of its node, in JSON. Later versions may add members.</summary>
 internal sealed record EnlistedTransactionRecord
 {
     /// <summary>The parent node of all records, relative to the chroot of the program that writes them.</summary>
     public const string Parent = "/grainkeeper/transactions";
+
+    /// <summary>The name of a record's ephemeral child, which belongs to the program's session.</summary>
+    public const string Owner = "owner";
+
+    /// <summary>The maximum number of databases and connections of a transaction.</summary>
+    public const int MaxDatabases = 64;
 
     /// <summary>The value of <see cref="Decision"/> for a committed transaction.</summary>
     public const string Commit = "commit";
@@ -65,6 +71,39 @@ internal sealed record EnlistedTransactionRecord
     [JsonIgnore]
     public bool IsRolledBack => Decision is null && Databases.Count > 0 && !HasUnlistedDatabases && !Unfinished.Any();
 
+    /// <summary>Returns the state of a record. The client, the servers and <c>gk</c> all ask this method.</summary>
+    /// <param name="record">Its content; null if that cannot be read.</param>
+    /// <param name="hasOwner">Whether its owner exists.</param>
+    /// <param name="mayLackDecision">Whether a promotion or restore has followed its creation.</param>
+    public static EnlistedTransactionState StateOf(
+        EnlistedTransactionRecord? record, bool hasOwner, bool mayLackDecision) => record switch
+        {
+            null => EnlistedTransactionState.Unknown,
+            _ when hasOwner => EnlistedTransactionState.Open,
+            { Decision: null, IsRolledBack: false } when mayLackDecision => EnlistedTransactionState.InDoubt,
+            { Decision: null or Abort } => EnlistedTransactionState.Aborted,
+            { Decision: Commit } => EnlistedTransactionState.Committed,
+            { Decision: Lost } => EnlistedTransactionState.InDoubt,
+            _ => EnlistedTransactionState.Unknown,
+        };
+
+    /// <summary>Whether it has a decision, and states that a database has carried that out.</summary>
+    /// <remarks>A record that a worker has created names no program, and only the databases in doubt.</remarks>
+    public bool HasCarriedOut(string database) => Decision is not null
+        && (Databases.Any(d => d.Id == database && d.IsFinished)
+            || (this is { Decision: not Lost, Program: "", Transaction: null, Databases.Count: > 0 }
+                && !Unfinished.Any()));
+
+    /// <summary>Returns the record after some databases have finished.</summary>
+    public EnlistedTransactionRecord WithFinished(IEnumerable<string> ids) =>
+        this with { Databases = [.. Databases.Select(d => ids.Contains(d.Id) ? d with { IsFinished = true } : d)] };
+
+    /// <summary>Returns the record after a worker has found it in doubt; null if it states that already.</summary>
+    public EnlistedTransactionRecord? WithDoubtIn(EnlistedDatabase database) =>
+        Decision is not null && Unfinished.Any(d => d.Id == database.Id)
+            ? null
+            : this with { Decision = Lost, Databases = [.. Databases.Where(d => d.Id != database.Id), database] };
+
     /// <summary>
     /// Returns whether a copy of a subtree must omit a node because the node belongs to the transaction records of any chroot. Transaction ids begin
     /// with a prefix that must be unique to the tree that stores the records. If a copy had the same prefix, recovery for the original tree would
@@ -94,12 +133,27 @@ internal sealed record EnlistedTransactionRecord
     public byte[] Encode() => JsonSerializer.SerializeToUtf8Bytes(this, EnlistedTransactionJson.Default.EnlistedTransactionRecord);
 
     /// <summary>Parses a node's data; null if it has another form.</summary>
-    public static EnlistedTransactionRecord? Decode(ReadOnlySpan<byte> data)
+    public static EnlistedTransactionRecord? Decode(ReadOnlySpan<byte> data) =>
+        Parse(data) is { Program: not null, Host: not null, Databases: not null } record
+        && record.Databases.All(d => d is { Name: not null, Id: not null, Xids: not null } && !d.Xids.Contains(null))
+            ? record
+            : null;
+
+    /// <summary>Parses only the decision, and whether each database has finished; null without databases.</summary>
+    public static EnlistedTransactionRecord? DecodeProgress(ReadOnlySpan<byte> data) =>
+        Parse(data) is { Databases: { } all } record
+            ? new()
+            {
+                Decision = record.Decision,
+                Databases = [.. all.Select(d => new EnlistedDatabase("", "") { IsFinished = d?.IsFinished == true })],
+            }
+            : null;
+
+    private static EnlistedTransactionRecord? Parse(ReadOnlySpan<byte> data)
     {
         try
         {
-            return JsonSerializer.Deserialize(data, EnlistedTransactionJson.Default.EnlistedTransactionRecord) is { Program: not null, Host: not null, Databases: not null } record
-                && record.Databases.All(d => d is { Name: not null, Id: not null, Xids: not null } && d.Xids.All(x => x is not null)) ? record : null;
+            return JsonSerializer.Deserialize(data, EnlistedTransactionJson.Default.EnlistedTransactionRecord);
         }
         catch (JsonException)
         {
@@ -109,6 +163,28 @@ internal sealed record EnlistedTransactionRecord
 
     private static bool IsPartOfRecords(string path) =>
         path.IndexOf(Parent, StringComparison.Ordinal) is >= 0 and var start && (path.Length == start + Parent.Length || path[start + Parent.Length] == '/');
+}
+
+/// <summary>The state of an enlisted transaction.</summary>
+internal enum EnlistedTransactionState
+{
+    /// <summary>The session of its program exists: the program may still commit it.</summary>
+    Open,
+
+    /// <summary>It is committed. Databases that have not finished commit when they are available.</summary>
+    Committed,
+
+    /// <summary>It can no longer be committed. Unfinished databases roll back when they are available.</summary>
+    Aborted,
+
+    /// <summary>
+    /// This session may not read the record, or this version does not know the record's
+    /// format. This process must neither commit nor roll back the transaction.
+    /// </summary>
+    Unknown,
+
+    /// <summary>A promotion or restore may have lost its decision. Only an operator may finish it.</summary>
+    InDoubt,
 }
 
 /// <summary>A database in the record of an enlisted transaction.</summary>

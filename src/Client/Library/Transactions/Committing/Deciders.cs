@@ -1,0 +1,138 @@
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
+
+namespace GrainKeeper.Client.Transactions.Committing;
+
+/// <summary>A way in which the deciding write of an <see cref="EnlistedCommit"/> reaches the tree.</summary>
+internal interface IDecider
+{
+    Decider Kind { get; }
+
+    /// <summary>Waits for a good moment to decide. Until then, the disposal still aborts the transaction.</summary>
+    Task WaitForTurnAsync(EnlistedCommit commit) => Task.CompletedTask;
+
+    /// <summary>Has the write sent, and reports what is known about it.</summary>
+    Task<Answer> DecideAsync(EnlistedCommit commit, CommitEffect.Decide request);
+
+    /// <summary>After a commit: returns whether the servers' participants apply it in time.</summary>
+    Task<bool> WaitForServersAsync(CancellationToken token) => Task.FromResult(true);
+
+    /// <summary>Returns the operations of a write: its own record first, and those of the branches last.</summary>
+    protected static TreeOperation[] OperationsOf(DecidingWrite write, IEnumerable<TreeOperation> others) =>
+    [
+        .. EnlistedTransactionStore.CommitEncoded(write.Id, write.Parts[0].Data),
+        .. others,
+        .. write.Parts.Skip(1).SelectMany(branch => EnlistedTransactionStore.CommitEncoded(branch.Id, branch.Data)),
+    ];
+}
+
+/// <summary>Decides by one multi. That is the fastest way, if the session's tree is the only other participant.</summary>
+/// <param name="operations">The program's operations in that tree.</param>
+internal sealed class MultiDecider(IReadOnlyList<TreeOperation> operations) : IDecider
+{
+    public Decider Kind => Decider.Program;
+
+    public Task WaitForTurnAsync(EnlistedCommit commit) =>
+        commit.Groups is { } groups ? groups.Block(groups.Join()) : Task.CompletedTask;
+
+    public async Task<Answer> DecideAsync(EnlistedCommit commit, CommitEffect.Decide request)
+    {
+        var all = IDecider.OperationsOf(request.Write, [.. commit.Required.Decide(null), .. operations]);
+        try
+        {
+            var result = await commit.Client.MultiAsync(all).OnPool();
+            return result.Succeeded
+                ? new(new CommitInput.Decided())
+                : Answer.Refused(commit, result, all, request.Write.Parts.Skip(1));
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            return new(new CommitInput.Unanswered(MayBeLocked: false), e.Message) { Cause = e };
+        }
+    }
+}
+
+/// <summary>Decides as a part of a transaction that the servers coordinate.</summary>
+/// <param name="operations">The program's operations in the session's tree.</param>
+/// <param name="submit">Runs the given operations in that tree together with the other participants.</param>
+/// <param name="wait">See <see cref="IDecider.WaitForServersAsync"/>.</param>
+internal sealed class ServerDecider(
+    IReadOnlyList<TreeOperation> operations,
+    Func<IReadOnlyList<TreeOperation>, Task<TransactionOutcome>> submit,
+    Func<CancellationToken, Task<bool>> wait) : IDecider
+{
+    public Decider Kind => Decider.Servers;
+
+    public async Task<Answer> DecideAsync(EnlistedCommit commit, CommitEffect.Decide request)
+    {
+        var all = IDecider.OperationsOf(request.Write, [.. commit.Required.Decide(commit.Id), .. operations]);
+        try
+        {
+            return await submit(all).OnPool() switch
+            {
+                TransactionOutcome.Aborted aborted => Explain(aborted, request.Write),
+                TransactionOutcome.InDoubt doubt => new(new CommitInput.TimedOut()) { Reported = doubt },
+
+                // The record shows whether these operations were committed, or those of another process.
+                _ => new(
+                    new CommitInput.Unanswered(MayBeLocked: false),
+                    "another process has committed the transaction's ticket with other operations"),
+            };
+        }
+        catch (TransactionRefusedException e)
+        {
+            // An earlier submission, whose outcome was in doubt, may have committed, or may still run.
+            return new(new CommitInput.Unanswered(MayBeLocked: request.IsRepeated), e.Message) { Rejection = e };
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            return new(new CommitInput.Unanswered(MayBeLocked: true), e.Message) { Cause = e };
+        }
+    }
+
+    public Task<bool> WaitForServersAsync(CancellationToken token) => wait(token);
+
+    private static Answer Explain(TransactionOutcome.Aborted aborted, DecidingWrite write) =>
+        aborted.Votes.Where(v => NoVoteCodec.ReadError(v) == ErrorCode.NoNode)
+            .Select(v => Answer.FindEndedBranch(write.Parts.Skip(1), v.Reason)).OfType<TransactionNo>().ToList()
+            is [_, ..] ended
+            ? Answer.Refused(ended)
+            : Answer.Refused(aborted.Votes) with { Reported = aborted };
+}
+
+/// <summary>Sends a branch's part of the write to its caller, as its vote.</summary>
+/// <param name="vote">
+/// Receives the vote of the branch and those of its calls, and ends when the branch should resolve. Returns whether a
+/// transaction of the servers may lock the owner.
+/// </param>
+internal sealed class CallerDecider(Func<IReadOnlyList<BranchVote>, Task<bool>> vote) : IDecider
+{
+    public Decider Kind => Decider.Caller;
+
+    public async Task<Answer> DecideAsync(EnlistedCommit commit, CommitEffect.Decide request)
+    {
+        // A waiting branch sends no write, so groups must not wait for it.
+        commit.Groups?.EndCommit();
+        var mayBeLocked = await vote([.. request.Write.Parts.Select(p => new BranchVote(p.Id, p.Data))]).OnPool();
+        commit.Groups?.BeginCommit();
+        return !mayBeLocked && await IsCommittedAsync(commit.Client, request.Write.Id).OnPool()
+            ? new(new CommitInput.Decided())
+            : new(new CommitInput.Unanswered(mayBeLocked), "the caller has not committed this branch");
+    }
+
+    /// <summary>A commit is final, so a local read can prove it.</summary>
+    private static async Task<bool> IsCommittedAsync(GrainKeeperClient client, string id)
+    {
+        if (client.State != ClientState.Connected)
+        {
+            return false;
+        }
+
+        var reading = client.EnlistedTransactions.ReadAsync([id], ReadConsistency.Sequential, CancellationToken.None);
+        await reading.EndedOnPool();
+        return reading.IsCompletedSuccessfully
+            && (await reading.OnPool()).GetValueOrDefault(id)?.State == EnlistedTransactionState.Committed;
+    }
+}

@@ -1,0 +1,69 @@
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Core.AtomicCommit.Programs;
+
+namespace GrainKeeper.Client.Transactions.Committing;
+
+/// <summary>Prevents a deciding write that may still be on its way, or reads that it was applied.</summary>
+internal static class OwnerDeletion
+{
+    private static readonly TimeSpan MinRetryDelay = TimeSpan.FromMilliseconds(50);
+    private static readonly TimeSpan MaxRetryDelay = TimeSpan.FromSeconds(1);
+
+    // How long the disposal of a transaction without locks waits for an outcome that is being read.
+    private static readonly TimeSpan DisposalWait = TimeSpan.FromSeconds(3);
+
+    /// <summary>Answers <see cref="CommitEffect.Resolve"/>. Retries until the transaction's timeout expires.</summary>
+    public static async Task<CommitInput> ResolveAsync(EnlistedCommit commit, bool mayBeLocked)
+    {
+        // Without the outcome, the connections stay prepared, and a required lock blocked, until a worker runs.
+        using var limit = new CancellationTokenSource();
+        ProgramContext.CancelAfter(limit, commit.Timeout);
+        using var disposal = commit.Required.Paths.Count > 0 || commit.Timeout < DisposalWait
+            ? default
+            : commit.Disposing.UnsafeRegister(_ => ProgramContext.CancelAfter(limit, DisposalWait), null);
+        GrainKeeperClient? other = null;
+        try
+        {
+            for (var pause = MinRetryDelay; ; pause = pause * 2 < MaxRetryDelay ? pause * 2 : MaxRetryDelay)
+            {
+                try
+                {
+                    if (other is null && (mayBeLocked || commit.Client.IsSessionEnded))
+                    {
+                        other = await commit.Client.ReopenAsync(limit.Token).OnPool();
+                    }
+
+                    var store = (other ?? commit.Client).EnlistedTransactions;
+                    return await ReadAsync(store, commit.Record, limit.Token).OnPool();
+                }
+                catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
+                {
+                    await Task.Delay(pause, ProgramContext.Time, limit.Token).OnPool();
+                }
+            }
+        }
+        catch (OperationCanceledException)
+        {
+            return new CommitInput.TimedOut();
+        }
+        finally
+        {
+            await (other?.DisposeAsync() ?? ValueTask.CompletedTask).OnPool();
+
+            // Another session may have read the outcome.
+            commit.Client.Session.FreshReads.Mark();
+        }
+    }
+
+    private static async Task<CommitInput> ReadAsync(
+        EnlistedTransactionStore store, RecordWriter record, CancellationToken token)
+    {
+        var state = await store.EndAsync(record.Id!, token).OnPool();
+        var lineage = state is null or EnlistedTransactionState.Aborted
+            ? await store.ReadLineageAsync(token).OnPool()
+            : default;
+        var isRolledBack = state is null && await store.IsRolledBackAsync(record.Created, token).OnPool();
+        return new CommitInput.Resolved(state, lineage, isRolledBack);
+    }
+}

@@ -1,0 +1,195 @@
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Client.Telemetry;
+using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Core.Quorum;
+
+namespace GrainKeeper.Client.Transactions.Committing;
+
+/// <summary>Writes the record of an <see cref="EnlistedCommit"/> while its program continues.</summary>
+/// <param name="commit">The transaction.</param>
+/// <param name="transaction">See <see cref="EnlistedTransactionRecord.Transaction"/>.</param>
+internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
+{
+    // Calls to services may begin concurrently, and each needs the record.
+    private readonly Lock _lock = new();
+    private volatile EnlistedTransactionRecord _record = new();
+    private volatile string? _sentId;
+    private Task _creationGroup = Task.CompletedTask;
+    private Task _writing = Task.CompletedTask;
+    private Task<Answer>? _storing;
+    private int _storedDatabases;
+
+    /// <summary>The creation, which returns the name; null before it has begun.</summary>
+    public Task<string>? Creating { get; private set; }
+
+    /// <summary>The name; null before the creation has succeeded.</summary>
+    public string? Id => Creating is { IsCompletedSuccessfully: true } created ? created.Result : null;
+
+    /// <summary>The zxid of the creation.</summary>
+    public Zxid Created { get; private set; }
+
+    /// <summary>The span of the transaction, which begins with its record.</summary>
+    public TransactionTrace? Trace { get; private set; }
+
+    /// <summary>Ends when no write of <see cref="StoreAsync"/> is on its way.</summary>
+    public Task Storing => _storing ?? Task.CompletedTask;
+
+    private EnlistedTransactionStore Store => commit.Client.EnlistedTransactions;
+
+    /// <summary>Begins to add a database to the record. It may name one that never gets a connection.</summary>
+    public void Add(EnlistedDatabase database)
+    {
+        lock (_lock)
+        {
+            if (commit.Disposing.IsCancellationRequested || _record.Databases.Any(d => d.Id == database.Id))
+            {
+                return;
+            }
+
+            _record = _record with { Databases = [.. _record.Databases, database] };
+            if (Creating is null)
+            {
+                Ensure();
+            }
+            else
+            {
+                _writing = WriteAsync(Creating, _writing);
+            }
+        }
+    }
+
+    /// <summary>Begins to create the record, unless that has begun. Thread-safe.</summary>
+    public void Ensure()
+    {
+        lock (_lock)
+        {
+            commit.ThrowIfDisposed();
+            if (Creating is null)
+            {
+                _record = Describe(_record) with { Transaction = transaction, Caller = commit.Caller?.Record };
+                Trace = TransactionTrace.Start("Execute");
+                Creating = CreateAsync();
+            }
+        }
+    }
+
+    /// <summary>Notes that the transaction cannot continue without its record.</summary>
+    public void NoteAwaited() => _ = commit.Groups?.Block(_creationGroup);
+
+    /// <summary>Ends the creation's wait for its group, because the program's first statement needs the name.</summary>
+    public void SendAtOnce()
+    {
+        if (!_creationGroup.IsCompleted)
+        {
+            commit.Groups?.Flush();
+        }
+    }
+
+    /// <summary>Answers <see cref="CommitEffect.Record"/>. A scope calls it earlier too.</summary>
+    public Task<Answer> StoreAsync() => _storing ??= StoreOnceAsync();
+
+    /// <inheritdoc cref="CommitEffect.DeleteOwner"/>
+    public void DeleteOwner(bool mayBeLocked)
+    {
+        if (mayBeLocked)
+        {
+            commit.Client.TransactionCleaner.Add(Id!, EndAsync);
+        }
+        else
+        {
+            Change(EndAsync);
+        }
+
+        static Task EndAsync(EnlistedTransactionStore store, string id, CancellationToken token) =>
+            store.EndAsync(id, token);
+    }
+
+    /// <summary>Begins a change of the record, if it has one. Waits first if that is still being created.</summary>
+    public void Change(EnlistedTransactionCleaner.RecordChange change)
+    {
+        _ = ChangeAsync();
+
+        async Task ChangeAsync()
+        {
+            await (Creating ?? Task.CompletedTask).EndedOnPool();
+            await (Id is { } id ? commit.Client.TransactionCleaner.RunAsync(id, change) : Task.CompletedTask).OnPool();
+        }
+    }
+
+    /// <summary>Names the process, except in the simulation, whose runs depend on the size of a record.</summary>
+    private static EnlistedTransactionRecord Describe(EnlistedTransactionRecord record) =>
+        ProgramContext.Active is not null ? record : record with
+        {
+            Program = AppDomain.CurrentDomain.FriendlyName,
+            Host = Environment.MachineName,
+            Process = Environment.ProcessId,
+        };
+
+    /// <summary>Creates the record, with the databases that are enlisted when its group is sent.</summary>
+    private async Task<string> CreateAsync()
+    {
+        _creationGroup = commit.Groups?.Join() ?? Task.CompletedTask;
+        await _creationGroup.OnPool();
+        var record = _record;
+        _storedDatabases = record.Databases.Count;
+        return await Store.CreateAsync(record, id => _sentId = id, commit.DetectsRollbacks, at => Created = at)
+            .OnPool();
+    }
+
+    /// <summary>Adds the databases that the stored record lacks.</summary>
+    private async Task WriteAsync(Task<string> creating, Task before)
+    {
+        await before.OnPool();
+        if (!creating.IsCompleted && _sentId is { } sent)
+        {
+            // The session executes this after the creation. If that is repeated with another id, so is this write.
+            var early = _record;
+            var writing = Store.WriteAsync(sent, early, version: 0);
+            await writing.EndedOnPool();
+            if (await creating.OnPool() == sent && writing.IsCompletedSuccessfully)
+            {
+                _storedDatabases = early.Databases.Count;
+            }
+        }
+
+        var id = await creating.OnPool();
+        if (_record is var record && record.Databases.Count > _storedDatabases)
+        {
+            await Store.WriteAsync(id, record).OnPool();
+            _storedDatabases = record.Databases.Count;
+        }
+    }
+
+    private async Task<Answer> StoreOnceAsync()
+    {
+        try
+        {
+            NoteAwaited();
+            var id = await Creating!.OnPool();
+            await _writing.OnPool();
+            if (commit.Participants.Refusal is { } refusal)
+            {
+                return Answer.Refused([refusal]);
+            }
+
+            if (commit.Required is { Paths.Count: > 0 } required)
+            {
+                required.UseBarriers(id, null);
+                _record = _record with { Barriers = required.Barriers };
+                TreeOperation[] all = [.. EnlistedTransactionStore.Amend(id, _record), .. required.Operations];
+                if (await commit.Client.MultiAsync(all).OnPool() is { Succeeded: false } result)
+                {
+                    return Answer.Refused(commit, result, all, []);
+                }
+            }
+
+            return new(new CommitInput.Recorded(id, _record, Created.Epoch));
+        }
+        catch (Exception e) when (e is GrainKeeperException or FormatException or ObjectDisposedException)
+        {
+            return Answer.Refused([new TransactionNo(Answer.TreeOf(commit), e.Message)], e);
+        }
+    }
+}

@@ -1,0 +1,393 @@
+using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Client.Sessions;
+using GrainKeeper.Client.Transactions.Committing;
+using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Core.Quorum;
+using Microsoft.Extensions.Logging;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>
+/// Hosts the <see cref="ProgramCommit"/> of one transaction over the program's own connections, grains and calls. An
+/// <see cref="IDecider"/> sends its decision, and an <see cref="IFinisher"/> carries that out. Databases that it cannot
+/// finish remain in the record for a worker (<see cref="EnlistedTransactionRecovery"/>). Not thread-safe.
+/// </summary>
+internal sealed class EnlistedCommit : IAsyncDisposable
+{
+    // How long the commit of an IOrderingResource waits for the servers' participants.
+    private static readonly TimeSpan OrderingWait = TimeSpan.FromSeconds(1);
+
+    private readonly ProgramCommit _core;
+    private readonly IFinisher _finisher;
+    private readonly CancellationTokenSource _disposing = new();
+    private readonly TimeProvider _time;
+    private readonly long _began;
+
+    // The disposal, and a failed rollback, may step the core while another request runs.
+    private readonly Lock _stepping = new();
+    private Task<TransactionOutcome>? _committing;
+    private OutgoingCalls? _calls;
+    private DecidingWrite? _committed;
+    private Answer _explained = new(new CommitInput.Abandon()) { Votes = [] };
+
+    /// <param name="client">The session.</param>
+    /// <param name="transaction">The id in the outcome; null for a <c>TransactionScope</c>.</param>
+    /// <param name="timeout">The maximum duration of each phase.</param>
+    public EnlistedCommit(GrainKeeperClient client, string? transaction, TimeSpan timeout)
+    {
+        (Client, Timeout, _time) = (client, timeout, BootTimeProvider.For(client.Time));
+        _began = _time.GetTimestamp();
+        _finisher = transaction is null ? new DriverFinisher(this) : new HostFinisher(this, transaction);
+        _core = new ProgramCommit(_finisher.IsPreparedByDriver);
+        Record = new RecordWriter(this, transaction);
+        Participants = new EnlistedResources(this);
+    }
+
+    public GrainKeeperClient Client { get; }
+
+    /// <summary>The maximum duration of each phase.</summary>
+    public TimeSpan Timeout { get; }
+
+    public RecordWriter Record { get; }
+
+    public EnlistedResources Participants { get; }
+
+    /// <summary>The id that the program receives with the outcome.</summary>
+    public string Id => _finisher.Id;
+
+    /// <inheritdoc cref="IFinisher.Groups"/>
+    public RecordWriteGroups? Groups => _finisher.Groups;
+
+    /// <summary>Cancelled when the disposal begins.</summary>
+    public CancellationToken Disposing => _disposing.Token;
+
+    /// <inheritdoc cref="ProgramCommit.IsForgotten"/>
+    public bool IsForgotten => _core.IsForgotten;
+
+    /// <inheritdoc cref="ProgramCommit.HaveAllCommitted"/>
+    public bool HaveAllCommitted => _core.HaveAllCommitted;
+
+    /// <summary>Whether a round of commits has begun.</summary>
+    public bool HasBegunToCommit { get; private set; }
+
+    /// <summary>The number of enlisted connections.</summary>
+    public int Count => Resources.Count;
+
+    /// <summary>The enlisted resources.</summary>
+    public IReadOnlyList<ITransactionResource> Resources => Participants.All;
+
+    /// <summary>The client's logger.</summary>
+    public ILogger? Logger => Client.Logger;
+
+    /// <summary>The holdings on which the commit depends.</summary>
+    public RequiredHoldings Required { get; init; } = new();
+
+    /// <inheritdoc cref="TransactionSettings.WaitForParticipants"/>
+    public bool WaitsForParticipants { get; init; }
+
+    /// <inheritdoc cref="GrainKeeperClientOptions.DetectRollbacks"/>
+    public bool DetectsRollbacks { get; init; }
+
+    /// <summary>The exception that has caused an abort, preferably that of a database; null without one.</summary>
+    public Exception? Cause { get; private set; }
+
+    /// <inheritdoc cref="IEndableResource.MayHaveCommitted"/>
+    public bool MayHaveCommittedPart => Resources.Any(r => r is IEndableResource { MayHaveCommitted: true });
+
+    /// <summary>Runs when all connections are prepared. Returns the reason for an abort, or null.</summary>
+    public Func<CancellationToken, Task<string?>>? CheckPrepared { get; set; }
+
+    /// <summary>In a branch: the transaction that decides it. Otherwise null.</summary>
+    public CallToken? Caller { get; set; }
+
+    /// <summary>The calls to other services; null before the first.</summary>
+    public OutgoingCalls? Calls => _calls;
+
+    /// <summary>Whether a scope may have a prepared transaction in a database that was not enlisted.</summary>
+    public bool HasUnlistedDatabases { get; set; }
+
+    /// <summary>The commit or rollback of the databases, once the outcome is known.</summary>
+    public Task Finishing { get; private set; } = Task.CompletedTask;
+
+    /// <summary>Returns the name of the transaction's record when it has been created.</summary>
+    public Task<string> GetIdAsync() =>
+        Record.Creating ?? throw new InvalidOperationException("no connection is enlisted");
+
+    /// <summary>Adds a connection. The program continues while the record is written.</summary>
+    public void Enlist(ITransactionResource resource)
+    {
+        ThrowIfDisposed();
+        Participants.Add(resource);
+        AddDatabase(new EnlistedDatabase(resource.Name, resource.DatabaseId));
+    }
+
+    /// <inheritdoc cref="RecordWriter.Add"/>
+    public void AddDatabase(EnlistedDatabase database) => Record.Add(database);
+
+    /// <inheritdoc cref="RecordWriter.Ensure"/>
+    public void EnsureRecord() => Record.Ensure();
+
+    /// <summary>Prepares a call to a service, which the calling async method makes. Thread-safe.</summary>
+    public OutgoingCalls BeginCall()
+    {
+        Record.Ensure();
+        Record.Trace?.Adopt();
+        return LazyInitializer.EnsureInitialized(ref _calls, () => new OutgoingCalls(Client));
+    }
+
+    /// <summary>Returns the name under which the connection that was added last will be prepared.</summary>
+    public async Task<string> GetLastBranchAsync(CancellationToken cancellationToken)
+    {
+        var index = Count - 1;
+        Record.SendAtOnce();
+        return EnlistedResources.NameOf(await GetIdAsync().WaitSharedAsync(cancellationToken).OnPool(), index);
+    }
+
+    /// <summary>Waits for the creation of the record.</summary>
+    public async Task<RecordReference> GetReferenceAsync(CancellationToken cancellationToken)
+    {
+        Record.NoteAwaited();
+        var id = await GetIdAsync().WaitSharedAsync(cancellationToken).OnPool();
+        return new RecordReference(id, Record.Created);
+    }
+
+    /// <summary>Commits, or continues a commit whose outcome is in doubt.</summary>
+    /// <param name="decider">Sends the decision. It is of the same kind in each call.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    public Task<TransactionOutcome> CommitAsync(IDecider decider, CancellationToken cancellationToken)
+    {
+        ThrowIfDisposed();
+        _committing = _committing switch
+        {
+            null => BeginCommitAsync(decider),
+            { IsCompletedSuccessfully: true, Result: TransactionOutcome.InDoubt }
+                when !cancellationToken.IsCancellationRequested => RunAsync(new CommitInput.Retry(), decider),
+            _ => _committing,
+        };
+        return _finisher.WaitAsync(_committing, cancellationToken);
+    }
+
+    /// <summary>Stores all that must exist before a connection is prepared: the record and the barriers.</summary>
+    public Task StoreAsync() => Record.StoreAsync();
+
+    /// <inheritdoc cref="RequiredHoldings.NoteWaitEnded"/>
+    public void NoteIfUnfinished() => Required.NoteWaitEnded();
+
+    /// <inheritdoc cref="OutcomeInquiry.RefreshReads"/>
+    public void RefreshReads() => Client.Session.FreshReads.MarkAll();
+
+    public void ThrowIfDisposed() =>
+        ObjectDisposedException.ThrowIf(_disposing.IsCancellationRequested, typeof(TransactionBuilder));
+
+    /// <summary>Rolls back what is not committed.</summary>
+    public async ValueTask DisposeAsync()
+    {
+        if (_disposing.IsCancellationRequested)
+        {
+            return;
+        }
+
+        var aborted = Step(new CommitInput.Abandon()) as CommitEffect.Aborted;
+        await ProgramContext.CancelAsync(_disposing).OnPool();
+        Participants.Gate.Open();
+        Calls?.Close();
+        await (aborted is null ? (_committing ?? Task.CompletedTask).EndedOnPool() : RollBackAsync(aborted).OnPool());
+    }
+
+    /// <summary>Runs one round of commits, or the rollback, as soon as the connections may be used.</summary>
+    /// <param name="decider">Knows the servers' participants of a commit.</param>
+    /// <param name="token">Cancels the attempts.</param>
+    public Task FinishAsync(IDecider? decider, CancellationToken token = default) =>
+        Finishing = Participants.Gate.RunAsync(async () =>
+        {
+            await Client.TransactionCleaner.TrackAsync(RunRoundAsync(decider, token)).OnPool();
+            return true;
+        });
+
+    /// <summary>Steps the core, and begins the changes that it asks for.</summary>
+    /// <returns>Its request or outcome; null if it has none.</returns>
+    public CommitEffect? Step(CommitInput input)
+    {
+        List<CommitEffect> effects = [];
+        lock (_stepping)
+        {
+            _core.Step(input, (long)_time.GetElapsedTime(_began).TotalMilliseconds, effects);
+        }
+
+        CommitEffect? request = null;
+        foreach (var effect in effects)
+        {
+            request = TryChange(effect) ? request : effect;
+        }
+
+        return request;
+    }
+
+    private bool TryChange(CommitEffect effect)
+    {
+        switch (effect)
+        {
+            case CommitEffect.DeleteOwner owner:
+                Record.DeleteOwner(owner.MayBeLocked);
+                return true;
+            case CommitEffect.MarkFinished finished:
+                Record.Change((store, id, token) => store.MarkFinishedAsync(id, [.. finished.Databases], token));
+                return true;
+            case CommitEffect.DeleteBarriers:
+                Required.NoteFinished();
+                Required.DeleteBarriers(Client);
+                return true;
+            case CommitEffect.DeleteRecord:
+                _ = _finisher.DeleteRecordAsync(_committed!);
+                return true;
+            case CommitEffect.RemoveRecord:
+                Required.DeleteBarriers(Client);
+                Record.Change((store, id, token) => store.RemoveAsync(id, token));
+                return true;
+            default:
+                return false;
+        }
+    }
+
+    private async Task<TransactionOutcome> BeginCommitAsync(IDecider decider)
+    {
+        var request = new CommitInput.Commit(
+            decider.Kind,
+            [.. Resources.Select(r => new CommitParticipant(r.DatabaseId, r is IOrderingResource))],
+            [.. (Calls?.Close() ?? []).Select(vote => new CommittedRecord(vote.Record, vote.Committed))]);
+        Groups?.BeginCommit();
+        try
+        {
+            return await RunAsync(request, decider).OnPool();
+        }
+        finally
+        {
+            Groups?.EndCommit();
+        }
+    }
+
+    /// <summary>Answers the requests of the core until it has an outcome, and has that carried out.</summary>
+    private async Task<TransactionOutcome> RunAsync(CommitInput input, IDecider decider)
+    {
+        while (true)
+        {
+            switch (Step(input))
+            {
+                case CommitEffect.Record:
+                    Record.Trace?.Enter("Prepare");
+                    input = Explain(await Record.StoreAsync().OnPool());
+                    break;
+                case CommitEffect.Prepare prepare:
+                    input = Explain(await PrepareAsync(prepare.Id, decider).OnPool());
+                    break;
+                case CommitEffect.Decide decide:
+                    Record.Trace?.Enter("Decide");
+                    input = Explain(await decider.DecideAsync(this, decide).OnPool());
+                    break;
+                case CommitEffect.Resolve resolve:
+                    input = await OwnerDeletion.ResolveAsync(this, resolve.MayBeLocked).OnPool();
+                    break;
+                case CommitEffect.Committed committed:
+                    Record.Trace?.Enter("Commit");
+                    _committed = committed.Write;
+                    return await _finisher.CommitAsync(decider).OnPool();
+                case CommitEffect.Aborted aborted:
+                    await RollBackAsync(aborted).OnPool();
+                    return _explained.AsAbort(this);
+                default:
+                    EndTrace(nameof(TransactionOutcome.InDoubt));
+                    return _explained.AsDoubt(this);
+            }
+        }
+    }
+
+    private CommitInput Explain(Answer answer)
+    {
+        (_explained, Cause) = (answer, answer.Cause ?? Cause);
+        return answer.Input;
+    }
+
+    private async Task<Answer> PrepareAsync(string id, IDecider decider)
+    {
+        var votes = await Participants.PrepareAsync(id).OnPool();
+        var refusals = votes.Refusals;
+        if (refusals is [] && await FindObjectionAsync().OnPool() is { } objection)
+        {
+            refusals = [new TransactionNo("the scope", objection)];
+        }
+
+        if (refusals is not [])
+        {
+            return Answer.Refused(refusals, votes.Cause);
+        }
+
+        await decider.WaitForTurnAsync(this).OnPool();
+        var epoch = new Zxid(Client.LastZxid).Epoch;
+        return new(new CommitInput.Prepared(votes.Xids, HasUnlistedDatabases, epoch)) { Votes = [] };
+    }
+
+    private async Task<string?> FindObjectionAsync()
+    {
+        if (CheckPrepared is null)
+        {
+            return null;
+        }
+
+        using var limit = new CancellationTokenSource();
+        ProgramContext.CancelAfter(limit, Timeout);
+        try
+        {
+            return await CheckPrepared(limit.Token).OnPool();
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            return e.Message;
+        }
+    }
+
+    private async Task RollBackAsync(CommitEffect.Aborted aborted)
+    {
+        Record.Trace?.Enter("Rollback");
+        Required.NoteFinished();
+        if (aborted.MayBePrepared && Participants.Gate.IsClosed)
+        {
+            // The program no longer waits, so a worker may roll back.
+            Step(new CommitInput.Delayed());
+        }
+
+        await _finisher.RollBackAsync().OnPool();
+    }
+
+    private async Task RunRoundAsync(IDecider? decider, CancellationToken token)
+    {
+        using var limit = CancellationTokenSource.CreateLinkedTokenSource(token);
+        ProgramContext.CancelAfter(limit, Timeout);
+        HasBegunToCommit = _core.Outcome == Decision.Commit;
+        for (CommitInput? input = new CommitInput.Finish(); input is not null;)
+        {
+            input = Step(input) switch
+            {
+                CommitEffect.Commit commit =>
+                    await Participants.CommitAsync(_committed!.Id, commit, limit.Token).OnPool(),
+                CommitEffect.AwaitServers => await AwaitServersAsync(decider!).OnPool(),
+                CommitEffect.RollBack all => await Participants.RollBackAsync(all.MayBePrepared, limit.Token).OnPool(),
+                _ => null,
+            };
+        }
+
+        EndTrace(HasBegunToCommit ? nameof(TransactionOutcome.Committed) : nameof(TransactionOutcome.Aborted));
+    }
+
+    private static async Task<CommitInput> AwaitServersAsync(IDecider decider)
+    {
+        using var limit = new CancellationTokenSource();
+        ProgramContext.CancelAfter(limit, OrderingWait);
+        var waiting = decider.WaitForServersAsync(limit.Token);
+        await waiting.EndedOnPool();
+        return new CommitInput.ServersAnswered(waiting is { IsCompletedSuccessfully: true, Result: true });
+    }
+
+    private void EndTrace(string outcome) => Record.Trace?.End(Id, Count, outcome);
+}

@@ -1,0 +1,35 @@
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>A resource whose next transaction must see all changes of this one, so that it commits last.</summary>
+internal interface IOrderingResource : ITransactionResource
+{
+    /// <summary>Commits the prepared transaction.</summary>
+    /// <param name="branch">Its name.</param>
+    /// <param name="isApplied">Whether the other participants show the commit. If not, the record reports when.</param>
+    /// <param name="cancellationToken">Cancels the attempt.</param>
+    Task CommitAsync(string branch, bool isApplied, CancellationToken cancellationToken);
+}
+
+/// <summary>A connection whose transaction the program can end by mistake.</summary>
+internal interface IEndableResource : ITransactionResource
+{
+    /// <summary>After an abort: whether statements may have committed, because a transaction had ended early.</summary>
+    bool MayHaveCommitted { get; }
+
+    /// <summary>Whether the driver has lost the connection, and the program has not closed it.</summary>
+    bool IsBroken => false;
+}
+
+/// <summary>A resource that stands for all connections of a scope to its database.</summary>
+internal interface IObservingResource : ITransactionResource
+{
+    /// <summary>After the prepare: the ids that the database has assigned to their transactions.</summary>
+    IReadOnlyList<string> Xids { get; }
+}
+
+/// <summary>A resource whose conflicts have no SQLSTATE.</summary>
+internal interface IConflictingResource : ITransactionResource
+{
+    /// <summary>Whether another transaction has caused a failure to prepare.</summary>
+    bool IsConflict(Exception failure);
+}
