@@ -159,6 +159,48 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
         Assert.Equal("committed", row.State);
     }
 
+    [Fact]
+    public async Task Commit_returns_when_its_branches_and_their_branches_have_applied_it()
+    {
+        var slow = new TaskCompletionSource();
+        var inner = new Row { Committing = slow.Task };
+        PreparedBranch<int> nested = null!;
+        await CallAsync(_transaction, _row, async branch => nested = await CallAsync(branch, inner));
+
+        var commit = StateAfterCommitAsync();
+        await Eventually.Is(() => IsAwaited(nested) || commit.IsCompleted, "the wait for the branch");
+        slow.SetResult();
+
+        Assert.Equal(("committed", "committed"), await commit);
+
+        async Task<(string, string)> StateAfterCommitAsync()
+        {
+            await _transaction.CommitOrThrowAsync();
+            return (_row.State, inner.State);
+        }
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    [Trait("Tier", "Full")]
+    public async Task Late_branch_does_not_change_the_outcome_of_a_commit(bool isCancelled)
+    {
+        var slow = new TaskCompletionSource();
+        var row = new Row { Committing = slow.Task };
+        var branch = await CallAsync(_transaction, row);
+        using var cancellation = new CancellationTokenSource();
+
+        var commit = _transaction.CommitAsync(cancellation.Token);
+        await Eventually.Is(() => IsAwaited(branch) || commit.IsCompleted, "the wait for the branch");
+        await (isCancelled ? cancellation.CancelAsync() : Task.CompletedTask);
+
+        Assert.Equal((new TransactionOutcome.Committed(_transaction.Id), "prepared"), (await commit, row.State));
+        slow.SetResult();
+        await _service.Branches.Idle;
+        Assert.Equal("committed", row.State);
+    }
+
     [Theory]
     [InlineData(null, "has no transaction")]
     [InlineData("../../secret/root:1:1", "unknown form")]
@@ -333,6 +375,9 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
 
     private static Task<string> TokenOfAsync(TransactionBuilder transaction) =>
         transaction.RunCallAsync(call => Task.FromResult(call.Token.ToString()), default);
+
+    private bool IsAwaited(PreparedBranch<int> branch) =>
+        _caller.Session.Watches.Paths(Sessions.ClientWatchKind.Data).Any(p => p.EndsWith(branch.Vote[..36]));
 
     private Task<EnlistedTransaction?> ReadAsync(PreparedBranch<int> branch) =>
         _caller.EnlistedTransactions.ReadAsync(branch.Vote[..36], default);

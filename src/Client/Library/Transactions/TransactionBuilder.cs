@@ -282,8 +282,8 @@ public sealed class TransactionBuilder : IAsyncDisposable
 
         var coordinator = _required.Paths.Count == 0 ? Coordinate() : throw LockWithBranches();
         var calls = coordinator.BeginCall();
-        var caller = Caller ?? new(
-            (await coordinator.GetReferenceAsync(token).ConfigureAwait(true)).Id, Id, _settings.WaitForParticipants);
+        var caller = Caller
+            ?? new((await coordinator.GetReferenceAsync(token).ConfigureAwait(true)).Id, Id, IsAwaited: true);
         return await calls.RunAsync(caller, send, token).OnPool();
     }
 

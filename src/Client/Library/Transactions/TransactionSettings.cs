@@ -18,7 +18,8 @@ public sealed record TransactionSettings
 
     /// <summary>
     /// Whether a commit returns only when all participants have applied it. If <see cref="Timeout"/> passes first, the
-    /// outcome is in doubt. Default false: it waits for the session's own tree, and under a lock for all.
+    /// outcome is in doubt. Default false: it waits for the session's own tree, up to one second for called services,
+    /// and under a lock for all.
     /// </summary>
     public bool WaitForParticipants { get; init; }
 

@@ -36,6 +36,8 @@ internal sealed class HostFinisher(EnlistedCommit commit, string id) : IFinisher
     private static readonly TimeSpan MinRetryDelay = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan MaxRetryDelay = TimeSpan.FromSeconds(1);
     private static readonly TimeSpan PoolerGrace = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan BranchWait = TimeSpan.FromSeconds(1);
+    private volatile bool _isWaitingForBranches;
 
     public bool IsPreparedByDriver => false;
 
@@ -55,7 +57,7 @@ internal sealed class HostFinisher(EnlistedCommit commit, string id) : IFinisher
             return await committing.WaitAsync(token).OnPool();
         }
         catch (OperationCanceledException)
-            when (commit.HasBegunToCommit && RequiresLocks && !commit.WaitsForParticipants)
+            when (_isWaitingForBranches || (commit.HasBegunToCommit && RequiresLocks && !commit.WaitsForParticipants))
         {
             return new TransactionOutcome.Committed(id);
         }
@@ -74,6 +76,8 @@ internal sealed class HostFinisher(EnlistedCommit commit, string id) : IFinisher
         if (!commit.WaitsForParticipants && !RequiresLocks)
         {
             await commit.FinishAsync(decider).OnPool();
+            await (commit is { Caller: null, Calls: { } calls } ? WaitForBranchesAsync(calls) : Task.CompletedTask)
+                .OnPool();
         }
         else if (!await CommitEverywhereAsync(decider).OnPool() && commit.WaitsForParticipants)
         {
@@ -87,7 +91,7 @@ internal sealed class HostFinisher(EnlistedCommit commit, string id) : IFinisher
 
     public async Task DeleteRecordAsync(DecidingWrite write)
     {
-        // A caller with WaitForParticipants, and the next transactions of enlisted grains, wait for the deletion.
+        // A branch's caller, and the next transactions of enlisted grains, wait for the deletion.
         var cleaner = commit.Client.TransactionCleaner;
         if (commit.Caller is { IsAwaited: false }
             || (commit is { Caller: null, Calls: not null } && !commit.Resources.Any(r => r is IOrderingResource)))
@@ -98,6 +102,19 @@ internal sealed class HostFinisher(EnlistedCommit commit, string id) : IFinisher
 
         await Groups.Join().OnPool();
         await cleaner.RunAsync(write.Id, (store, record, token) => store.DeleteAsync(record, -1, token)).OnPool();
+    }
+
+    /// <summary>Lets the program's next request find its rows. A late service does not change the outcome.</summary>
+    private async Task WaitForBranchesAsync(OutgoingCalls calls)
+    {
+        using var limit = CancellationTokenSource.CreateLinkedTokenSource(commit.Disposing);
+        ProgramContext.CancelAfter(limit, BranchWait);
+        _isWaitingForBranches = true;
+
+        // It sends no further write, so groups must not wait for it.
+        Groups.EndCommit();
+        await calls.WaitUntilAppliedAsync(limit.Token).EndedOnPool();
+        Groups.BeginCommit();
     }
 
     /// <summary>
