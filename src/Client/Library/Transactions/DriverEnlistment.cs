@@ -21,6 +21,15 @@ internal sealed record DriverEnlistment(
     /// <summary>Whether the program has passed a closed connection, so that its session may be ended.</summary>
     public bool OwnsSession { get; init; }
 
+    /// <summary>
+    /// In a branch: completes when it has disposed of its connection. The program runs while the branch is prepared, so
+    /// the resource must prevent its statements from committing until then. Null outside of a branch.
+    /// </summary>
+    public Task? BranchEnd { get; init; }
+
+    /// <summary>Whether the program's own COMMIT should fail. MySQL always refuses it.</summary>
+    public bool RefusesCommit { get; init; }
+
     private static Enlist? Postgres => field ??=
         Type.GetType($"{Namespace}.NpgsqlTransactionExtensions, GrainKeeper.Client.Npgsql")
             ?.GetMethod(Method, Internal)?.CreateDelegate<Enlist>();
@@ -29,10 +38,15 @@ internal sealed record DriverEnlistment(
         Type.GetType($"{Namespace}.MySqlTransactionExtensions, GrainKeeper.Client.MySqlConnector")
             ?.GetMethod(Method, Internal)?.CreateDelegate<Enlist>();
 
+    /// <summary>Returns why a connection cannot be enlisted, or null.</summary>
+    public static string? FindObstacle(DbConnection connection) => DriverOf(connection) is null
+        ? $"{connection.GetType()} cannot be enlisted: use Npgsql with the package GrainKeeper.Client.Npgsql, or "
+            + "MySqlConnector with GrainKeeper.Client.MySqlConnector"
+        : null;
+
     public Task<DbTransaction?> RunAsync(CancellationToken token) =>
-        (Connection.GetType().Namespace switch { "Npgsql" => Postgres, "MySqlConnector" => MySql, _ => null })
-            ?.Invoke(this, token)
-        ?? throw new NotSupportedException(
-            $"{Connection.GetType()} cannot be enlisted: use Npgsql with the package GrainKeeper.Client.Npgsql, or "
-            + "MySqlConnector with GrainKeeper.Client.MySqlConnector");
+        DriverOf(Connection)?.Invoke(this, token) ?? throw new NotSupportedException(FindObstacle(Connection));
+
+    private static Enlist? DriverOf(DbConnection connection) =>
+        connection.GetType().Namespace switch { "Npgsql" => Postgres, "MySqlConnector" => MySql, _ => null };
 }

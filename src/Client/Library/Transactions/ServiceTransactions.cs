@@ -83,13 +83,15 @@ public static class ServiceTransactions
         ArgumentNullException.ThrowIfNull(work);
         options ??= new();
         (TContext Context, EnlistedRun Run)? created = null;
+        var ended = new TaskCompletionSource();
         return JoinAsync(transactions, token, options, WorkAsync, CleanUpAsync, cancellationToken);
 
         async Task<T> WorkAsync(TransactionBuilder branch, CancellationToken end)
         {
             var (context, run) = (created = await database.Create(end).OnPool()).Value;
             branch.AcceptsConnections = true;
-            await run.EnlistAsync(run.EnlistmentIn(branch, options.IsolationLevel), end).OnPool();
+            var enlistment = run.EnlistmentIn(branch, options.IsolationLevel) with { BranchEnd = ended.Task };
+            await run.EnlistAsync(enlistment, end).OnPool();
             branch.AcceptsConnections = false;
             Task<T> result = null!;
             await run.WorkAsync(() => result = work(branch, context, end), end).OnPool();
@@ -98,10 +100,17 @@ public static class ServiceTransactions
 
         async Task CleanUpAsync(bool hasCommitted)
         {
-            if (created is var (context, run))
+            try
             {
-                await using var end = context.OnPool();
-                await run.EndAsync(hasCommitted).OnPool();
+                if (created is var (context, run))
+                {
+                    await using var end = context.OnPool();
+                    await run.EndAsync(hasCommitted).OnPool();
+                }
+            }
+            finally
+            {
+                ended.SetResult();
             }
         }
     }
@@ -130,8 +139,7 @@ public static class ServiceTransactions
         CancellationToken cancellationToken)
     {
         ArgumentNullException.ThrowIfNull(transactions);
-        var settings = new TransactionSettings { LockWait = options.LockWait, Timeout = options.Timeout };
-        settings.Validate();
+        var settings = options.ToSettings();
         if (transactions is not TransactionClient { Session: not null } client)
         {
             throw new InvalidOperationException("a branch needs a session: join with GrainKeeperClient.Transactions");
@@ -180,6 +188,14 @@ public sealed record BranchOptions
     /// <summary>The time from the request until the caller's commit, after which the branch aborts.</summary>
     /// <remarks>100 ms to 1 h; default 30 s.</remarks>
     public TimeSpan Timeout { get; init; } = TimeSpan.FromSeconds(30);
+
+    /// <exception cref="ArgumentException">A limit is out of range.</exception>
+    internal TransactionSettings ToSettings()
+    {
+        var settings = new TransactionSettings { LockWait = LockWait, Timeout = Timeout };
+        settings.Validate();
+        return settings;
+    }
 }
 
 /// <summary>

@@ -38,6 +38,9 @@ internal sealed class ReopeningRule(TransactionFlow? flow)
     /// <summary>Returns whether a pool has passed the connection to another user; null if that is unknown.</summary>
     public Func<bool>? HasNextUser { get; set; }
 
+    /// <summary>See <see cref="DriverEnlistment.BranchEnd"/>. The rule holds until then.</summary>
+    public Task? BranchEnd { get; init; }
+
     /// <summary>Returns the error for callers that are not admitted.</summary>
     public static InvalidOperationException Refusal(string database) => new(
         $"the connection to {database} was closed within a transaction, which cannot commit any longer: "
@@ -47,6 +50,19 @@ internal sealed class ReopeningRule(TransactionFlow? flow)
     /// Returns whether the caller may open the connection. A caller without the flow's mark may be another request, or
     /// the owner of the transaction, so it is blocked until the transaction ends, for at most two seconds.
     /// </summary>
-    public bool Admit() =>
-        HasNextUser?.Invoke() == true || (flow is { IsCurrent: false } && flow.Ended.Wait(WaitLimit));
+    public bool Admit() => HasNextUser?.Invoke() == true
+        || (BranchEnd?.IsCompleted ?? (flow is { IsCurrent: false } && flow.Ended.Wait(WaitLimit)));
+
+    /// <summary>Stops applying the rule: at once, or at the end of the branch.</summary>
+    public void Lift(Action stop)
+    {
+        if (BranchEnd is { IsCompleted: false })
+        {
+            BranchEnd.ConfigureAwait(false).GetAwaiter().UnsafeOnCompleted(stop);
+        }
+        else
+        {
+            stop();
+        }
+    }
 }

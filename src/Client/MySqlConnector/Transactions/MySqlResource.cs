@@ -51,6 +51,9 @@ internal sealed class MySqlResource(
 
     private string Unlock => $"DO RELEASE_LOCK({XaCommands.LockOf(_branch!)})";
 
+    // A service runs on while its branch is prepared, and its writes would commit by themselves. The pool resets this.
+    private string Fence => Reopening.BranchEnd is null ? string.Empty : "; SET SESSION TRANSACTION READ ONLY";
+
     /// <summary>Begins the branch.</summary>
     /// <param name="branch">Its name.</param>
     /// <param name="isolation">Its isolation level in SQL; null for that of the session.</param>
@@ -101,7 +104,7 @@ internal sealed class MySqlResource(
         }
 
         (_marker, _isAttached) = (database.NewMarker(branch), true);
-        var prepare = $"{database.Insert(_marker)}; {database.Prepare(branch)}{_restoreLimits}";
+        var prepare = $"{database.Insert(_marker)}; {database.Prepare(branch)}{Fence}{_restoreLimits}";
         try
         {
             await ExecuteAsync(database.DetachesOnPrepare ? $"{prepare}; {Unlock}" : prepare, cancellationToken)
@@ -111,7 +114,7 @@ internal sealed class MySqlResource(
         {
             // The branch has no changes that must survive a crash. It keeps its read locks until the outcome.
             (_marker, _isAttached, _isReadOnly) = (null, false, true);
-            await ExecuteAsync($"XA END {Xid}{_restoreLimits}", cancellationToken).ConfigureAwait(false);
+            await ExecuteAsync($"XA END {Xid}{Fence}{_restoreLimits}", cancellationToken).ConfigureAwait(false);
             return null;
         }
         catch (MySqlException e) when (e.Number == XaCommands.WrongState || XaCommands.IsRolledBack(e))
@@ -244,6 +247,7 @@ internal sealed class MySqlResource(
         await RunAsync($"XA END {Xid}", XaCommands.WrongState).ConfigureAwait(false);
         await RunAsync($"XA ROLLBACK {Xid}", XaCommands.UnknownXid).ConfigureAwait(false);
         var flush = _marker is null ? string.Empty : database.FlushRollbacks();
+        flush = flush.Length > 0 && Fence.Length > 0 ? "; START TRANSACTION READ WRITE" + flush : flush;
         await execute(Unlock + database.EndReplayMode + _restoreLimits + flush).ConfigureAwait(false);
 
         async Task RunAsync(string statement, int harmless)
@@ -274,7 +278,7 @@ internal sealed class MySqlResource(
     private void Release()
     {
         _hasSession = false;
-        connection.StateChange -= Observe;
+        Reopening.Lift(() => connection.StateChange -= Observe);
     }
 
     private void Observe(object sender, StateChangeEventArgs change)

@@ -39,7 +39,7 @@ public static class MySqlTransactionExtensions
     {
         ArgumentNullException.ThrowIfNull(transaction);
         ArgumentNullException.ThrowIfNull(connection);
-        return BeginAsync(transaction, connection, isolation, hasLocal: false, ownsSession: false, cancellationToken);
+        return BeginAsync(new(transaction, connection, isolation, NeedsLocal: false), cancellationToken);
     }
 
     /// <summary>
@@ -64,7 +64,7 @@ public static class MySqlTransactionExtensions
         ArgumentNullException.ThrowIfNull(transaction);
         ArgumentNullException.ThrowIfNull(connection);
         RollbackObserver.RequireSupport();
-        return BeginAsync(transaction, connection, isolation, hasLocal: true, ownsSession: false, cancellationToken)!;
+        return BeginAsync(new(transaction, connection, isolation, NeedsLocal: true), cancellationToken)!;
     }
 
     /// <summary>Always refuses: MySQL and MariaDB cannot take part in a <c>TransactionScope</c>.</summary>
@@ -81,34 +81,20 @@ public static class MySqlTransactionExtensions
     /// <summary>A <see cref="DriverEnlistment.Enlist"/>, which is found by its name.</summary>
     internal static async Task<DbTransaction?> EnlistForRunAsync(DriverEnlistment request, CancellationToken token)
     {
-        var (transaction, connection) = (request.Transaction, (MySqlConnection)request.Connection);
         if (request.NeedsLocal)
         {
             RollbackObserver.RequireSupport();
         }
 
-        return await BeginAsync(
-            transaction, connection, request.Isolation, request.NeedsLocal, request.OwnsSession, token)
-            .ConfigureAwait(false);
+        return await BeginAsync(request, token).ConfigureAwait(false);
     }
 
     private static async Task<MySqlTransaction?> BeginAsync(
-        TransactionBuilder transaction,
-        MySqlConnection connection,
-        IsolationLevel isolation,
-        bool hasLocal,
-        bool ownsSession,
-        CancellationToken cancellationToken)
+        DriverEnlistment request, CancellationToken cancellationToken)
     {
-        var level = isolation switch
-        {
-            IsolationLevel.Unspecified => null,
-            IsolationLevel.ReadUncommitted => "READ UNCOMMITTED",
-            IsolationLevel.ReadCommitted => "READ COMMITTED",
-            IsolationLevel.RepeatableRead or IsolationLevel.Snapshot => "REPEATABLE READ",
-            IsolationLevel.Serializable => "SERIALIZABLE",
-            _ => throw new ArgumentException($"MySQL has no isolation level {isolation}", nameof(isolation)),
-        };
+        var (transaction, connection) = (request.Transaction, (MySqlConnection)request.Connection);
+        var (isolation, ownsSession) = (request.Isolation, request.OwnsSession);
+        var level = NameOf(isolation);
         var settings = new MySqlConnectionStringBuilder(connection.ConnectionString);
         if (settings.AutoEnlist && System.Transactions.Transaction.Current is not null)
         {
@@ -143,12 +129,22 @@ public static class MySqlTransactionExtensions
 
         var resource = new MySqlResource(connection, settings, database)
         {
-            Reopening = new ReopeningRule(transaction.Flow),
+            Reopening = new ReopeningRule(transaction.Flow) { BranchEnd = request.BranchEnd },
             LockWait = transaction.LockWait,
-            LocalIsolation = hasLocal ? isolation : null,
+            LocalIsolation = request.NeedsLocal ? isolation : null,
         };
         var branch = await transaction.EnlistNamedAsync(resource, cancellationToken).ConfigureAwait(false);
         await resource.BeginAsync(branch, level, cancellationToken).ConfigureAwait(false);
         return resource.Local;
     }
+
+    private static string? NameOf(IsolationLevel isolation) => isolation switch
+    {
+        IsolationLevel.Unspecified => null,
+        IsolationLevel.ReadUncommitted => "READ UNCOMMITTED",
+        IsolationLevel.ReadCommitted => "READ COMMITTED",
+        IsolationLevel.RepeatableRead or IsolationLevel.Snapshot => "REPEATABLE READ",
+        IsolationLevel.Serializable => "SERIALIZABLE",
+        _ => throw new ArgumentException($"MySQL has no isolation level {isolation}", nameof(isolation)),
+    };
 }

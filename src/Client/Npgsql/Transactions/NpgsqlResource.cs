@@ -14,6 +14,11 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
 
     // RESET ALL removes the mark, but skips this setting. Its source shows that it was set, although its value stays.
     private const string Kept = "transaction_deferrable";
+
+    // COMMIT evaluates such a cursor, and fails with this text. PREPARE TRANSACTION needs it closed.
+    private const string DeclareTrap = "DECLARE grainkeeper_branch NO SCROLL CURSOR WITH HOLD FOR "
+        + "SELECT current_setting('only the caller commits a branch')";
+
     private const int MaxAttempts = 20;
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
     private static readonly string _beforePrepare =
@@ -67,6 +72,12 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
     /// <summary>The server's time in seconds by which a marked transaction had begun; null without a mark.</summary>
     private double? MarkedBy { get; init; }
 
+    /// <summary>Whether the transaction has the cursor of <see cref="DeclareTrap"/>.</summary>
+    private bool HasTrap { get; init; }
+
+    /// <summary>Whether the session gets a <see cref="ReadOnlyFence"/> when it prepares.</summary>
+    private bool IsBranch => Reopening.BranchEnd is not null;
+
     /// <summary>The connection still has its session with the server. Otherwise the pool has replaced it, and the transaction was rolled back.</summary>
     private bool IsSameSession =>
         !_wasClosed && _connection.State == ConnectionState.Open && _connection.ProcessID == _session;
@@ -74,7 +85,11 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
     /// <summary>Creates the resource. Queries the values that identify the database, its server and the connection's current transaction.</summary>
     /// <remarks>The transaction must be new. It takes its snapshot only with the program's first statement.</remarks>
     public static async Task<NpgsqlResource> BeginAsync(
-        NpgsqlConnection connection, NpgsqlTransaction transaction, CancellationToken token, TimeSpan? lockWait = null)
+        NpgsqlConnection connection,
+        NpgsqlTransaction transaction,
+        CancellationToken token,
+        TimeSpan? lockWait = null,
+        bool refusesCommit = false)
     {
         // Above READ COMMITTED the query takes the snapshot, perhaps before the program has acquired its lock. So a
         // second transaction follows. Reading its start time would take a snapshot too, but SET does not.
@@ -87,6 +102,9 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
             further = [.. further, $"SET LOCAL lock_timeout = {TransactionSettings.Milliseconds(wait)}"];
         }
 
+        // The cursor would take the snapshot too.
+        var hasTrap = refusesCommit && mark is null;
+        further = hasTrap ? [.. further, DeclareTrap] : further;
         var sent = Stopwatch.GetTimestamp();
         var (databaseId, server, begun) = await PreparedTransactionCommands
             .IdentifyAsync(connection, PreparedTransactionCommands.TransactionStart, token, further)
@@ -94,11 +112,12 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
         return new NpgsqlResource(connection, transaction, databaseId, server, mark ?? begun)
         {
             MarkedBy = mark is null ? null : SecondsOf(begun) + Stopwatch.GetElapsedTime(sent).TotalSeconds,
+            HasTrap = hasTrap,
         };
     }
 
     /// <summary>Allows the program to open the connection again.</summary>
-    public void Release() => _connection.StateChange -= Observe;
+    public void Release() => Reopening.Lift(() => _connection.StateChange -= Observe);
 
     /// <summary>Looks for the table first, because an error would abort the transaction.</summary>
     public static async Task<bool> HasClaimAsync(NpgsqlConnection connection, string lockId, CancellationToken token)
@@ -141,14 +160,16 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
         // detects both cases: it fails in a failed transaction, and its start time shows whether this is still the transaction that was enlisted.
         bool isEnlisted;
         using var standby = new StandbyWaitObserver(_connection);
-        (_mayBePrepared, _holdsPlace) = (true, _isBehindPooler);
+        (_mayBePrepared, _holdsPlace) = (true, _isBehindPooler && !IsBranch);
         try
         {
-            string[] prepare =
-                [MarkedBy is null ? _beforePrepare : _beforeMarkedPrepare, $"PREPARE TRANSACTION '{branch}'"];
+            string[] before = HasTrap
+                ? [_beforePrepare, "CLOSE ALL"]
+                : [MarkedBy is null ? _beforePrepare : _beforeMarkedPrepare];
+            string[] prepare = [.. before, $"PREPARE TRANSACTION '{branch}'"];
             var row = (await PreparedTransactionCommands.QueryAsync(
                 _connection,
-                _isBehindPooler ? [.. prepare, "BEGIN READ ONLY"] : prepare,
+                _isBehindPooler || IsBranch ? [.. prepare, ReadOnlyFence.Begin] : prepare,
                 cancellationToken).ConfigureAwait(false))[0][0];
             (_xid, _hasStandby) = ((string)row[0], (bool)row[2]);
             isEnlisted = IsEnlisted((string)row[1], row[^1]);
@@ -164,6 +185,13 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
         {
             _isRefused = e is PostgresException;
             throw new InvalidOperationException(PreparedTransactionCommands.Explain(e), e);
+        }
+        finally
+        {
+            if (IsBranch && _mayBePrepared)
+            {
+                ReadOnlyFence.Add(_connection);
+            }
         }
 
         return !isEnlisted ? throw new InvalidOperationException(
@@ -214,7 +242,7 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
 
         // ROLLBACK ends the transaction if it could not be prepared. If it was prepared, ROLLBACK only causes a warning.
         var isHeld = TakePlace(cancellationToken);
-        if (!isHeld)
+        if (!isHeld && !IsBranch)
         {
             await PreparedTransactionCommands.RunAsync(_connection, "ROLLBACK", cancellationToken)
                 .ConfigureAwait(false);

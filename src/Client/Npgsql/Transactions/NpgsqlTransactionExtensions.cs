@@ -27,9 +27,21 @@ public static class NpgsqlTransactionExtensions
     /// <returns>The connection's transaction, for <c>UseTransaction</c> of EF Core.</returns>
     /// <exception cref="InvalidOperationException">The connection already has a transaction, or <paramref name="transaction"/> was already submitted.</exception>
     /// <exception cref="NpgsqlException">The database is not available.</exception>
-    public static async Task<NpgsqlTransaction> EnlistAsync(
-        this TransactionBuilder transaction, NpgsqlConnection connection, IsolationLevel isolation = IsolationLevel.Unspecified, CancellationToken cancellationToken = default)
+    public static Task<NpgsqlTransaction> EnlistAsync(
+        this TransactionBuilder transaction,
+        NpgsqlConnection connection,
+        IsolationLevel isolation = IsolationLevel.Unspecified,
+        CancellationToken cancellationToken = default) =>
+        BeginAsync(new(transaction, connection, isolation, NeedsLocal: true), cancellationToken);
+
+    /// <summary>A <see cref="DriverEnlistment.Enlist"/>, which is found by its name.</summary>
+    internal static async Task<DbTransaction?> EnlistForRunAsync(DriverEnlistment request, CancellationToken token) =>
+        await BeginAsync(request, token).ConfigureAwait(false);
+
+    private static async Task<NpgsqlTransaction> BeginAsync(
+        DriverEnlistment request, CancellationToken cancellationToken)
     {
+        var (transaction, connection) = (request.Transaction, (NpgsqlConnection)request.Connection);
         ArgumentNullException.ThrowIfNull(transaction);
         ArgumentNullException.ThrowIfNull(connection);
         if (connection.State == ConnectionState.Closed)
@@ -37,7 +49,7 @@ public static class NpgsqlTransactionExtensions
             await connection.OpenAsync(cancellationToken).ConfigureAwait(false);
         }
 
-        var local = await connection.BeginTransactionAsync(isolation, cancellationToken).ConfigureAwait(false);
+        var local = await connection.BeginTransactionAsync(request.Isolation, cancellationToken).ConfigureAwait(false);
         NpgsqlResource? resource = null;
         try
         {
@@ -46,9 +58,10 @@ public static class NpgsqlTransactionExtensions
                 transaction.Announce(PreparedTransactionCommands.NameOf(connection), known);
             }
 
-            resource = await NpgsqlResource.BeginAsync(connection, local, cancellationToken, transaction.LockWait)
+            resource = await NpgsqlResource
+                .BeginAsync(connection, local, cancellationToken, transaction.LockWait, request.RefusesCommit)
                 .ConfigureAwait(false);
-            resource.Reopening = new ReopeningRule(transaction.Flow);
+            resource.Reopening = new ReopeningRule(transaction.Flow) { BranchEnd = request.BranchEnd };
             PooledContexts.Observe(local, resource.Reopening);
             transaction.Enlist(resource);
             return local;
@@ -60,9 +73,4 @@ public static class NpgsqlTransactionExtensions
             throw;
         }
     }
-
-    /// <summary>A <see cref="DriverEnlistment.Enlist"/>, which is found by its name.</summary>
-    internal static async Task<DbTransaction?> EnlistForRunAsync(DriverEnlistment request, CancellationToken token) =>
-        await request.Transaction.EnlistAsync((NpgsqlConnection)request.Connection, request.Isolation, token)
-            .ConfigureAwait(false);
 }

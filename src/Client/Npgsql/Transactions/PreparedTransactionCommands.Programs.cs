@@ -93,7 +93,7 @@ internal static partial class PreparedTransactionCommands
     };
 
     static partial void Adapt(NpgsqlConnection connection, ref string[] statements) =>
-        statements = PoolerReservation.Surround(connection, statements);
+        statements = ReadOnlyFence.Surround(connection, PoolerReservation.Surround(connection, statements));
 
     private sealed record Identity(string DatabaseId, string Server);
 }
