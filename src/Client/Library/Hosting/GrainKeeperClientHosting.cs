@@ -49,6 +49,7 @@ public static class GrainKeeperClientHosting
     public static IServiceCollection AddGrainKeeperClient(this IServiceCollection services, Action<GrainKeeperClientSettings>? configure = null)
     {
         Settings(services, Options.DefaultName, configure);
+        WebHostServices.Add(services);
         services.AddSingleton(provider => Make(provider, Options.DefaultName));
         services.AddSingleton<IGrainKeeperClient>(provider => provider.GetRequiredService<GrainKeeperClient>());
         services.AddSingleton<IHostedService>(provider => new GrainKeeperClientHostedService(provider.GetRequiredService<GrainKeeperClient>, () => Of(provider, Options.DefaultName), IsBesideServer(provider)));

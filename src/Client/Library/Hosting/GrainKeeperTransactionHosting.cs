@@ -30,6 +30,7 @@ public static class GrainKeeperTransactionHosting
     public static IServiceCollection AddGrainKeeperTransactions(this IServiceCollection services, Action<IServiceProvider, TransactionRecoveryOptions> configure)
     {
         ArgumentNullException.ThrowIfNull(configure);
+        WebHostServices.Add(services);
         return services.AddSingleton<IHostedService>(provider =>
         {
             var options = new TransactionRecoveryOptions();
