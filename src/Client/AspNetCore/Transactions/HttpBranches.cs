@@ -1,5 +1,4 @@
 using System.Data.Common;
-using System.Text;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.HttpResults;
 using Microsoft.AspNetCore.Mvc.Infrastructure;
@@ -106,13 +105,11 @@ public static class HttpBranches
         }
         catch (Exception e) when (!http.Response.HasStarted && FindJoinFailure(e) is { } failure)
         {
-            await AnswerAsync(http, failure).ConfigureAwait(false);
-            throw new BadHttpRequestException(e.Message, http.Response.StatusCode, e);
+            throw await BranchRefusals.RefuseAsync(http, failure, e).ConfigureAwait(false);
         }
         catch (Exception e) when (!http.Response.HasStarted && EnlistedRun.CanPass(e))
         {
-            http.Response.OnStarting(MarkAsTemporaryAsync, http.Response);
-            throw new BadHttpRequestException(e.Message, StatusCodes.Status503ServiceUnavailable, e);
+            throw BranchRefusals.Temporary(http.Response, e);
         }
 
         try
@@ -136,10 +133,14 @@ public static class HttpBranches
         await work.ConfigureAwait(false) is var result && IsRefusal(result) ? throw new Refusal<T>(result) : result;
 
     // A service passes on the lock wait of its own call, which repeated requests would only prolong.
-    private static JoinFailedException? FindJoinFailure(Exception error) =>
-        error is HttpRequestException { InnerException: JoinFailedException { Reason: JoinFailure.LockWait } inner }
-            ? inner
-            : error as JoinFailedException;
+    private static JoinFailedException? FindJoinFailure(Exception error) => error switch
+    {
+        HttpRequestException { InnerException: JoinFailedException { Reason: JoinFailure.LockWait } inner } => inner,
+
+        // The refusal of an inner branch was written to the buffer of an endpoint.
+        { InnerException: { } cause } when BranchRefusals.IsRefusal(error) => FindJoinFailure(cause),
+        _ => error as JoinFailedException,
+    };
 
     private static bool IsRefusal(object? result) => result switch
     {
@@ -163,7 +164,10 @@ public static class HttpBranches
     private static void AddVote(HttpContext http, string vote, Action abandon)
     {
         var (response, isSent) = (http.Response, false);
-        response.Headers.Append(TransactionHeaders.Vote, vote);
+
+        // Some proxies pass on only one line of a repeated header.
+        response.Headers[TransactionHeaders.Vote] =
+            string.Join(',', response.Headers[TransactionHeaders.Vote].Append(vote));
 
         // After the headers, a caller may abort the request, and still count the vote.
         var aborted = http.RequestAborted.UnsafeRegister(_ => abandon(), null);
@@ -182,46 +186,13 @@ public static class HttpBranches
         Task Check()
         {
             if (!isSent || response.StatusCode is < 200 or > 299
-                || !response.Headers[TransactionHeaders.Vote].Contains(vote))
+                || !response.Headers[TransactionHeaders.Vote].ToString().Contains(vote, StringComparison.Ordinal))
             {
                 abandon();
             }
 
             return Task.CompletedTask;
         }
-    }
-
-    /// <summary>A handler of exceptions may answer with status 500, after which the caller would not repeat.</summary>
-    private static Task MarkAsTemporaryAsync(object state)
-    {
-        if (state is HttpResponse { StatusCode: StatusCodes.Status500InternalServerError } response)
-        {
-            response.Headers[TransactionHeaders.Failure] = nameof(JoinFailure.Temporary);
-        }
-
-        return Task.CompletedTask;
-    }
-
-    /// <summary>Writes the response, because that of an exception would not contain the reason.</summary>
-    private static async Task AnswerAsync(HttpContext http, JoinFailedException failure)
-    {
-        var (response, body) = (http.Response, Encoding.UTF8.GetBytes(failure.Message));
-
-        // Resilience handlers do not repeat a conflict. Only a new transaction is sure to free a lost attempt's rows.
-        response.StatusCode = failure.Reason is JoinFailure.Ended or JoinFailure.LockWait
-            ? StatusCodes.Status409Conflict
-            : failure.IsTransient ? StatusCodes.Status503ServiceUnavailable
-            : StatusCodes.Status400BadRequest;
-        response.Headers[TransactionHeaders.Failure] = failure.Reason.ToString();
-        (response.ContentType, response.ContentLength) = ("text/plain; charset=utf-8", body.Length);
-        if (HttpProtocol.IsHttp11(http.Request.Protocol))
-        {
-            // The exception that follows makes the server close the connection.
-            response.Headers.Connection = "close";
-        }
-
-        await response.Body.WriteAsync(body).ConfigureAwait(false);
-        await response.CompleteAsync().ConfigureAwait(false);
     }
 
     private sealed class Refusal<T>(T result) : Exception("the work has returned a status outside of 2xx")

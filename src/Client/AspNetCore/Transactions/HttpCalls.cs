@@ -20,7 +20,7 @@ public static class HttpCalls
     /// <exception cref="HttpRequestException">
     /// A service could not join. The inner exception is then a <see cref="JoinFailedException"/>.
     /// </exception>
-    /// <exception cref="InvalidOperationException">An endpoint does not call <c>JoinTransactionAsync</c>.</exception>
+    /// <exception cref="InvalidOperationException">An endpoint does not join transactions.</exception>
     /// <exception cref="NotSupportedException">The transaction requires a lock.</exception>
     /// <exception cref="BadArgumentsException">A vote is wrong, or the transaction has 64 branches.</exception>
     public static Task<T> CallAsync<T>(
@@ -37,7 +37,7 @@ public static class HttpCalls
             {
                 return await call().ConfigureAwait(false);
             }
-            catch (Exception e) when (IsOutage(e))
+            catch (Exception e) when (IsTemporary(own, e))
             {
                 e.Data[ExceptionOutcomes.Transient] = true;
                 throw;
@@ -60,13 +60,23 @@ public static class HttpCalls
     }
 
     // The status 500 is missing, because it also stands for the exceptions by which a service refuses.
-    private static bool IsOutage(Exception error) => error.GetType().FullName == ResilienceTimeout || error
-        is TaskCanceledException { InnerException: TimeoutException }
-        or HttpRequestException { HttpRequestError: HttpRequestError.ConnectionError or HttpRequestError.ResponseEnded }
-        or HttpRequestException { InnerException: IOException }
-        or HttpRequestException
+    internal static bool IsOutage(HttpStatusCode status) => status
+        is HttpStatusCode.RequestTimeout or HttpStatusCode.TooManyRequests or HttpStatusCode.BadGateway
+        or HttpStatusCode.ServiceUnavailable or HttpStatusCode.GatewayTimeout;
+
+    internal static bool IsOutage(Exception error) => error switch
+    {
+        TaskCanceledException { InnerException: TimeoutException } or HttpRequestException
         {
-            StatusCode: HttpStatusCode.RequestTimeout or HttpStatusCode.TooManyRequests or HttpStatusCode.BadGateway
-                or HttpStatusCode.ServiceUnavailable or HttpStatusCode.GatewayTimeout,
-        };
+            HttpRequestError: HttpRequestError.ConnectionError or HttpRequestError.ResponseEnded,
+        } => true,
+        HttpRequestException { InnerException: IOException } => true,
+        HttpRequestException { StatusCode: { } status } => IsOutage(status),
+        _ => error.GetType().FullName == ResilienceTimeout,
+    };
+
+    // The handler sees the timeout of its client as a cancellation, so a wrapper of it is recognized only here.
+    private static bool IsTemporary(ServiceCall call, Exception error) => !call.HasMissedVote && (IsOutage(error)
+        || (error is not (OperationCanceledException or GrainKeeperException)
+            && (call.HasFailedTemporarily || (error.InnerException is { } inner && IsTemporary(call, inner)))));
 }

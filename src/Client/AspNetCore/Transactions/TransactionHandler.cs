@@ -26,6 +26,16 @@ internal sealed class TransactionHandler : DelegatingHandler
     private static string? Read(HttpResponseMessage response, string header) =>
         response.Headers.NonValidated.TryGetValues(header, out var values) ? string.Join(',', values) : null;
 
+    // A generated client may replace the exception by one of its own.
+    private static void Note(ServiceCall call, Exception error)
+    {
+        if (HttpCalls.IsOutage(error)
+            || error is IOException or { InnerException: JoinFailedException { IsTransient: true } })
+        {
+            call.HasFailedTemporarily = true;
+        }
+    }
+
     private async Task<HttpResponseMessage> SendAsync(
         ServiceCall call, HttpRequestMessage request, CancellationToken token)
     {
@@ -39,16 +49,18 @@ internal sealed class TransactionHandler : DelegatingHandler
         Current.Value = null;
         request.Headers.Remove(TransactionHeaders.Token);
         request.Headers.Add(TransactionHeaders.Token, call.Token.ToString());
-        var response = await base.SendAsync(request, token).ConfigureAwait(false);
+        HttpResponseMessage? response = null;
         try
         {
-            if (response.IsSuccessStatusCode)
+            response = await base.SendAsync(request, token).ConfigureAwait(false);
+            if (response.IsSuccessStatusCode && Read(response, TransactionHeaders.Vote) is { } text)
             {
-                var votes = call.Accept(Read(response, TransactionHeaders.Vote) ?? throw new InvalidOperationException(
-                    $"{NameOf(request)} has answered without a vote, so its changes are no part of the transaction: "
-                    + "call JoinTransactionAsync there, send the result that it returns, and let proxies pass the "
-                    + $"header {TransactionHeaders.Vote}"));
-                response.Content = new VotingContent(response.Content, () => call.Withdraw(votes));
+                var votes = call.Accept(text);
+                response.Content = new VotingContent(response.Content, error =>
+                {
+                    Note(call, error);
+                    call.Withdraw(votes);
+                });
             }
             else if (Read(response, TransactionHeaders.Failure) is { } name)
             {
@@ -56,12 +68,25 @@ internal sealed class TransactionHandler : DelegatingHandler
                 var failure = new JoinFailedException(reason);
                 throw new HttpRequestException($"{NameOf(request)}: {failure.Message}", failure, response.StatusCode);
             }
+            else if (response.IsSuccessStatusCode)
+            {
+                call.HasMissedVote = true;
+                throw new InvalidOperationException(
+                    $"{NameOf(request)} has answered without a vote, so its changes are no part of the transaction: "
+                    + "add JoinTransaction there, or call JoinTransactionAsync and send the result that it returns. "
+                    + $"Let proxies pass the header {TransactionHeaders.Vote}");
+            }
+            else if (HttpCalls.IsOutage(response.StatusCode))
+            {
+                call.HasFailedTemporarily = true;
+            }
 
             return response;
         }
-        catch
+        catch (Exception e)
         {
-            response.Dispose();
+            Note(call, e);
+            response?.Dispose();
             throw;
         }
     }
@@ -70,9 +95,9 @@ internal sealed class TransactionHandler : DelegatingHandler
     private sealed class VotingContent : HttpContent
     {
         private readonly HttpContent _inner;
-        private readonly Action _withdraw;
+        private readonly Action<Exception> _withdraw;
 
-        public VotingContent(HttpContent inner, Action withdraw)
+        public VotingContent(HttpContent inner, Action<Exception> withdraw)
         {
             (_inner, _withdraw) = (inner, withdraw);
             foreach (var (name, values) in inner.Headers.NonValidated)
@@ -94,9 +119,9 @@ internal sealed class TransactionHandler : DelegatingHandler
             {
                 await _inner.CopyToAsync(stream, context, cancellationToken).ConfigureAwait(false);
             }
-            catch
+            catch (Exception e)
             {
-                _withdraw();
+                _withdraw(e);
                 throw;
             }
         }

@@ -1,4 +1,5 @@
 using System.Data;
+using GrainKeeper.Client.Transactions;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.Diagnostics;
 using Microsoft.EntityFrameworkCore.Infrastructure;
@@ -28,6 +29,8 @@ internal sealed class ContextTarget(DbContext context, string? schema = null) : 
         // The guard's interceptor commits, so a later one could neither add a write nor prevent the commit.
         var obstacle = Last<IDbTransactionInterceptor>(context) is not GuardInterceptor
                 ? "call UseLockGuard() on its options, after adding your own interceptors"
+            : BranchTransactionManager.Of(context)?.Scope is not null
+                ? "it has joined the transaction of a request, whose commit cannot require a lock"
             : context.Database.CurrentTransaction is not null ? "acquire all locks before you begin a transaction"
             : entities;
         if (obstacle is not null)

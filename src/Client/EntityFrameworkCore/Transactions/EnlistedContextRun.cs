@@ -66,7 +66,7 @@ internal sealed class EnlistedContextRun(DbContext context, EnlistedWorkOptions 
     }
 
     /// <summary>Suspends the context's own strategy, which would refuse the transaction if it retries.</summary>
-    private sealed class SingleAttempt(DbContext context) : ExecutionStrategy(context, 0, TimeSpan.Zero)
+    internal sealed class SingleAttempt(DbContext context) : ExecutionStrategy(context, 0, TimeSpan.Zero)
     {
         protected override bool ShouldRetryOn(Exception exception) => false;
     }

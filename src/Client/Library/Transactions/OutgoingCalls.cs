@@ -177,6 +177,12 @@ internal sealed class ServiceCall(OutgoingCalls calls, CallToken token)
 
     public bool HasEnded => _hasEnded;
 
+    /// <summary>Whether a request has failed temporarily, whatever exception the program has seen.</summary>
+    public bool HasFailedTemporarily { get; set; }
+
+    /// <summary>Whether a request has succeeded without a vote, so that its service may have committed alone.</summary>
+    public bool HasMissedVote { get; set; }
+
     /// <summary>Adds the votes of a successful response, and returns them.</summary>
     public BranchVote[] Accept(string text)
     {

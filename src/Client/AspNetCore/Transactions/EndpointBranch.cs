@@ -1,0 +1,108 @@
+using System.Data.Common;
+using GrainKeeper.Client.Errors;
+using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.Features;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>
+/// Runs a whole endpoint, from its binding to the serialization of its result, as a branch. It holds the response back
+/// until the branch is prepared. It is a feature of the request while it runs.
+/// </summary>
+internal sealed class EndpointBranch
+{
+    private readonly HttpContext _http;
+    private readonly Type _type;
+    private readonly IInjectedContext _context;
+
+    // The branch of another context, within which this one runs.
+    private readonly EndpointBranch? _outer;
+    private ServiceCall? _call;
+    private bool _hasFailedTemporarily;
+
+    private EndpointBranch(HttpContext http, Type type)
+    {
+        (_http, _type, _outer) = (http, type, http.Features.Get<EndpointBranch>());
+        _context = InjectedContexts.Resolve(http.RequestServices, type);
+    }
+
+    // The endpoint or its filters may have caught the cause. A request without a vote may have committed alone.
+    private bool IsRepeatable => _call?.HasMissedVote != true
+        && (_hasFailedTemporarily || _context.HasFailedTemporarily || _call?.HasFailedTemporarily == true);
+
+    /// <summary>Whether the request has a transaction, which this context has not joined yet.</summary>
+    public static bool IsNeeded(HttpContext http, IJoinMetadata join) =>
+        http.Request.Headers.ContainsKey(TransactionHeaders.Token)
+        && http.Features.Get<EndpointBranch>()?.Covers(join.ContextType) != true;
+
+    public static async Task RunAsync(HttpContext http, IJoinMetadata join, RequestDelegate endpoint)
+    {
+        // The metadata are ordered from the group to the action, except for conventions of all controllers.
+        var nearest = http.GetEndpoint()?.Metadata.GetOrderedMetadata<IJoinMetadata>()
+            .Where(other => other.ContextType == join.ContextType).OrderBy(other => other is Attribute).LastOrDefault();
+        var branch = new EndpointBranch(http, join.ContextType);
+        var buffer = new ResponseBuffer();
+        await using var end = buffer.ConfigureAwait(false);
+        await branch.JoinAsync(endpoint, buffer, (nearest ?? join).Options).ConfigureAwait(false);
+        await buffer.SendAsync(http.Response).ConfigureAwait(false);
+    }
+
+    /// <summary>Notes an exception of the endpoint.</summary>
+    public void Note(Exception? error) => _hasFailedTemporarily |= error is not null && EnlistedRun.CanPass(error);
+
+    private bool Covers(Type type) => _type == type || _outer?.Covers(type) == true;
+
+    private async Task JoinAsync(RequestDelegate endpoint, ResponseBuffer buffer, BranchOptions options)
+    {
+        try
+        {
+            await _http.JoinTransactionAsync(LendingRun.DatabaseOf(_context), WorkAsync, options).ConfigureAwait(false);
+        }
+        catch (FailedStatusException)
+        {
+            if (IsRepeatable)
+            {
+                BranchRefusals.MarkAsTemporary(_http.Response);
+            }
+        }
+        catch (Exception e) when (IsRepeatable && !_http.Response.HasStarted && !BranchRefusals.IsRefusal(e)
+            && e is not GrainKeeperException { Code: Core.Jute.ErrorCode.RuntimeInconsistency })
+        {
+            throw BranchRefusals.Temporary(_http.Response, e);
+        }
+
+        async Task WorkAsync(TransactionBuilder branch, DbConnection connection, CancellationToken token)
+        {
+            // The endpoint is one call, so that its requests join too.
+            await branch.CallAsync(() => RunBufferedAsync(endpoint, buffer, token), token).ConfigureAwait(false);
+            if (_http.Response.StatusCode is < 200 or > 299)
+            {
+                throw new FailedStatusException();
+            }
+        }
+    }
+
+    private async Task RunBufferedAsync(RequestDelegate endpoint, ResponseBuffer buffer, CancellationToken token)
+    {
+        var (body, aborted) = (_http.Features.GetRequiredFeature<IHttpResponseBodyFeature>(), _http.RequestAborted);
+        var buffering = new StreamResponseBodyFeature(buffer);
+        _call = TransactionHandler.Current.Value;
+        _http.Features.Set<IHttpResponseBodyFeature>(buffering);
+        _http.Features.Set(this);
+        _http.RequestAborted = token;
+        try
+        {
+            await endpoint(_http).ConfigureAwait(false);
+            await buffering.CompleteAsync().ConfigureAwait(false);
+            buffer.RequireComplete();
+        }
+        finally
+        {
+            _http.RequestAborted = aborted;
+            _http.Features.Set(_outer);
+            _http.Features.Set(body);
+        }
+    }
+
+    private sealed class FailedStatusException() : Exception("the endpoint has answered with a status outside of 2xx");
+}

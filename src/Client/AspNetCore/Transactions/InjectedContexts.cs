@@ -1,0 +1,72 @@
+using System.Data;
+using System.Reflection;
+using Microsoft.Extensions.DependencyInjection;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>Finds the contexts of joining endpoints, and checks that they can join.</summary>
+internal static class InjectedContexts
+{
+    // This package does not depend on EF Core.
+    private static Func<object, IInjectedContext?>? Adapt => field ??=
+        Type.GetType("GrainKeeper.Client.Transactions.InjectedContext, GrainKeeper.Client.EntityFrameworkCore")
+            ?.GetMethod("Of", BindingFlags.Static | BindingFlags.NonPublic)
+            ?.CreateDelegate<Func<object, IInjectedContext?>>();
+
+    /// <summary>Returns the context of a request.</summary>
+    /// <exception cref="InvalidOperationException">It cannot join.</exception>
+    public static IInjectedContext Resolve(IServiceProvider request, Type type) =>
+        FindObstacle(request, type) is { } obstacle
+            ? throw Refusal(type, obstacle)
+            : Adapt!(request.GetRequiredService(type))!;
+
+    /// <summary>Checks the contexts and options of a host's endpoints.</summary>
+    /// <exception cref="InvalidOperationException">One of them cannot join.</exception>
+    public static void Check(IServiceProvider host, IEnumerable<IJoinMetadata> joins)
+    {
+        foreach (var same in joins.GroupBy(join => join.ContextType))
+        {
+            var obstacle =
+                host.GetService<IServiceProviderIsService>()?.IsService(typeof(IGrainKeeperClient)) == false
+                    ? "the host has no client: call AddGrainKeeperClient"
+                : same.Any(join => join.Options.IsolationLevel is var level
+                    && (level == IsolationLevel.Chaos || !Enum.IsDefined(level)))
+                    ? "the databases lack its IsolationLevel: choose one from ReadUncommitted to Serializable"
+                : FindObstacleInScopesAsync(host, same.Key).GetAwaiter().GetResult();
+            if (obstacle is not null)
+            {
+                throw Refusal(same.Key, obstacle);
+            }
+        }
+    }
+
+    private static InvalidOperationException Refusal(Type type, string obstacle) =>
+        new($"JoinTransaction<{type.Name}> cannot work: {obstacle}");
+
+    private static async Task<string?> FindObstacleInScopesAsync(IServiceProvider host, Type type)
+    {
+        var (first, second) = (host.CreateAsyncScope(), host.CreateAsyncScope());
+        await using var firstEnd = first.ConfigureAwait(false);
+        await using var secondEnd = second.ConfigureAwait(false);
+        try
+        {
+            return FindObstacle(first.ServiceProvider, type)
+                ?? (ReferenceEquals(first.ServiceProvider.GetService(type), second.ServiceProvider.GetService(type))
+                    ? "all requests share the context: register it as scoped"
+                    : null);
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            // A context may need a request, for example for its tenant. Then each request checks it.
+            return null;
+        }
+    }
+
+    private static string? FindObstacle(IServiceProvider scope, Type type) =>
+        Adapt is null ? "add the package GrainKeeper.Client.EntityFrameworkCore"
+        : scope.GetService(type) is not { } service ? "the context is no service: call AddDbContext"
+        : Adapt(service) is not { } context ? "the service is no DbContext: name the context that the endpoint uses"
+        : !ReferenceEquals(service, scope.GetService(type))
+            ? "each user gets a context of its own: register it as scoped"
+        : context.FindObstacle();
+}

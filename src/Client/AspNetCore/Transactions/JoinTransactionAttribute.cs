@@ -1,0 +1,45 @@
+using System.Data;
+using System.Runtime.ExceptionServices;
+using Microsoft.AspNetCore.Mvc.Filters;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>
+/// Makes a controller, an action or the handler of a minimal API join its caller's transaction, with the injected
+/// context of EF Core. Its changes commit only if it answers with a status 2xx, and the caller commits. The response is
+/// buffered, up to 16 MiB. A request without a transaction runs as without this attribute.
+/// </summary>
+/// <typeparam name="TContext">A scoped context, whose options have <c>UseGrainKeeperTransactions</c>.</typeparam>
+[AttributeUsage(AttributeTargets.Class | AttributeTargets.Method, AllowMultiple = true)]
+public sealed class JoinTransactionAttribute<TContext> : Attribute, IAsyncResourceFilter, IActionFilter, IJoinMetadata
+    where TContext : class
+{
+    /// <inheritdoc cref="BranchOptions.IsolationLevel"/>
+    public IsolationLevel IsolationLevel { get; set; } = IsolationLevel.ReadCommitted;
+
+    Type IJoinMetadata.ContextType => typeof(TContext);
+
+    BranchOptions IJoinMetadata.Options => new() { IsolationLevel = IsolationLevel };
+
+    Task IAsyncResourceFilter.OnResourceExecutionAsync(ResourceExecutingContext context, ResourceExecutionDelegate next)
+    {
+        var http = context.HttpContext;
+        return EndpointBranch.IsNeeded(http, this) ? EndpointBranch.RunAsync(http, this, _ => RunAsync()) : next();
+
+        async Task RunAsync()
+        {
+            if (await next().ConfigureAwait(false) is { Exception: { } error, ExceptionHandled: false })
+            {
+                ExceptionDispatchInfo.Throw(error);
+            }
+        }
+    }
+
+    void IActionFilter.OnActionExecuting(ActionExecutingContext context)
+    {
+    }
+
+    // A filter of exceptions may turn the failure into a response, before the resource filter sees it.
+    void IActionFilter.OnActionExecuted(ActionExecutedContext context) =>
+        context.HttpContext.Features.Get<EndpointBranch>()?.Note(context.Exception);
+}

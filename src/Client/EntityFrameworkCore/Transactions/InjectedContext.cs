@@ -1,0 +1,166 @@
+using System.Data;
+using System.Data.Common;
+using System.Reflection;
+using GrainKeeper.Client.Recipes;
+using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.Diagnostics;
+using Microsoft.EntityFrameworkCore.Infrastructure;
+using Microsoft.EntityFrameworkCore.Storage;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <inheritdoc cref="IInjectedContext"/>
+internal sealed class InjectedContext(DbContext context) : IInjectedContext
+{
+    // SetDbConnection clears this field, after which GetConnectionString would lack the password. The public setter
+    // would also replace a data source.
+    private static readonly FieldInfo? _connectionString =
+        typeof(RelationalConnection).GetField("_connectionString", BindingFlags.Instance | BindingFlags.NonPublic);
+
+    private readonly DbContextId _lease = context.ContextId;
+    private SavepointScope? _scope;
+
+    public bool HasFailedTemporarily => _scope?.HasFailedTemporarily == true;
+
+    // An endpoint may dispose of its injected context. A pooled one may then serve another request.
+    private bool IsDisposed
+    {
+        get
+        {
+            try
+            {
+                return context.ContextId != _lease || context.Database is null;
+            }
+            catch (ObjectDisposedException)
+            {
+                return true;
+            }
+        }
+    }
+
+    public string? FindObstacle() =>
+        !context.Database.IsRelational() ? "its provider is not relational: use PostgreSQL, MySQL or MariaDB"
+        : BranchTransactionManager.Of(context) is null ? "call UseGrainKeeperTransactions() on its options"
+        : RelationalOptionsExtension.Extract(context.GetService<IDbContextOptions>()).Connection is not null
+            ? "its options have a connection object, whose other users would commit alone: pass a data source or a "
+                + "connection string"
+        : DriverEnlistment.FindObstacle(context.Database.GetDbConnection());
+
+    public DbConnection CreateConnection()
+    {
+        var own = context.Database.GetDbConnection();
+        if (own.State != ConnectionState.Closed || GuardedContext.Of(context) is { Holdings.Count: > 0 })
+        {
+            throw new InvalidOperationException(
+                $"{context.GetType().Name} cannot join a transaction, because it has an open connection, a transaction "
+                + "or a lock before its endpoint runs: skip that step in requests with a transaction");
+        }
+
+        return Clone(own);
+    }
+
+    public Task OpenAsync(DbConnection connection, CancellationToken token) =>
+        BorrowAsync(connection, () => context.Database.OpenConnectionAsync(token));
+
+    public async Task RunAsync(DbConnection connection, DbTransaction local, Func<Task> work)
+    {
+        try
+        {
+            await BorrowAsync(connection, () => RunInScopeAsync(local, work)).ConfigureAwait(false);
+        }
+        catch
+        {
+            // A later save would commit a part of the failed work alone.
+            (IsDisposed ? null : context)?.ChangeTracker.Clear();
+            throw;
+        }
+
+        if (!IsDisposed && context.ChangeTracker.HasChanges())
+        {
+            context.SavingChanges += Refuse;
+        }
+    }
+
+    /// <summary>Returns null unless the service is a context. Found by its name.</summary>
+    internal static IInjectedContext? Of(object service) => service is DbContext own ? new InjectedContext(own) : null;
+
+    private static DbConnection Clone(DbConnection connection) => (DbConnection)((ICloneable)connection).Clone();
+
+    private static void Replace(IRelationalConnection own, DbConnection connection, bool isOwned)
+    {
+        var (timeout, text) = (own.CommandTimeout, _connectionString?.GetValue(own));
+
+        // A pooled context still counts the openings that an earlier request has not closed.
+        own.ResetState();
+        own.SetDbConnection(connection, isOwned);
+        own.CommandTimeout = timeout;
+        _connectionString?.SetValue(own, text);
+    }
+
+    // A pool removes this handler when the context returns.
+    private void Refuse(object? sender, SavingChangesEventArgs e) => throw new InvalidOperationException(
+        $"{context.GetType().Name} has unsaved changes of an endpoint whose branch has ended, so they would commit "
+        + "alone: save them in the endpoint or in a filter, instead of in a middleware");
+
+    private async Task RunInScopeAsync(DbTransaction local, Func<Task> work)
+    {
+        var branch = await context.Database.UseTransactionAsync(local).ConfigureAwait(false);
+        BranchTransactionManager.Of(context)!.Scope = _scope = new SavepointScope(branch!, local.IsolationLevel);
+        context.SaveChangesFailed += NoteFailure;
+        try
+        {
+            await work().ConfigureAwait(false);
+            await _scope.EndAsync().ConfigureAwait(false);
+        }
+        finally
+        {
+            context.SaveChangesFailed -= NoteFailure;
+        }
+    }
+
+    private void NoteFailure(object? sender, SaveChangesFailedEventArgs e) => _scope!.Note(e.Exception);
+
+    /// <summary>Runs work with another connection, and without the context's execution strategy.</summary>
+    private async Task BorrowAsync(DbConnection connection, Func<Task> work)
+    {
+        // The context disposes of the connection that it gives up.
+        var (own, manager) = (context.GetService<IRelationalConnection>(), BranchTransactionManager.Of(context)!);
+        var spare = Clone(own.DbConnection);
+        Replace(own, connection, isOwned: false);
+        manager.ReturnConnection = Return;
+        try
+        {
+            await new EnlistedContextRun.SingleAttempt(context).ExecuteAsync(work).ConfigureAwait(false);
+        }
+        finally
+        {
+            Return();
+        }
+
+        void Return()
+        {
+            if (Interlocked.Exchange(ref spare, null) is { } unused)
+            {
+                (manager.Scope, manager.ReturnConnection) = (null, null);
+                Replace(own, unused, isOwned: true);
+            }
+        }
+    }
+
+    /// <summary>Reports failed commands to the scope of their context.</summary>
+    internal sealed class FailureObserver : DbCommandInterceptor
+    {
+        public static FailureObserver Instance { get; } = new();
+
+        public override void CommandFailed(DbCommand command, CommandErrorEventData eventData) =>
+            (eventData.Context is { } failed ? BranchTransactionManager.Of(failed) : null)?.Scope
+                ?.Note(eventData.Exception);
+
+        public override Task CommandFailedAsync(
+            DbCommand command, CommandErrorEventData eventData, CancellationToken cancellationToken = default)
+        {
+            CommandFailed(command, eventData);
+            return Task.CompletedTask;
+        }
+    }
+}

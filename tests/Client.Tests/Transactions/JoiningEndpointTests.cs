@@ -1,0 +1,360 @@
+using System.Data;
+using System.Data.Common;
+using System.Net;
+using System.Reflection;
+using Dapper;
+using GrainKeeper.Client.Recipes;
+using GrainKeeper.Client.Transactions;
+using GrainKeeper.Testing;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Mvc;
+using Microsoft.AspNetCore.Mvc.Filters;
+using Microsoft.AspNetCore.TestHost;
+using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.Infrastructure;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.DependencyInjection.Extensions;
+
+namespace GrainKeeper.Client.Tests.Transactions;
+
+/// <summary>Endpoints that join with their injected context, without a change to their code.</summary>
+[Collection(nameof(ShopDatabases))]
+[Trait("Tier", "Full")]
+public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServer server)
+    : IClassFixture<GrainKeeperTestServer>
+{
+    private const string Deadlock = "DO $$ BEGIN RAISE EXCEPTION USING ERRCODE = '40P01'; END $$";
+    private const string Unchanged = JoiningService.Unchanged, A = "a=1 old=1", AB = "a=1 b=1 old=1";
+    private const string AC = "a=1 c=1 old=1", ABC = "a=1 b=1 c=1 old=1";
+
+    // The start of the response, and the lines, of a request without a transaction.
+    private static readonly (string Path, string Response, string Lines)[] _equal =
+    [
+        ("Save", "200 1", A), ("SaveSynchronously", "200 2", AB), ("SaveTwice", "200", "a=2 old=1"),
+        ("Create", "201 7", "old=1 sent=7"), ("Remove", "204", ""), ("BulkUpdate", "200 1", "old=5"),
+        ("BulkDelete", "200 1", ""), ("Sql", "200 1", A), ("Dapper", "200 1", A), ("Query", """200 ["a","old"]""", A),
+        ("Stream", "200 [1,1]", AB), ("Write", "200 begun,done", A), ("Download", "200 a;1 text/csv", A),
+        ("Unsaved", "200", Unchanged), ("Duplicate", "200 exists", A), ("Concurrency", "200", "old=6"),
+        ("Commit", "200", ABC), ("Rollback", "200", AC), ("Forget", "200", AC), ("Savepoint", "200", ABC),
+        ("FailAndRollBack", "200", AC), ("UnitOfWork", "200 true", AB), ("LeaveOpen", "200", A),
+        ("OpenAndClose", "200", AB), ("DisposeContext", "200", A), ("Forward", "200", AB), ("Serializable", "200", ABC),
+        ("group/save", "200 1", A), ("group/query", """200 ["a","old"]""", A), ("group/filter", "200 1", A),
+        ("group/both", "200 1", A), ("lambda", "200 1", A), ("delegate", "200", A),
+    ];
+
+    // A part of the response in a transaction, if PostgreSQL and MySQL agree on one; the lines without a transaction.
+    private static readonly (string Path, string Response, string Lines)[] _refused =
+    [
+        ("Refuse", "409 sold out", A), ("Throw", "500 sold out", A), ("group/missing", "404", A),
+        ("HigherIsolation", "set IsolationLevel", ABC), ("RawCommit", "500", ABC), ("RawTransaction", "500", A),
+        ("CloseConnection", "was closed within a transaction", AB), ("Scope", "500", A),
+        ("Guard", "cannot be guarded", A), ("Large", "more than 16 MiB", A),
+    ];
+
+    [Theory]
+    [InlineData(StoreKind.Postgres)]
+    [InlineData(StoreKind.PooledPostgres)]
+    [InlineData(StoreKind.PooledMySql)]
+    public async Task Ordinary_endpoints_have_their_effect_only_if_the_caller_commits_or_are_refused(StoreKind kind)
+    {
+        await using var service = Create(kind);
+        await service.StartAsync(app =>
+        {
+            Handle(app, 500).MapControllers();
+            var group = app.MapGroup("/group");
+            group.JoinTransaction<CartStore>();
+            group.MapPost("/save", (Cart cart) => cart.SaveAsync("a"));
+            group.MapPost("/query", async (Cart cart) =>
+                cart.Lines.Take(await cart.SaveAsync("a") + 1).Select(l => l.Item));
+            group.MapPost("/filter", (Cart cart) => cart.Add("a").N).AddEndpointFilter(async (call, next) =>
+                await next(call) is { } ? await call.GetArgument<Cart>(0).Store.SaveChangesAsync() : 0);
+            group.MapPost("/both", [JoinTransaction<CartStore>] (Cart cart) => cart.SaveAsync("a"));
+            group.MapPost("/missing", async (Cart cart) => Results.NotFound(await cart.SaveAsync("a")));
+            app.MapPost("/lambda", [JoinTransaction<CartStore>] (Cart cart) => cart.SaveAsync("a"));
+            app.MapPost("/delegate", [JoinTransaction<CartStore>] async Task (HttpContext http) =>
+                await http.RequestServices.GetRequiredService<Cart>().SaveAsync("a"));
+        });
+        await using (var scope = service.App.Services.CreateAsyncScope())
+        {
+            await scope.ServiceProvider.GetRequiredService<CartStore>().CreateLockTableAsync();
+        }
+
+        List<string> faults = [];
+        foreach (var (path, response, lines) in _equal.Concat(_refused))
+        {
+            var alone = await service.PostAsync(path, commits: null);
+            var committed = await service.PostAsync(path, commits: true);
+            var aborted = await service.PostAsync(path, commits: false);
+            var isRight = _equal.Any(e => e.Path == path)
+                ? alone.Response.StartsWith(response, StringComparison.Ordinal) && committed == alone
+                : committed is ([not '2', ..], Unchanged) && committed.Response.Contains(response);
+            if (!isRight || alone.Lines != lines || aborted.Lines != Unchanged)
+            {
+                faults.Add($"{path}: {(alone.Response.Length > 500 ? alone.Lines : alone)}, {committed}, {aborted}");
+            }
+        }
+
+        Assert.True(faults.Count == 0, string.Join('\n', faults));
+        Assert.Equal(0, await shop.CountPreparedAsync());
+    }
+
+    [Theory]
+    [InlineData("no context", "call AddDbContext")]
+    [InlineData("no option", "call UseGrainKeeperTransactions()")]
+    [InlineData("transient", "register it as scoped")]
+    [InlineData("singleton", "register it as scoped")]
+    [InlineData("connection", "pass a data source")]
+    [InlineData("SQLite", "SqliteConnection cannot be enlisted")]
+    [InlineData("no DbContext", "JoinTransaction<String> cannot work: the service is no DbContext")]
+    [InlineData("isolation", "lack its IsolationLevel")]
+    [InlineData("no client", "call AddGrainKeeperClient")]
+    public async Task Attribute_that_cannot_work_fails_the_start(string fault, string remedy)
+    {
+        await using var service = Create();
+        await using var shared = shop.Stock.CreateConnection();
+        var options = new DbContextOptionsBuilder<CartStore>();
+        _ = fault switch
+        {
+            "SQLite" => options.UseSqlite("Data Source=:memory:"),
+            "connection" => options.UseNpgsql(shared),
+            _ => options.UseNpgsql(shop.Stock),
+        };
+        _ = fault == "no option" ? options : options.UseGrainKeeperTransactions();
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(() => service.StartAsync(
+            app => _ = fault switch
+            {
+                "no DbContext" => app.MapPost("/", [JoinTransaction<string>] () => 1),
+                "isolation" => app.MapPost("/", () => 1)
+                    .JoinTransaction<CartStore>(new() { IsolationLevel = IsolationLevel.Chaos }),
+                _ => app.MapControllers(),
+            },
+            builder => _ = fault switch
+            {
+                "no context" => builder.Services.RemoveAll<CartStore>(),
+                "no client" => builder.Services.RemoveAll<IGrainKeeperClient>(),
+                "transient" => builder.Services.AddTransient(_ => new CartStore(options.Options)),
+                "singleton" => builder.Services.AddSingleton(_ => new CartStore(options.Options)),
+                _ => builder.Services.AddScoped(_ => new CartStore(options.Options)).AddScoped(_ => "text"),
+            }));
+
+        Assert.Contains(remedy, error.Message, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("begins a transaction", "before its endpoint runs")]
+    [InlineData("saves", "instead of in a middleware")]
+    [InlineData("saves after a failure", "500")]
+    public async Task Middleware_cannot_commit_the_changes_of_an_endpoint_alone(string middleware, string text)
+    {
+        await using var service = Create(StoreKind.PooledPostgres);
+        await service.StartAsync(app =>
+        {
+            Handle(app, 500).Use(async (http, next) =>
+            {
+                var store = http.RequestServices.GetRequiredService<CartStore>();
+                await using var own = middleware[0] == 'b' ? await store.Database.BeginTransactionAsync() : null;
+                await next();
+                await store.SaveChangesAsync();
+                await (own?.CommitAsync() ?? Task.CompletedTask);
+            });
+            app.MapPost("/", (Cart cart) => Results.StatusCode(cart.Add("a").N * (text == "500" ? 500 : 200)))
+                .JoinTransaction<CartStore>();
+        });
+
+        var (response, lines) = await service.PostAsync("/", commits: true);
+
+        Assert.Contains(text, response, StringComparison.Ordinal);
+        Assert.Equal((Unchanged, A), (lines, (await service.PostAsync("/", commits: null)).Lines));
+    }
+
+    [Fact]
+    public async Task Context_that_returns_to_its_pool_early_keeps_its_settings_but_not_the_connection_of_the_branch()
+    {
+        await using var service = Create(StoreKind.PooledPostgres);
+        var options = new DbContextOptionsBuilder<CartStore>();
+        service.Configure(options);
+        var pool = new PooledDbContextFactory<CartStore>(options.Options, poolSize: 1);
+        await service.StartAsync(
+            app => app.MapPost("/", async (Cart cart) =>
+            {
+                var database = cart.Store.Database;
+                var (timeout, text) = (database.GetCommandTimeout(), database.GetConnectionString());
+                await cart.SaveAsync("a");
+                await cart.Store.DisposeAsync();
+                await using var next = pool.CreateDbContext();
+                await next.Database.ExecuteSqlAsync($"INSERT INTO line VALUES ({cart.Id}, 'b', 1)");
+                return $"{timeout} {text!.Contains("secret", StringComparison.Ordinal)} {next == cart.Store}";
+            }).JoinTransaction<CartStore>(),
+            builder => builder.Services.AddScoped(_ =>
+            {
+                var store = pool.CreateDbContext();
+                store.Database.SetCommandTimeout(77);
+                return store;
+            }));
+
+        var (response, lines) = await service.PostAsync("/", commits: false);
+
+        Assert.Equal(("200 77 True True text/plain; charset=utf-8", "b=1 old=1"), (response, lines));
+    }
+
+    [Theory]
+    [InlineData("the server", 0)]
+    [InlineData("a middleware", 400)]
+    [InlineData("a middleware", 200)]
+    [InlineData("the endpoint", 409)]
+    [InlineData("a filter of MVC", 422)]
+    [InlineData("a proxy", 502)]
+    public async Task Caller_repeats_a_temporary_failure_whatever_its_status_and_exception(string catcher, int status)
+    {
+        await using var service = Create();
+        var (requests, isMvc) = (0, catcher == "a filter of MVC");
+        await service.StartAsync(
+            app =>
+            {
+                app.Use((http, next) => ++requests == 1 && catcher == "a proxy"
+                    ? Results.StatusCode(status).ExecuteAsync(http)
+                    : next());
+                (catcher == "a middleware" ? Handle(app, status) : app).MapControllers();
+                app.MapPost("/", async (Cart cart) =>
+                {
+                    await cart.SaveAsync("a");
+                    try
+                    {
+                        await cart.Store.Database.ExecuteSqlRawAsync(requests == 1 ? Deadlock : "SELECT 1");
+                        return Results.Ok();
+                    }
+                    catch (DbException) when (catcher == "the endpoint")
+                    {
+                        return Results.StatusCode(status);
+                    }
+                }).JoinTransaction<CartStore>();
+            },
+            builder => builder.Services.Configure<MvcOptions>(o => o.Filters.Add(new Faults(() => requests == 1))));
+        var cart = await service.CreateCartAsync();
+        await using var orders = shop.Orders.CreateConnection();
+
+        await service.Keeper.Transactions.RunAsync(orders, (transaction, token) => transaction.CallAsync(async () =>
+        {
+            // As a generated client does, which keeps no inner exception.
+            var error = await Record.ExceptionAsync(async () =>
+                (await service.Http.PostAsync($"/{(isMvc ? "Save" : "")}?cart={cart}", null, token))
+                    .EnsureSuccessStatusCode());
+            _ = error is null ? 0 : throw new FormatException(error.Message);
+        }, token));
+
+        Assert.Equal((2, A), (requests, await service.ReadAsync(cart)));
+    }
+
+    [Fact]
+    public async Task Caller_does_not_repeat_after_a_service_has_committed_alone()
+    {
+        await using var service = Create();
+        await service.StartAsync(app => app.MapPost("/{status}", (int status) => Results.StatusCode(status)));
+        await using var orders = shop.Orders.CreateConnection();
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(() => service.Keeper.Transactions.RunAsync(
+            orders,
+            (transaction, token) => transaction.CallAsync(async () =>
+            {
+                await service.Http.PostAsync("/503", null, token);
+                await service.Http.PostAsync("/200", null, token);
+            }, token)));
+
+        Assert.Contains("without a vote", error.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Votes_of_two_branches_form_one_header_line()
+    {
+        await using var service = Create();
+        await service.StartAsync(app => app.MapPost("/", async (HttpContext http, Cart cart) =>
+        {
+            await cart.SaveAsync("a");
+            await http.JoinTransactionAsync(shop.Stock, (_, connection, _) =>
+                connection.ExecuteAsync($"INSERT INTO line VALUES ({cart.Id}, 'b', 1)"));
+        }).JoinTransaction<CartStore>());
+        var cart = await service.CreateCartAsync();
+        await using var transaction = await service.Keeper.Transactions.BeginAsync();
+
+        using var response = await transaction.CallAsync(() => service.Http.PostAsync($"/?cart={cart}", null));
+        await transaction.CommitOrThrowAsync();
+
+        Assert.Equal(2, Assert.Single(response.Headers.NonValidated["GrainKeeper-Vote"]).Split(',').Length);
+        Assert.Equal(AB, await service.ReadAsync(cart));
+    }
+
+    [Fact]
+    public async Task Timeout_of_the_branch_cancels_the_token_of_the_endpoint()
+    {
+        await using var service = Create();
+        await service.StartAsync(app => app.MapPost("/", (CancellationToken token) => Task.Delay(-1, token))
+            .JoinTransaction<CartStore>(new() { Timeout = TimeSpan.FromMilliseconds(500) }));
+
+        var error = await Assert.ThrowsAsync<HttpRequestException>(() => service.PostAsync("/", commits: true));
+
+        Assert.Equal((HttpStatusCode.ServiceUnavailable, true), (error.StatusCode, error.Message.Contains("Timeout")));
+    }
+
+    [Fact]
+    public async Task Test_server_delivers_refusals_and_runs_the_example_of_the_manual()
+    {
+        await using var service = Create();
+        await service.StartAsync(
+            app =>
+            {
+                app.MapControllers();
+                app.MapPost("/callback", (HttpContext http, int cart) =>
+                    http.JoinTransactionAsync((_, _) => Task.FromResult(cart)));
+            },
+            builder => builder.WebHost.UseTestServer());
+        using var http = service.App.GetTestClient();
+        var example = typeof(ShopProgram).Assembly.GetTypes().Single(t => t.Name == "TestCaller")
+            .GetMethod("PostAsync", BindingFlags.Public | BindingFlags.Static)!
+            .CreateDelegate<Func<TestServer, string, bool, CancellationToken, Task>>();
+        int[] carts = [await service.CreateCartAsync(), await service.CreateCartAsync()];
+
+        await example(service.App.GetTestServer(), $"/Save?cart={carts[0]}", true, default);
+        await example(service.App.GetTestServer(), $"/Save?cart={carts[1]}", false, default);
+
+        Assert.Equal((A, Unchanged), (await service.ReadAsync(carts[0]), await service.ReadAsync(carts[1])));
+        for (var i = 0; i < 20; i++)
+        {
+            using var refusal = await http.PostAsync("/callback?cart=1", null);
+            Assert.Equal(HttpStatusCode.BadRequest, refusal.StatusCode);
+            Assert.Contains("has no transaction", await refusal.Content.ReadAsStringAsync(), StringComparison.Ordinal);
+        }
+    }
+
+    /// <summary>Adds a handler of exceptions.</summary>
+    private static WebApplication Handle(WebApplication app, int status)
+    {
+        app.Use(async (http, next) =>
+        {
+            if (await Record.ExceptionAsync(next) is { } error)
+            {
+                http.Response.Clear();
+                await Results.Text(error.Message, statusCode: status).ExecuteAsync(http);
+            }
+        });
+        return app;
+    }
+
+    private JoiningService Create(StoreKind kind = StoreKind.Postgres) => new(shop, server.ConnectString, kind);
+
+    /// <summary>Fails an action temporarily, outside of its database, and handles that exception.</summary>
+    private sealed class Faults(Func<bool> isDue) : IActionFilter, IExceptionFilter, IOrderedFilter
+    {
+        public int Order => 1;
+
+        public void OnActionExecuting(ActionExecutingContext context)
+        {
+        }
+
+        public void OnActionExecuted(ActionExecutedContext context) =>
+            _ = isDue() ? throw new Errors.ThrottledException("busy", null) : 0;
+
+        public void OnException(ExceptionContext context) => context.Result = new UnprocessableEntityResult();
+    }
+}
