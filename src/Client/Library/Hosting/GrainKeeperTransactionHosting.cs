@@ -9,6 +9,28 @@ namespace GrainKeeper.Client.Hosting;
 public static class GrainKeeperTransactionHosting
 {
     /// <summary>
+    /// Sets a host up for transactions: registers a recovery worker, and a client with
+    /// <see cref="GrainKeeperClientSettings.DetectRollbacks"/>. The client reads the section <c>GrainKeeper</c>. For
+    /// other settings, call <c>AddGrainKeeperClient</c> first: this method then sets that option of its client.
+    /// </summary>
+    /// <param name="builder">The host's builder.</param>
+    /// <param name="configure">Names the databases. The drivers' packages have overloads for data sources.</param>
+    public static IHostApplicationBuilder AddGrainKeeperTransactions(
+        this IHostApplicationBuilder builder, Action<IServiceProvider, TransactionRecoveryOptions> configure)
+    {
+        ArgumentNullException.ThrowIfNull(builder);
+        ArgumentNullException.ThrowIfNull(configure);
+        if (!builder.Services.Any(s => s.ServiceType == typeof(IGrainKeeperClient) && !s.IsKeyedService))
+        {
+            builder.AddGrainKeeperClient();
+        }
+
+        builder.Services.PostConfigure<GrainKeeperClientSettings>(settings => settings.DetectRollbacks = true);
+        builder.Services.AddGrainKeeperTransactions(configure);
+        return builder;
+    }
+
+    /// <summary>
     /// Registers a recovery worker, which finishes the transactions of programs that have died (<see cref="TransactionBuilder.Enlist"/>). Register
     /// it in every instance of the program: several workers can safely run at once, and each finishes the transactions of all instances. The
     /// worker uses the host's <see cref="IGrainKeeperClient"/>, which must have the same tree and chroot as the clients that run the transactions.

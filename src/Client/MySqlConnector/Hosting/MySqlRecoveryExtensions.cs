@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Transactions;
+using Microsoft.Extensions.Hosting;
 using MySqlConnector;
 
 namespace GrainKeeper.Client.Hosting;
@@ -6,6 +7,20 @@ namespace GrainKeeper.Client.Hosting;
 /// <summary>Adds MySQL and MariaDB databases to the worker that finishes transactions.</summary>
 public static class MySqlRecoveryExtensions
 {
+    /// <summary>
+    /// Sets a host up for transactions: registers a recovery worker for the databases, and a client with
+    /// <see cref="GrainKeeperClientSettings.DetectRollbacks"/>. The client reads the section <c>GrainKeeper</c>. For
+    /// other settings, call <c>AddGrainKeeperClient</c> first.
+    /// </summary>
+    /// <param name="builder">The host's builder.</param>
+    /// <param name="databases">The databases, as for <see cref="Recover"/>.</param>
+    public static IHostApplicationBuilder AddGrainKeeperTransactions(
+        this IHostApplicationBuilder builder, params IEnumerable<MySqlDataSource> databases)
+    {
+        ArgumentNullException.ThrowIfNull(databases);
+        return builder.AddGrainKeeperTransactions((_, options) => options.Recover(databases));
+    }
+
     /// <summary>Adds MySQL or MariaDB databases. The worker keeps one connection to each.</summary>
     /// <param name="options">The worker's options.</param>
     /// <param name="databases">
