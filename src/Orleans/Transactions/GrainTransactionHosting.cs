@@ -36,6 +36,7 @@ public static class GrainTransactionHosting
             silo.UseTransactions().AddIncomingGrainCallFilter<EnlistmentFilter>();
             Decorate<INamedTransactionalStateStorageFactory, ObservedStorageFactory>(silo.Services);
             Decorate<ITransactionalStateFactory, OrderedStateFactory>(silo.Services);
+            Decorate<ITransactionClient, JoiningTransactionClient>(silo.Services);
             WorkerCalls.Add(silo.Services);
             silo.Services.AddSingleton(CreateInquiry).AddSingleton<SiloEnlistment>();
             silo.Services.AddGrainKeeperTransactions(Recover);
@@ -52,7 +53,12 @@ public static class GrainTransactionHosting
     public static IClientBuilder UseGrainKeeperTransactions(this IClientBuilder client)
     {
         ArgumentNullException.ThrowIfNull(client);
-        return TryAddCaller(client.Services) ? client.UseTransactions() : client;
+        if (TryAddCaller(client.Services))
+        {
+            Decorate<ITransactionClient, JoiningTransactionClient>(client.UseTransactions().Services);
+        }
+
+        return client;
     }
 
     internal static object Create(this ServiceDescriptor service, IServiceProvider provider) =>

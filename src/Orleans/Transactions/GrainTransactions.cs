@@ -1,5 +1,7 @@
+using System.Collections.Concurrent;
 using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;
 using Orleans.Configuration;
 using Orleans.Serialization;
@@ -14,6 +16,7 @@ namespace GrainKeeper.Orleans;
 public sealed class GrainTransactions : IEnlistableGrains
 {
     private const int MaxServiceId = 200;
+    private readonly ConcurrentDictionary<string, bool> _warned = new(StringComparer.Ordinal);
 
     internal GrainTransactions(IServiceProvider services)
     {
@@ -39,4 +42,14 @@ public sealed class GrainTransactions : IEnlistableGrains
     Task IEnlistableGrains.EnlistAsync(
         TransactionBuilder transaction, Func<Task> calls, CancellationToken cancellationToken) =>
         transaction.EnlistAsync(this, calls, cancellationToken);
+
+    /// <summary>Logs the first occurrence of a problem, which must be a constant text.</summary>
+    internal void WarnOnce(string problem, Exception? cause = null)
+    {
+        if (_warned.TryAdd(problem, true))
+        {
+            Services.GetRequiredService<ILogger<GrainTransactions>>()
+                .LogWarning(cause, "{Grains}: {Problem}. This warning appears once", Name, problem);
+        }
+    }
 }

@@ -340,7 +340,6 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
             Assert.Throws<NotSupportedException>(() => branch.Tree("root"));
             Assert.Throws<NotSupportedException>(() => branch.Grain("account", "ann", default));
             Assert.Throws<NotSupportedException>(() => branch.Database("shop", statement));
-            Assert.Throws<NotSupportedException>(() => branch.Enlist(new Grains()));
             await Assert.ThrowsAsync<InvalidOperationException>(() => branch.CommitAsync());
         });
 
@@ -413,7 +412,7 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
             },
             options ?? new() { Timeout = TimeSpan.FromHours(1) });
 
-    private class Row : ITransactionResource
+    private sealed class Row : ITransactionResource
     {
         public string Name => "stock";
 
@@ -434,11 +433,5 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
 
         public Task RollbackAsync(string? branch, CancellationToken cancellationToken) =>
             Task.FromResult(State = "rolled back");
-    }
-
-    private sealed class Grains : Row, IOrderingResource
-    {
-        public Task CommitAsync(string branch, bool isApplied, CancellationToken cancellationToken) =>
-            CommitAsync(branch, cancellationToken);
     }
 }

@@ -20,6 +20,8 @@ internal sealed class PurseCluster(string servers, PurseStorage storage) : IAsyn
 
     public RecordingLoggerProvider Log { get; } = new();
 
+    public RecordingLoggerProvider ClientLog { get; } = new();
+
     /// <summary>The caller's session.</summary>
     public GrainKeeperClient Keeper { get; private set; } = null!;
 
@@ -52,7 +54,8 @@ internal sealed class PurseCluster(string servers, PurseStorage storage) : IAsyn
             silo.Configure<TransactionalStateOptions>(o => o.ConfirmationRetryDelay = TimeSpan.FromSeconds(1));
             Configure(silo);
         });
-        builder.ConfigureClient(c => c.UseGrainKeeperTransactions().Services.AddLogging(l => l.ClearProviders()));
+        builder.ConfigureClient(c => c.UseGrainKeeperTransactions().Services
+            .AddLogging(l => l.ClearProviders().AddProvider(ClientLog)));
         _cluster = builder.Build();
         await _cluster.DeployAsync();
         Keeper = await ConnectAsync();

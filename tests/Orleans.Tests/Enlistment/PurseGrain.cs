@@ -37,6 +37,27 @@ public interface IPurse : IGrainWithStringKey
     [Transaction(TransactionOption.Join)]
     Task AskToAddSeparately(IPurse other);
 
+    [Transaction(TransactionOption.CreateOrJoin)]
+    Task<int> ReadAndAddSeparately(IPurse other);
+
+    /// <summary>Throws <see cref="KeyNotFoundException"/> without another purse.</summary>
+    [Transaction(TransactionOption.Supported)]
+    Task Forward(IPurse? other, int amount);
+
+    [Transaction(TransactionOption.CreateOrJoin)]
+    [OneWay]
+    Task AddWithoutReply(int amount);
+
+    /// <summary>Reads, and then calls another purse.</summary>
+    [Transaction(TransactionOption.CreateOrJoin)]
+    [ReadOnly]
+    Task<int> ReadBoth(IPurse other);
+
+    Task AskToAdd(IPurse other, int amount);
+
+    /// <summary>Adds to its own state and that of the payee, in a work that does not name the grains.</summary>
+    Task Donate(IPurse payee, bool fails);
+
     /// <summary>Begins and commits a transaction in the grain.</summary>
     Task Pay(IPurse payee, int amount);
 
@@ -89,6 +110,33 @@ public sealed class PurseGrain([TransactionalState(PurseGrain.State)] ITransacti
     public Task AddSeparately(int amount) => Add(amount);
 
     public Task AskToAddSeparately(IPurse other) => other.AddSeparately(1);
+
+    public async Task<int> ReadAndAddSeparately(IPurse other)
+    {
+        await other.AddSeparately(1);
+        return await Read();
+    }
+
+    public Task Forward(IPurse? other, int amount) => other?.Add(amount) ?? throw new KeyNotFoundException("no purse");
+
+    public Task AddWithoutReply(int amount) => Add(amount);
+
+    public async Task<int> ReadBoth(IPurse other) => await Read() + await other.Read();
+
+    public Task AskToAdd(IPurse other, int amount) => other.Add(amount);
+
+    public async Task Donate(IPurse payee, bool fails)
+    {
+        var (keeper, scheduler) = (ServiceProvider.GetRequiredService<IGrainKeeperClient>(), TaskScheduler.Current);
+        await using var connection = ServiceProvider.GetRequiredService<NpgsqlDataSource>().CreateConnection();
+        await keeper.Transactions.RunAsync(connection, async (_, _) =>
+        {
+            await this.AsReference<IPurse>().Add(-1);
+            await payee.Add(1);
+            Assert.Same(scheduler, TaskScheduler.Current);
+            await (fails ? throw new IOException("declined") : Task.CompletedTask);
+        });
+    }
 
     public async Task Pay(IPurse payee, int amount)
     {

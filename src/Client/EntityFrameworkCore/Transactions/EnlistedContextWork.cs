@@ -64,7 +64,7 @@ public static class EnlistedContextWork
         return await last.ConfigureAwait(false);
     }
 
-    /// <summary>Commits work without grains, and repeats it like the overload with grains.</summary>
+    /// <summary>Commits work, which grains join by themselves. Repeats it like the overload with grains.</summary>
     public static Task RunAsync(
         this ITransactions transactions,
         DbContext context,
@@ -72,7 +72,7 @@ public static class EnlistedContextWork
         CancellationToken cancellationToken = default) =>
         transactions.RunAsync(NoGrains.Instance, context, work, cancellationToken);
 
-    /// <summary>Commits work without grains, and returns the result of the committed attempt.</summary>
+    /// <summary>Commits work, and returns the result of the committed attempt.</summary>
     public static Task<T> RunAsync<T>(
         this ITransactions transactions,
         DbContext context,
@@ -80,7 +80,7 @@ public static class EnlistedContextWork
         CancellationToken cancellationToken = default) =>
         transactions.RunAsync(NoGrains.Instance, context, work, cancellationToken);
 
-    /// <summary>Commits work without grains, with options.</summary>
+    /// <summary>Commits work, with options.</summary>
     [OverloadResolutionPriority(-1)]
     public static Task RunAsync(
         this ITransactions transactions,
@@ -90,7 +90,7 @@ public static class EnlistedContextWork
         CancellationToken cancellationToken = default) =>
         transactions.RunAsync(NoGrains.Instance, context, work, options, cancellationToken);
 
-    /// <summary>Commits work without grains, with options, and returns its result.</summary>
+    /// <summary>Commits work, with options, and returns its result.</summary>
     [OverloadResolutionPriority(-1)]
     public static Task<T> RunAsync<T>(
         this ITransactions transactions,

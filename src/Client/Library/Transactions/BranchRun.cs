@@ -91,6 +91,7 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
                     await RequireOpenAsync(watching.Token).OnPool();
                 }
 
+                using var ambient = AmbientWork.Enter(branch);
                 result = await work(branch, limit.Token).OnPool();
                 limit.Token.ThrowIfCancellationRequested();
             }

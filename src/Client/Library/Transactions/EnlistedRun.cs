@@ -1,8 +1,10 @@
 using System.Data;
 using System.Data.Common;
+using System.Runtime.CompilerServices;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Scheduling;
+using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -13,6 +15,7 @@ namespace GrainKeeper.Client.Transactions;
 internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
 {
     private const int MostAttempts = 100;
+    private static readonly ConditionalWeakTable<GrainKeeperClient, object?> Warned = [];
     private readonly bool _wasClosed = connection.State == ConnectionState.Closed;
 
     internal DbConnection Connection => connection;
@@ -97,6 +100,17 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
         && (error is CommitInDoubtException or CommitUnknownException or LockLostException
             || ExceptionOutcomes.LacksPreparedTransactions(error) || IsFinal(error.InnerException));
 
+    private static void WarnIfNested(GrainKeeperClient? client)
+    {
+        if (AmbientWork.IsRunning && client is { Logger: { } logger } && Warned.TryAdd(client, null))
+        {
+            logger.LogWarning(
+                "Transactions.RunAsync was called in the work of another transaction. It commits by itself, even if "
+                + "that one aborts or is repeated. For one commit, use the transaction and connection of the outer "
+                + "work. This warning appears once");
+        }
+    }
+
     /// <summary>Returns null after a commit, or a temporary failure after which nothing has committed.</summary>
     private async Task<Exception?> TryAsync(
         ITransactions transactions,
@@ -111,8 +125,12 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
             transaction = await transactions.BeginAsync(options.Settings, token).ConfigureAwait(true);
             await using var end = transaction.ConfigureAwait(true);
             await EnlistAsync(EnlistmentIn(transaction, options.IsolationLevel), token).ConfigureAwait(true);
-            await grains.EnlistAsync(transaction, () => WorkAsync(() => work(transaction, token), token), token)
-                .ConfigureAwait(true);
+            WarnIfNested(transaction.Session);
+            using (AmbientWork.Enter(transaction))
+            {
+                await grains.EnlistAsync(transaction, () => WorkAsync(() => work(transaction, token), token), token)
+                    .ConfigureAwait(true);
+            }
 
             // A cancelled commit would leave the outcome unknown.
             token.ThrowIfCancellationRequested();

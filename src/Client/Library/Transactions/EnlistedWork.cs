@@ -65,7 +65,10 @@ public static class EnlistedWork
         return await last.ConfigureAwait(false);
     }
 
-    /// <summary>Commits work without grains, and repeats it like the overload with grains.</summary>
+    /// <summary>
+    /// Commits work, and repeats it like the overload with grains. In a host with <c>UseGrainKeeperTransactions</c>,
+    /// its calls of grains with <c>Join</c>, <c>CreateOrJoin</c> or <c>Supported</c> join the transaction.
+    /// </summary>
     public static Task RunAsync(
         this ITransactions transactions,
         DbConnection connection,
@@ -73,7 +76,7 @@ public static class EnlistedWork
         CancellationToken cancellationToken = default) =>
         transactions.RunAsync(NoGrains.Instance, connection, work, cancellationToken);
 
-    /// <summary>Commits work without grains, and returns the result of the committed attempt.</summary>
+    /// <summary>Commits work, and returns the result of the committed attempt.</summary>
     public static Task<T> RunAsync<T>(
         this ITransactions transactions,
         DbConnection connection,
@@ -81,7 +84,7 @@ public static class EnlistedWork
         CancellationToken cancellationToken = default) =>
         transactions.RunAsync(NoGrains.Instance, connection, work, cancellationToken);
 
-    /// <summary>Commits work without grains, with options.</summary>
+    /// <summary>Commits work, with options.</summary>
     [OverloadResolutionPriority(-1)]
     public static Task RunAsync(
         this ITransactions transactions,
@@ -91,7 +94,7 @@ public static class EnlistedWork
         CancellationToken cancellationToken = default) =>
         transactions.RunAsync(NoGrains.Instance, connection, work, options, cancellationToken);
 
-    /// <summary>Commits work without grains, with options, and returns its result.</summary>
+    /// <summary>Commits work, with options, and returns its result.</summary>
     [OverloadResolutionPriority(-1)]
     public static Task<T> RunAsync<T>(
         this ITransactions transactions,
@@ -122,7 +125,7 @@ public interface IEnlistableGrains
     Task EnlistAsync(TransactionBuilder transaction, Func<Task> calls, CancellationToken cancellationToken);
 }
 
-/// <summary>Runs work that calls no enlisted grains.</summary>
+/// <summary>Runs work without enlisting grains. They join at their first call.</summary>
 internal sealed class NoGrains : IEnlistableGrains
 {
     public static NoGrains Instance { get; } = new();

@@ -48,9 +48,15 @@ internal sealed class OutcomeInquiry(IGrainKeeperClient client, string database)
         await _store.ReadAsync(id, token).OnPool() is not { State: not EnlistedTransactionState.Aborted } found
         || (found.State is not (EnlistedTransactionState.Unknown or EnlistedTransactionState.Open)
             && found.Unfinished.All(d => d.Id == database)
-            && (found.Record.Transaction is not { } coordinated || !TransactionId.TryParse(coordinated, out _)
+            && (found.Record is not { Caller: null, Transaction: { } coordinated }
+                || !TransactionId.TryParse(coordinated, out _)
                 || (client.Unwrap() ?? client).Transactions is not TransactionClient servers
                 || await servers.WaitUntilFinishedAsync(coordinated, ServerWait, token).OnPool()));
+
+    /// <summary>Whether a record is an undecided branch of the transaction to which another record belongs.</summary>
+    public async Task<bool> IsOpenSiblingAsync(string id, string other, CancellationToken token) =>
+        await _store.ReadAsync(id, token).OnPool() is { State: EnlistedTransactionState.Open, Record.Caller: { } root }
+        && id != other && (root == other || root == (await _store.ReadAsync(other, token).OnPool())?.Record.Caller);
 
     /// <summary>Makes the next reads of this process show all that the trees have applied.</summary>
     public void RefreshReads() => client.Unwrap()?.Session.FreshReads.MarkAll();

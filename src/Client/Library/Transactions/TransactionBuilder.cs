@@ -47,6 +47,12 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// <summary>Marks the code that runs the transaction.</summary>
     internal TransactionFlow Flow { get; init; } = new();
 
+    /// <summary>Guards the list of resources, because a grain call may join on any thread of the work.</summary>
+    internal Lock Enlisting { get; } = new();
+
+    /// <summary>The session; null without one.</summary>
+    internal GrainKeeperClient? Session => _client.Session;
+
     /// <summary>See <see cref="TransactionSettings.LockWait"/>.</summary>
     internal TimeSpan? LockWait => _settings.LockWait;
 
@@ -177,11 +183,6 @@ public sealed class TransactionBuilder : IAsyncDisposable
             throw new InvalidOperationException($"transaction {Id} was continued with a ticket, and may have committed without this connection: begin another one");
         }
 
-        if (Caller is not null && resource is IOrderingResource)
-        {
-            throw NotInBranch(resource.Name);
-        }
-
         if (Caller is not null && resource is IEndableResource && !AcceptsConnections)
         {
             throw new NotSupportedException(
@@ -189,7 +190,11 @@ public sealed class TransactionBuilder : IAsyncDisposable
                 + "transaction once for each database, with its data source");
         }
 
-        Coordinate().Enlist(resource);
+        lock (Enlisting)
+        {
+            Coordinate().Enlist(resource);
+        }
+
         return this;
     }
 
@@ -268,8 +273,13 @@ public sealed class TransactionBuilder : IAsyncDisposable
 
     /// <summary>Adds a connection that needs the name of its branch before its transaction begins.</summary>
     /// <returns>That name.</returns>
-    internal Task<string> EnlistNamedAsync(ITransactionResource resource, CancellationToken cancellationToken) =>
-        Enlist(resource)._enlisted!.GetLastBranchAsync(cancellationToken);
+    internal Task<string> EnlistNamedAsync(ITransactionResource resource, CancellationToken cancellationToken)
+    {
+        lock (Enlisting)
+        {
+            return Enlist(resource)._enlisted!.GetLastBranchAsync(cancellationToken);
+        }
+    }
 
     /// <summary>Runs a call to other services, on the caller's scheduler. Calls may run concurrently.</summary>
     internal async Task<T> RunCallAsync<T>(Func<ServiceCall, Task<T>> send, CancellationToken token)
@@ -311,8 +321,8 @@ public sealed class TransactionBuilder : IAsyncDisposable
         + "have applied the commit: lock rows in the databases instead");
 
     private static NotSupportedException NotInBranch(string participant) => new(
-        $"the branch of a called service cannot have the participant {participant}: add nodes, grains and the "
-        + "servers' databases to the transaction of the outermost caller");
+        $"the branch of a called service cannot have the participant {participant}: add nodes, and the servers' "
+        + "grains and databases, to the transaction of the outermost caller");
 
     private EnlistedCommit Coordinate()
     {

@@ -39,7 +39,9 @@ internal sealed class EnlistedState
     /// Orleans passes the lock on when a transaction prepares, and so before its other changes are visible.
     /// </summary>
     /// <param name="isExclusive">Whether it updates or reads exclusively. Plain readers ignore each other.</param>
-    public string? FindPredecessor(bool isExclusive) => Unapplied.FindConflict(isExclusive)
+    /// <param name="id">Orleans' id of the holder.</param>
+    public string? FindPredecessor(bool isExclusive, Guid id = default) =>
+        Unapplied.FindConflict(isExclusive, _branches.GetValueOrDefault(id)?.Siblings)
         ?? _branches.Values.FirstOrDefault(b => b is { Stage: not GrainBranchStage.Locked, IsApplied: false })
             ?.RecordId;
 
@@ -225,6 +227,12 @@ internal sealed class GrainBranch(Guid id, string record)
     public DateTime Time { get; set; }
 
     public GrainBranchStage Stage { get; set; }
+
+    /// <summary>
+    /// The records of readers that are undecided branches of its own transaction across services. They finish only
+    /// after it, so it does not wait for them. Other transactions still do.
+    /// </summary>
+    public HashSet<string> Siblings { get; } = [];
 
     /// <summary>When it reads its record next, in milliseconds.</summary>
     public long AskAt { get; set; }

@@ -16,8 +16,11 @@ internal sealed class UnappliedTransactions
     public bool IsFull => _entries.Count >= Limit;
 
     /// <summary>Returns the id of a record for which an access must wait, or null.</summary>
-    public string? FindConflict(bool isExclusive) =>
-        All.FirstOrDefault(t => isExclusive || !t.IsShared)?.RecordId;
+    /// <param name="isExclusive">Whether it updates or reads exclusively.</param>
+    /// <param name="siblings">See <see cref="GrainBranch.Siblings"/>.</param>
+    public string? FindConflict(bool isExclusive, IReadOnlySet<string>? siblings = null) =>
+        All.Where(t => siblings?.Contains(t.RecordId) != true)
+            .FirstOrDefault(t => isExclusive || !t.IsShared)?.RecordId;
 
     /// <summary>Adds a transaction. Returns false if it is known.</summary>
     /// <param name="transaction">The transaction.</param>

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using System.Runtime.ExceptionServices;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
@@ -15,15 +16,22 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     // A deactivating grain receives no calls. After this time the coordinator ends the record, which the grain reads.
     private static readonly TimeSpan RollbackTimeout = TimeSpan.FromSeconds(2);
 
+    // Guards the next four fields, because joined calls run concurrently.
+    private readonly Lock _lock = new();
+    private readonly UsedStates _states = new();
+    private readonly List<(JoiningCall Call, Task Ended)> _joined = [];
+    private bool _isCommitting;
+    private bool _hasEnded;
+
+    private readonly long _began = Stopwatch.GetTimestamp();
     private TransactionInfo? _info;
     private string _record = string.Empty;
-    private volatile KeyValuePair<ParticipantId, AccessCounter>[] _participants = [];
-    private volatile Exception? _failure;
+    private volatile Dictionary<GrainId, GrainReference> _references = [];
     private WrittenStates? _written;
     private WrittenState[] _readers = [];
     private CallingGrain? _caller;
     private int _running;
-    private int _size;
+    private volatile int _size;
 
     public string Name => grains.Name;
 
@@ -40,13 +48,29 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
             throw new InvalidOperationException($"transaction {transaction.Id} has ended: begin another one");
         }
 
-        var resource = AllOf(transaction).FirstOrDefault(r => r.Name == grains.Name);
-        if (resource is null)
+        lock (transaction.Enlisting)
         {
-            transaction.Enlist(resource = new ClusterResource(transaction, grains));
+            var resource = AllOf(transaction).FirstOrDefault(r => r.Name == grains.Name);
+            if (resource is null)
+            {
+                transaction.Enlist(resource = new ClusterResource(transaction, grains));
+            }
+
+            return resource;
+        }
+    }
+
+    /// <summary>Runs a call in the transaction of the work. Null outside of a work, or in one of Orleans.</summary>
+    public static Task? TryJoin(IServiceProvider services, JoiningCall call)
+    {
+        if (!AmbientWork.IsRunning || TransactionContext.GetTransactionInfo() is not null)
+        {
+            return null;
         }
 
-        return resource;
+        var ended = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        var grains = services.GetRequiredService<GrainTransactions>();
+        return AmbientWork.Join(transaction => Of(transaction, grains).Admit(call, ended.Task))?.JoinAsync(call, ended);
     }
 
     /// <summary>Runs calls on the caller's scheduler. After any failure the transaction cannot commit.</summary>
@@ -55,6 +79,11 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         var others = Interlocked.Increment(ref _running) - 1;
         try
         {
+            lock (_lock)
+            {
+                _states.HasEnlisted = true;
+            }
+
             RequireUsable(others);
             if (TransactionContext.GetTransactionInfo() is not null)
             {
@@ -63,22 +92,23 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
                     + "a method without [Transaction], and outside of RunTransaction");
             }
 
-            if (grains.Services.GetService<IGrainContextAccessor>()?.GrainContext is { } context
-                && context.GetComponent<StateDrivers>() is { } states && TaskScheduler.Current != TaskScheduler.Default)
+            var own = await BeginCallAsync(token);
+            var failure = await RunCallsAsync(own, calls, isEnlisted: true);
+            lock (_lock)
             {
-                _caller ??= new CallingGrain(context, states);
+                _states.Add(own, isEnlisted: true);
             }
 
-            // Grains watch the record while they are locked, so it must exist first.
-            token.ThrowIfCancellationRequested();
-            _record = (await transaction.Enlisted!.GetReferenceAsync(token)).ToString();
-            _info ??= await grains.Agent.StartTransaction(readOnly: false, LockTimeout);
-            await JoinAsync(_info, calls);
+            if (failure is not null || !own.TryToCommit)
+            {
+                ExceptionDispatchInfo.Throw(Unwrap(failure ?? VetoOf(own)));
+            }
+
             RequireSupported();
         }
         catch (Exception e)
         {
-            _failure ??= e;
+            Fail(e);
             MarkIfTransient(e);
             throw;
         }
@@ -90,17 +120,22 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
 
     public async Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken)
     {
+        var hasAllCalls = await WaitForJoinedCallsAsync(cancellationToken).ConfigureAwait(false);
         RequireUsable(Volatile.Read(ref _running));
-        if (transaction.Enlisted is { DetectsRollbacks: false } all && all.Resources.Any(r => r.DatabaseId != Name))
+        var counts = End();
+        if (!hasAllCalls || _states.Loss is not null || _info is null)
         {
-            throw new NotSupportedException(
-                "a database could abort alone after a rollback of the servers: set the client option DetectRollbacks");
+            // The calls have only read, and their states would vote No.
+            await TryAbortAsync(counts.Select(c => c.Key)).ConfigureAwait(false);
+            return (_written = new WrittenStates(Guid.Empty, default, [])).ToString();
         }
 
+        RequireRollbackDetection();
+
         // Without participants, the agent only assigns the timestamp.
-        var stamped = new TransactionInfo(_info!);
+        var stamped = CopyTransaction();
         await grains.Agent.Resolve(stamped).ConfigureAwait(false);
-        var votes = Task.WhenAll(_participants.Select(p => PrepareAsync(p.Key, p.Value, stamped)));
+        var votes = Task.WhenAll(counts.Select(c => VoteAsync(c.Key, c.Value, stamped)));
         var states = await votes.WaitAsync(cancellationToken).ConfigureAwait(false);
         _readers = [.. states.Where(s => s.Sequence == IEnlistedGrain.RememberedReader)];
         _written = new WrittenStates(stamped.TransactionId, stamped.TimeStamp, [.. states.Where(s => s.Sequence > 0)]);
@@ -124,9 +159,9 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     }
 
     public Task RollbackAsync(string? branch, CancellationToken cancellationToken) =>
-        Task.WhenAll(_participants.Select(p => AbortAsync(p.Key))).WaitAsync(RollbackTimeout, cancellationToken);
+        Task.WhenAll(End().Select(c => AbortAsync(c.Key))).WaitAsync(RollbackTimeout, cancellationToken);
 
-    public bool IsConflict(Exception failure) => (_failure ?? failure) is OrleansCascadingAbortException
+    public bool IsConflict(Exception failure) => (FindFailure() ?? failure) is OrleansCascadingAbortException
         or OrleansBrokenTransactionLockException or OrleansTransactionLockUpgradeException;
 
     private static IEnumerable<ClusterResource> AllOf(TransactionBuilder transaction) =>
@@ -142,19 +177,182 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         }
     }
 
-    private IEnlistedGrain Find(GrainId grain) =>
-        _caller?.Serves(grain) == true ? _caller : grains.Factory.GetGrain(grain).AsReference<IEnlistedGrain>();
+    // Orleans wraps the exceptions of grains in exactly this type.
+    private static Exception Unwrap(Exception failure) =>
+        failure.GetType() == typeof(OrleansTransactionAbortedException) ? failure.InnerException ?? failure : failure;
 
-    private async Task JoinAsync(TransactionInfo info, Func<Task> calls)
+    private static OrleansTransactionAbortedException VetoOf(TransactionInfo call) =>
+        new(call.Id, "a nested RunTransaction has returned false");
+
+    /// <summary>Whether the program has thrown it. After any other failure, a nested call may still run.</summary>
+    private static bool IsOfProgram(Exception? failure) => failure is null
+        || (failure is not (OrleansException or TimeoutException or OperationCanceledException)
+            || failure.GetType() == typeof(OrleansTransactionAbortedException)) && IsOfProgram(failure.InnerException);
+
+    // Each reference belongs to the Orleans client that has made the call. A process may have several.
+    private IEnlistedGrain Find(GrainId grain) => Find(_references[grain]);
+
+    private IEnlistedGrain Find(GrainReference grain) =>
+        _caller?.Serves(grain.GrainId) == true ? _caller : grain.AsReference<IEnlistedGrain>();
+
+    private ClusterResource Admit(JoiningCall call, Task ended)
+    {
+        lock (_lock)
+        {
+            _joined.Add(_isCommitting || _hasEnded ? throw EndedWithoutCall() : (call, ended));
+            return this;
+        }
+    }
+
+    /// <summary>Runs a joined call on the caller's scheduler. If it fails, it has no effect.</summary>
+    private async Task JoinAsync(JoiningCall call, TaskCompletionSource ended)
     {
         try
         {
-            using var joined = new JoinedCalls(grains, calls);
-            await EnlistmentFilter.RunMarkedAsync(info, _record, transaction.Enlisted!, () => joined.RunAsync(info));
+            RequireUsable(running: 0);
+            var (own, isAccepted) = (await BeginCallAsync(CancellationToken.None), false);
+            var failure = await RunCallsAsync(own, async () => isAccepted = await call.Run(), isEnlisted: false);
+            var cause = failure ?? (isAccepted && own.TryToCommit ? null : VetoOf(own));
+            await TryAbortAsync(Settle(call, own, cause));
+            if (failure is not null)
+            {
+                ExceptionDispatchInfo.Throw(call.ThrowsUnwrapped ? Unwrap(failure) : failure);
+            }
+
+            RequireSupported();
+        }
+        catch (Exception e)
+        {
+            MarkIfTransient(e);
+            MarkIfTransient(Unwrap(e));
+            throw;
         }
         finally
         {
-            _participants = [.. info.Participants];
+            lock (_lock)
+            {
+                _joined.RemoveAll(each => each.Ended == ended.Task);
+            }
+
+            ended.SetResult();
+        }
+    }
+
+    /// <summary>Counts a joined call, or undoes it if it has a cause for that. Returns the states to abort.</summary>
+    private List<ParticipantId> Settle(JoiningCall call, TransactionInfo own, Exception? cause)
+    {
+        lock (_lock)
+        {
+            if (_hasEnded)
+            {
+                // The transaction has aborted, or has prepared no state.
+                return [.. own.Participants.Keys];
+            }
+
+            if (cause is null)
+            {
+                _states.Add(own, isEnlisted: false, call.IsExclusive);
+                return [];
+            }
+
+            MarkIfTransient(Unwrap(cause));
+            var written = _states.Undo(own, Unwrap(cause), own.PendingCalls == 0 && IsOfProgram(cause));
+            if (_isCommitting && written.Count > 0)
+            {
+                // The work has ended, so it cannot handle the failure.
+                _states.Fail(Unwrap(cause));
+            }
+
+            return written;
+        }
+    }
+
+    private async Task<TransactionInfo> BeginCallAsync(CancellationToken token)
+    {
+        if (grains.Services.GetService<IGrainContextAccessor>()?.GrainContext is { } context
+            && context.GetComponent<StateDrivers>() is { } states && TaskScheduler.Current != TaskScheduler.Default)
+        {
+            _caller ??= new CallingGrain(context, states);
+        }
+
+        // Grains watch the record while they are locked, so it must exist first.
+        token.ThrowIfCancellationRequested();
+        _record = (await transaction.Enlisted!.GetReferenceAsync(token)).ToString();
+        if (Volatile.Read(ref _info) is null)
+        {
+            var started = await grains.Agent.StartTransaction(readOnly: false, LockTimeout);
+            Interlocked.CompareExchange(ref _info, started, null);
+        }
+
+        return CopyTransaction();
+    }
+
+    private TransactionInfo CopyTransaction()
+    {
+        lock (_lock)
+        {
+            return new(_info!) { TimeStamp = _info!.TimeStamp > _states.Time ? _info.TimeStamp : _states.Time };
+        }
+    }
+
+    private async Task<Exception?> RunCallsAsync(TransactionInfo own, Func<Task> calls, bool isEnlisted)
+    {
+        using var joined = new JoinedCalls(grains, calls);
+        Exception? failure = null;
+        await EnlistmentFilter.RunMarkedAsync(
+            own, _record, transaction, isEnlisted, async () => failure = await joined.RunAsync(own));
+        return failure;
+    }
+
+    /// <summary>Waits for the calls that the work has not awaited. Returns false if it leaves out a read.</summary>
+    private async Task<bool> WaitForJoinedCallsAsync(CancellationToken token)
+    {
+        while (true)
+        {
+            Task[] awaited;
+            lock (_lock)
+            {
+                _isCommitting = true;
+                awaited = [.. _joined.Where(j => !(j.Call.IsReadOnly && _states.HasOnlyRead)).Select(j => j.Ended)];
+                if (awaited is [])
+                {
+                    _hasEnded = true;
+                    return _joined is [];
+                }
+            }
+
+            await Task.WhenAll(awaited).WaitAsync(token).ConfigureAwait(false);
+        }
+    }
+
+    /// <summary>Returns the states of the transaction. Joined calls that end later abort their own states.</summary>
+    private KeyValuePair<ParticipantId, AccessCounter>[] End()
+    {
+        lock (_lock)
+        {
+            _hasEnded = true;
+            _references = _states.Counts.Keys.Select(s => s.Reference).DistinctBy(r => r.GrainId)
+                .ToDictionary(r => r.GrainId);
+            return [.. _states.Counts];
+        }
+    }
+
+    private InvalidOperationException EndedWithoutCall() =>
+        new($"transaction {transaction.Id} has ended without this call: await all calls before the commit");
+
+    private void Fail(Exception failure)
+    {
+        lock (_lock)
+        {
+            _states.Fail(failure);
+        }
+    }
+
+    private Exception? FindFailure()
+    {
+        lock (_lock)
+        {
+            return _states.Failure;
         }
     }
 
@@ -165,7 +363,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
             throw new InvalidOperationException("EnlistAsync is still running for these grains: await it first");
         }
 
-        if (_failure is { } failure)
+        if (FindFailure() is { } failure)
         {
             throw new InvalidOperationException($"the calls of its grains have failed: {failure.Message}", failure);
         }
@@ -173,20 +371,65 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
 
     private void RequireSupported()
     {
-        if (Array.Find(_participants, p => p.Key.IsPriorityManager()).Key.Reference is { } committer)
+        Exception? refusal = null;
+        lock (_lock)
         {
-            throw new NotSupportedException(
-                $"{committer.GrainId} uses an ITransactionCommitter, which must decide the outcome itself: write an "
-                + "outbox row instead");
+            _size = _states.Counts.Where(c => c.Value.Writes > 0)
+                .Sum(c => WrittenStates.SizeOf(c.Key.Reference.GrainId, c.Key.Name));
+            if (_states.Counts.Keys.FirstOrDefault(s => s.IsPriorityManager()).Reference is { } committer)
+            {
+                refusal = new NotSupportedException(
+                    $"{committer.GrainId} uses an ITransactionCommitter, which must decide the outcome itself: write "
+                    + "an outbox row instead");
+            }
         }
 
-        _size = _participants.Where(p => p.Value.Writes > 0)
-            .Sum(p => WrittenStates.SizeOf(p.Key.Reference.GrainId, p.Key.Name));
-        if (AllOf(transaction).Sum(r => r._size) is > WrittenStates.MaxBytes and var size)
+        var limit = transaction.Caller is null ? WrittenStates.MaxBytes : WrittenStates.MaxBytesInBranch;
+        lock (transaction.Enlisting)
         {
-            throw new InvalidOperationException(
-                $"the names of the changed grains take {size} bytes, at most {WrittenStates.MaxBytes}: split the "
-                + "transaction");
+            if (AllOf(transaction).Sum(r => r._size) is var size && size > limit)
+            {
+                refusal ??= new InvalidOperationException(
+                    $"the names of the changed grains take {size} bytes, at most {limit}: split the "
+                    + (transaction.Caller is null ? "transaction" : "call of this service"));
+            }
+        }
+
+        if (refusal is not null)
+        {
+            Fail(refusal);
+            throw refusal;
+        }
+    }
+
+    private void RequireRollbackDetection()
+    {
+        const string Problem =
+            "a database could abort alone after a rollback of the servers: set the client option DetectRollbacks";
+        if (transaction.Enlisted is { DetectsRollbacks: false } all && all.Resources.Any(r => r.DatabaseId != Name)
+            && !_states.HasOnlyRead)
+        {
+            // A joined call that committed separately would be less safe.
+            grains.WarnOnce(_states.HasEnlisted ? throw new NotSupportedException(Problem) : Problem);
+        }
+    }
+
+    /// <summary>Prepares a state. Leaves out an optional one that would also vote No in the next attempt.</summary>
+    private async Task<WrittenState> VoteAsync(ParticipantId state, AccessCounter access, TransactionInfo info)
+    {
+        try
+        {
+            return await PrepareAsync(state, access, info).ConfigureAwait(false);
+        }
+        catch (Exception e) when (_states.IsOptional(state) && (!e.IsTransient
+            || (e is OrleansBrokenTransactionLockException && Stopwatch.GetElapsedTime(_began) >= LockTimeout)))
+        {
+            grains.WarnOnce(
+                "a grain could not confirm a read, so its transaction continues with a value that may be outdated. "
+                + "If that is intended, read in RunTransaction with TransactionOption.Create",
+                e);
+            await TryAbortAsync([state]).ConfigureAwait(false);
+            return new WrittenState(state.Reference.GrainId, state.Name, 0);
         }
     }
 
@@ -194,7 +437,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     {
         try
         {
-            var sequence = await Find(state.Reference.GrainId)
+            var sequence = await Find(state.Reference)
                 .PrepareAsync(state.Name, info.TransactionId, info.TimeStamp, access, _record, Name)
                 .ConfigureAwait(false);
             return new WrittenState(state.Reference.GrainId, state.Name, sequence);
@@ -216,12 +459,16 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     private async Task ReleaseAsync(WrittenState reader) =>
         await Find(reader.Grain).Release(reader.Name, _info!.TransactionId).ConfigureAwait(false);
 
+    // A state that misses the abort reads the record, or loses its lock after the timeout.
+    private async Task TryAbortAsync(IEnumerable<ParticipantId> states) => await Task.WhenAll(states.Select(AbortAsync))
+        .WaitAsync(RollbackTimeout).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+
     private async Task AbortAsync(ParticipantId state)
     {
         var (grain, id) = (state.Reference, _info!.TransactionId);
         try
         {
-            await Find(grain.GrainId).AbortAsync(state.Name, id).ConfigureAwait(false);
+            await Find(grain).AbortAsync(state.Name, id).ConfigureAwait(false);
         }
         catch (GrainExtensionNotInstalledException)
         {

@@ -23,6 +23,9 @@ internal sealed class EnlistedStateDriver(
     // Prepared states store it, so it must never change.
     private const string ManagerPrefix = "grainkeeper-record:";
     private const string HasAbortedVersion = "must first remove an aborted transaction from its storage: try again";
+
+    // Most readers finish within these milliseconds, so that an access need not compare their records with its own.
+    private const long SiblingDelay = 20;
     private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(250);
 
     private readonly EnlistedState _core = new();
@@ -50,7 +53,7 @@ internal sealed class EnlistedStateDriver(
         manager?.StartsWith(ManagerPrefix, StringComparison.Ordinal) == true ? manager[ManagerPrefix.Length..] : null;
 
     /// <summary>Whether the holder of the lock must wait for an earlier transaction.</summary>
-    public bool HasPredecessor(bool isExclusive) => _core.FindPredecessor(isExclusive) is not null;
+    public bool HasPredecessor(Guid id, bool isExclusive) => _core.FindPredecessor(isExclusive, id) is not null;
 
     /// <summary>Waits, with the lock, until the earlier transactions that conflict with it have finished.</summary>
     /// <param name="id">Orleans' id of the transaction.</param>
@@ -63,7 +66,7 @@ internal sealed class EnlistedStateDriver(
         var branch = OnLocked(id, record, since);
         TimeSpan[] lockTimeouts = [silo.Options.Value.LockTimeout, ClusterResource.LockTimeout];
         var limit = Math.Min(lockTimeouts.Max().TotalMilliseconds, Timeout.TotalMilliseconds);
-        while (_core.FindPredecessor(isExclusive) is { } earlier)
+        while (_core.FindPredecessor(isExclusive, id) is { } earlier)
         {
             if (branch.Stage != GrainBranchStage.Locked)
             {
@@ -85,11 +88,11 @@ internal sealed class EnlistedStateDriver(
                     + "'gk tx list', check that its databases run, and that a worker recovers them");
             }
 
-            _checking = _checking.IsCompleted ? CheckUnappliedAsync(branch, isExclusive) : _checking;
+            _checking = _checking.IsCompleted ? CheckUnappliedAsync(branch, isExclusive, began) : _checking;
 
             // Older callers do not report that they have finished, but delete their records within milliseconds.
             var pause = TimeSpan.FromMilliseconds(2 + ((Now - began) / 4));
-            var needsRecord = _core.Unapplied.FindConflict(isExclusive) is not null;
+            var needsRecord = _core.Unapplied.FindConflict(isExclusive, branch.Siblings) is not null;
             await WaitForChangeAsync(needsRecord && pause < Tick ? pause : Tick);
         }
     }
@@ -306,14 +309,27 @@ internal sealed class EnlistedStateDriver(
         return hasFinished;
     }
 
-    private async Task CheckUnappliedAsync(GrainBranch waiting, bool isExclusive)
+    private async Task<bool> SkipIfSiblingAsync(GrainBranch waiting, string recordId)
+    {
+        var isSibling = await silo.Inquiry.IsOpenSiblingAsync(recordId, waiting.RecordId, default);
+        if (isSibling)
+        {
+            waiting.Siblings.Add(recordId);
+            Wake();
+        }
+
+        return isSibling;
+    }
+
+    private async Task CheckUnappliedAsync(GrainBranch waiting, bool isExclusive, long began)
     {
         try
         {
             var hasFinished = true;
-            while (hasFinished && _core.Unapplied.FindConflict(isExclusive) is { } id)
+            while (hasFinished && _core.Unapplied.FindConflict(isExclusive, waiting.Siblings) is { } id)
             {
-                hasFinished = await RemoveIfFinishedAsync(id);
+                hasFinished = await RemoveIfFinishedAsync(id)
+                    || (Now - began >= SiblingDelay && await SkipIfSiblingAsync(waiting, id));
             }
         }
         catch (Exception e) when (e is not OutOfMemoryException)

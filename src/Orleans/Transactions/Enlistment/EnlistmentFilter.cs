@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
+using Orleans.CodeGeneration;
 using Orleans.Serialization.Invocation;
 using Orleans.Transactions;
 using Orleans.Transactions.Abstractions;
@@ -10,21 +11,35 @@ namespace GrainKeeper.Orleans.Enlistment;
 
 /// <summary>
 /// Observes the grain calls of enlisted transactions: reports their locks and Orleans' votes to the states, and refuses
-/// calls that would commit separately. It also reports the commits of all readers to their <see cref="SharedLock"/>.
+/// calls that would commit separately. It makes the calls of a work join its transaction. It also reports the commits
+/// of all readers to their <see cref="SharedLock"/>.
 /// </summary>
 internal sealed class EnlistmentFilter(IServiceProvider services) : IIncomingGrainCallFilter, IOutgoingGrainCallFilter
 {
     private const string Key = "grainkeeper.transaction";
 
+    // Marks a call that has joined by itself. Its grains may start other transactions, as they do outside of a work.
+    private const string JoinedKey = "grainkeeper.joined";
+
     // Unlike the request context, it does not reach the called grains.
     private static readonly AsyncLocal<StrongBox<Caller?>> Running = new();
+    private bool _hasCheckedClient;
 
     /// <summary>Runs an enlisted transaction's calls, and sends the name of its record with them.</summary>
     public static async Task RunMarkedAsync(
-        TransactionInfo transaction, string record, EnlistedCommit coordinator, Func<Task> calls)
+        TransactionInfo transaction, string record, TransactionBuilder caller, bool isEnlisted, Func<Task> calls)
     {
         RequestContext.Set(Key, transaction.Id + record);
-        var running = Running.Value = new(new Caller(transaction.TransactionId, coordinator));
+        if (isEnlisted)
+        {
+            RequestContext.Remove(JoinedKey);
+        }
+        else
+        {
+            RequestContext.Set(JoinedKey, true);
+        }
+
+        var running = Running.Value = new(new Caller(transaction.TransactionId, caller, isEnlisted));
         try
         {
             await calls();
@@ -64,7 +79,12 @@ internal sealed class EnlistmentFilter(IServiceProvider services) : IIncomingGra
             return context.Invoke();
         }
 
-        if (request.TransactionOption == TransactionOption.Create
+        if (TryJoin(context, request) is { } joined)
+        {
+            return joined;
+        }
+
+        if (request.TransactionOption == TransactionOption.Create && RequestContext.Get(JoinedKey) is null
             && FindRecord(TransactionContext.GetTransactionInfo()) is not null)
         {
             throw new NotSupportedException(
@@ -72,7 +92,8 @@ internal sealed class EnlistmentFilter(IServiceProvider services) : IIncomingGra
                 + "separately: use CreateOrJoin, or call it outside of EnlistAsync");
         }
 
-        if (request.TransactionOption != TransactionOption.Suppress && Running.Value?.Value is { } enlisted
+        if (request.TransactionOption != TransactionOption.Suppress
+            && Running.Value?.Value is { IsEnlisted: true } enlisted
             && TransactionContext.GetTransactionInfo() is { } ambient && ambient.TransactionId != enlisted.Id)
         {
             throw new NotSupportedException(
@@ -118,11 +139,40 @@ internal sealed class EnlistmentFilter(IServiceProvider services) : IIncomingGra
         await context.Invoke();
     }
 
+    // A one-way call returns no participants.
+    private Task? TryJoin(IOutgoingGrainCallContext context, TransactionRequestBase request)
+    {
+        var option = request.TransactionOption;
+        if (option is not (TransactionOption.Join or TransactionOption.CreateOrJoin or TransactionOption.Supported)
+            || !AmbientWork.IsRunning || request.Options.HasFlag(InvokeMethodOptions.OneWay))
+        {
+            return null;
+        }
+
+        if (!_hasCheckedClient)
+        {
+            _hasCheckedClient = true;
+            JoiningTransactionClient.WarnIfReplaced(services);
+        }
+
+        return ClusterResource.TryJoin(services, new JoiningCall(InvokeAsync, request.UseExclusiveLock)
+        {
+            IsReadOnly = request.Options.HasFlag(InvokeMethodOptions.ReadOnly),
+            ThrowsUnwrapped = option == TransactionOption.Supported,
+        });
+
+        async Task<bool> InvokeAsync()
+        {
+            await InvokeAndRefreshAsync(context);
+            return true;
+        }
+    }
+
     // The caller's server may still lack the nodes of a transaction for which the grain has waited.
     private async Task InvokeAndRefreshAsync(IOutgoingGrainCallContext context)
     {
         await context.Invoke();
-        Running.Value?.Value?.Coordinator.RefreshReads();
+        Running.Value?.Value?.Transaction.Enlisted!.RefreshReads();
         services.GetService<OutcomeInquiry>()?.RefreshReads();
     }
 
@@ -146,5 +196,5 @@ internal sealed class EnlistmentFilter(IServiceProvider services) : IIncomingGra
         }
     }
 
-    private sealed record Caller(Guid Id, EnlistedCommit Coordinator);
+    private sealed record Caller(Guid Id, TransactionBuilder Transaction, bool IsEnlisted);
 }

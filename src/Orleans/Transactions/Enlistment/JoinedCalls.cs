@@ -1,5 +1,4 @@
 using System.Reflection;
-using System.Runtime.ExceptionServices;
 using Orleans.Serialization.Invocation;
 using Orleans.Transactions;
 
@@ -14,24 +13,13 @@ internal sealed class JoinedCalls(GrainTransactions grains, Func<Task> calls)
 {
     private Exception? _thrown;
 
-    /// <summary>Runs the calls, and adds their participants to the transaction. Throws if it must abort.</summary>
-    public async Task RunAsync(TransactionInfo transaction)
+    /// <summary>Runs the calls, and adds their participants to a copy of the transaction.</summary>
+    /// <returns>Why they have failed, or null.</returns>
+    public async Task<Exception?> RunAsync(TransactionInfo copy)
     {
-        (TransactionOption, TransactionInfo) = (TransactionOption.Join, transaction.Fork());
+        (TransactionOption, TransactionInfo) = (TransactionOption.Join, copy);
         await Invoke();
-        transaction.Join(TransactionInfo);
-        transaction.ReconcilePending();
-        if ((_thrown ?? TransactionInfo.MustAbort(grains.Exceptions)) is { } failure)
-        {
-            // Orleans wraps the exceptions of grains in exactly this type.
-            var isWrapper = failure.GetType() == typeof(OrleansTransactionAbortedException);
-            ExceptionDispatchInfo.Throw(isWrapper ? failure.InnerException ?? failure : failure);
-        }
-
-        if (!transaction.TryToCommit)
-        {
-            throw new OrleansTransactionAbortedException(transaction.Id, "a nested RunTransaction has returned false");
-        }
+        return _thrown ?? copy.MustAbort(grains.Exceptions);
     }
 
     public override object GetTarget() => calls;

@@ -93,7 +93,7 @@ internal sealed class StateTurns<TState>(IGrainContext grain, string name)
 
         T RunOrPostpone(TState state)
         {
-            isPostponed = driver.HasPredecessor(isExclusive);
+            isPostponed = driver.HasPredecessor(info.TransactionId, isExclusive);
             hasRun = _isInFunction = !isPostponed;
             try
             {

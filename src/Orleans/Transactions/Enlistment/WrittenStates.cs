@@ -16,6 +16,9 @@ internal sealed record WrittenStates(Guid Id, DateTime Time, IReadOnlyList<Writt
     /// <summary>The maximum length of all states of a transaction: half of a record.</summary>
     public const int MaxBytes = 16 * 1024;
 
+    /// <summary>The same for a branch, whose vote carries its record, and has at most 4,096 characters.</summary>
+    public const int MaxBytesInBranch = 2 * 1024;
+
     /// <exception cref="FormatException">The text has another form.</exception>
     public static WrittenStates Parse(string xid) => xid.Split(' ') is [var id, var ticks, .. var states]
         ? new(Guid.Parse(id), new DateTime(Number(ticks), DateTimeKind.Utc), [.. states.Select(ParseState)])

@@ -1,0 +1,75 @@
+using GrainKeeper.Client.Transactions;
+using Microsoft.Extensions.DependencyInjection;
+using Orleans.Transactions;
+
+namespace GrainKeeper.Orleans.Enlistment;
+
+/// <summary>Lets <c>RunTransaction</c> join or leave the work. It sends no message, so no filter sees it.</summary>
+internal sealed class JoiningTransactionClient(ITransactionClient inner, IServiceProvider services) : ITransactionClient
+{
+    /// <summary>Each call of <c>UseTransactions</c> registers Orleans' own client again.</summary>
+    public static void WarnIfReplaced(IServiceProvider services)
+    {
+        if (services.GetService<ITransactionClient>()?.GetType().Assembly == typeof(ITransactionAgent).Assembly)
+        {
+            services.GetRequiredService<GrainTransactions>().WarnOnce(
+                "RunTransaction neither joins nor leaves the work of a transaction, because UseTransactions was "
+                + "called after UseGrainKeeperTransactions: remove that call");
+        }
+    }
+
+    public Task RunTransaction(TransactionOption transactionOption, Func<Task> transactionDelegate) =>
+        TryJoin(transactionOption, WithResult(transactionDelegate), isExclusive: false)
+        ?? RunAsync(transactionOption, () => inner.RunTransaction(transactionOption, transactionDelegate));
+
+    public Task RunTransaction(TransactionOption transactionOption, Func<Task<bool>> transactionDelegate) =>
+        TryJoin(transactionOption, transactionDelegate, isExclusive: false)
+        ?? RunAsync(transactionOption, () => inner.RunTransaction(transactionOption, transactionDelegate));
+
+    public Task RunTransaction(
+        TransactionOption transactionOption, Func<Task> transactionDelegate, bool useExclusiveLock) =>
+        TryJoin(transactionOption, WithResult(transactionDelegate), useExclusiveLock) ?? RunAsync(
+            transactionOption, () => inner.RunTransaction(transactionOption, transactionDelegate, useExclusiveLock));
+
+    public Task RunTransaction(
+        TransactionOption transactionOption, Func<Task<bool>> transactionDelegate, bool useExclusiveLock) =>
+        TryJoin(transactionOption, transactionDelegate, useExclusiveLock) ?? RunAsync(
+            transactionOption, () => inner.RunTransaction(transactionOption, transactionDelegate, useExclusiveLock));
+
+    private static Func<Task<bool>>? WithResult(Func<Task>? calls) => calls is null ? null : async () =>
+    {
+        await calls();
+        return true;
+    };
+
+    private static async Task RunAsync(TransactionOption option, Func<Task> run)
+    {
+        // With Supported, each call of the delegate joins by itself.
+        if (option != TransactionOption.Supported && AmbientWork.IsRunning)
+        {
+            AmbientWork.Leave();
+        }
+
+        await run();
+    }
+
+    // Orleans' own method would hide the exceptions of a delegate that joins, and the calls that it has not awaited.
+    private Task? TryJoin(TransactionOption option, Func<Task<bool>>? calls, bool isExclusive) =>
+        calls is null || option is not (TransactionOption.Join or TransactionOption.CreateOrJoin)
+            ? null
+            : ClusterResource.TryJoin(services, new JoiningCall(() => WrapAsync(calls, isExclusive), isExclusive));
+
+    private static async Task<bool> WrapAsync(Func<Task<bool>> calls, bool isExclusive)
+    {
+        var transaction = TransactionContext.GetRequiredTransactionInfo();
+        transaction.UseExclusiveLock = isExclusive;
+        try
+        {
+            return await calls();
+        }
+        catch (Exception e) when (e is not OrleansTransactionAbortedException)
+        {
+            throw new OrleansTransactionAbortedException(transaction.Id, e);
+        }
+    }
+}

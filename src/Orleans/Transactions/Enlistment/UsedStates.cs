@@ -1,0 +1,89 @@
+using Orleans.Transactions;
+using Orleans.Transactions.Abstractions;
+
+namespace GrainKeeper.Orleans.Enlistment;
+
+/// <summary>
+/// The states that the calls of one transaction have used, and whether they can still commit. The calls of
+/// <c>EnlistAsync</c> are enlisted; those that join the work by themselves are joined. Not thread-safe.
+/// </summary>
+internal sealed class UsedStates
+{
+    private readonly Dictionary<ParticipantId, AccessCounter> _counts = new(ParticipantId.Comparer);
+    private readonly HashSet<ParticipantId> _enlisted = new(ParticipantId.Comparer);
+    private readonly Dictionary<ParticipantId, Exception> _undone = new(ParticipantId.Comparer);
+    private Exception? _failure;
+    private bool _hasJoinedWriter;
+
+    /// <summary>The accesses of each state. It votes No unless its lock has the same counts.</summary>
+    public IReadOnlyDictionary<ParticipantId, AccessCounter> Counts => _counts;
+
+    /// <summary>The highest timestamp that a call has returned.</summary>
+    public DateTime Time { get; private set; }
+
+    /// <summary>Whether the program has called <c>EnlistAsync</c>.</summary>
+    public bool HasEnlisted { get; set; }
+
+    /// <summary>Whether all calls are joined, and have only read, without an exclusive lock.</summary>
+    public bool HasOnlyRead => !HasEnlisted && !_hasJoinedWriter;
+
+    /// <summary>The failure of a joined call after which the states no longer match <see cref="Counts"/>.</summary>
+    public Exception? Loss { get; private set; }
+
+    /// <summary>Why the transaction cannot commit, or null. A loss of plain reads leaves no change behind.</summary>
+    public Exception? Failure => _failure ?? (HasOnlyRead ? null : Loss);
+
+    /// <summary>Whether the transaction may commit without the vote of a state, if that can never be Yes.</summary>
+    public bool IsOptional(ParticipantId state) => !_hasJoinedWriter && !_enlisted.Contains(state);
+
+    /// <summary>Prevents the commit.</summary>
+    public void Fail(Exception failure) => _failure ??= failure;
+
+    /// <summary>Adds the accesses of enlisted calls, or of a joined call that has succeeded.</summary>
+    public void Add(TransactionInfo call, bool isEnlisted, bool isExclusive = false)
+    {
+        foreach (var (state, count) in call.Participants)
+        {
+            Count(state, count);
+            _hasJoinedWriter |= !isEnlisted && (isExclusive || count.Writes > 0);
+        }
+
+        _enlisted.UnionWith(isEnlisted ? call.Participants.Keys : []);
+        Time = Time > call.TimeStamp ? Time : call.TimeStamp;
+    }
+
+    /// <summary>
+    /// Adds a joined call that must have no effect. Orleans has no savepoints, so the states that it has written leave
+    /// the transaction. That is a loss if another call uses one of them, before or afterwards.
+    /// </summary>
+    /// <param name="call">Its accesses.</param>
+    /// <param name="cause">Why it must have no effect.</param>
+    /// <param name="isComplete">Whether it has certainly ended, and reported all its accesses.</param>
+    /// <returns>The states to abort.</returns>
+    public List<ParticipantId> Undo(TransactionInfo call, Exception cause, bool isComplete)
+    {
+        Loss ??= isComplete ? null : cause;
+        List<ParticipantId> written = [];
+        foreach (var (state, count) in call.Participants)
+        {
+            if (count.Writes == 0)
+            {
+                Count(state, count);
+                continue;
+            }
+
+            written.Add(state);
+            _undone.TryAdd(state, cause);
+            Loss ??= _counts.ContainsKey(state) ? cause : null;
+        }
+
+        Time = Time > call.TimeStamp ? Time : call.TimeStamp;
+        return written;
+    }
+
+    private void Count(ParticipantId state, AccessCounter count)
+    {
+        _counts[state] = _counts.GetValueOrDefault(state) + count;
+        Loss ??= _undone.GetValueOrDefault(state);
+    }
+}

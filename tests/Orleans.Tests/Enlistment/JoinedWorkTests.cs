@@ -1,0 +1,223 @@
+using GrainKeeper.Client;
+using GrainKeeper.Client.Transactions;
+using Microsoft.Extensions.DependencyInjection;
+using Npgsql;
+using Orleans.Configuration;
+using Orleans.Transactions;
+
+namespace GrainKeeper.Orleans.Tests.Enlistment;
+
+/// <summary>
+/// Grain calls that join the work of <c>RunAsync</c> by themselves. <see cref="BranchGrainTests"/> has the rules that
+/// need no database.
+/// </summary>
+[Collection(nameof(GrainKeeperFixture))]
+[Trait("Tier", "Full")]
+public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
+{
+    private ExternalStoreProcess _postgres = null!;
+    private NpgsqlDataSource _database = null!;
+    private string _servers = string.Empty;
+
+    public async Task InitializeAsync()
+    {
+        _servers = await PurseCluster.CreateChrootAsync(keeper);
+        _postgres = await ExternalStoreProcess.StartPostgresAsync("max_prepared_transactions=10");
+        _database = NpgsqlDataSource.Create($"Host=127.0.0.1:{_postgres.Port};Username=gk;Database=postgres");
+        await _database.CreateCommand("create table outbox (id int)").ExecuteNonQueryAsync();
+    }
+
+    public async Task DisposeAsync()
+    {
+        await _database.DisposeAsync();
+        _postgres.Dispose();
+    }
+
+    [Fact]
+    public async Task Repeated_and_failed_work_changes_grains_as_often_as_rows()
+    {
+        await using var bank = await StartAsync();
+        var (purse, payee, attempts) = (bank.NewPurse(), bank.NewPurse(), 0);
+
+        await RunAsync(CallerOf(bank), async transaction =>
+        {
+            await purse.Add(30);
+            _ = ++attempts < 3 ? throw new NpgsqlException("lost", new IOException()) : transaction;
+        });
+        await Assert.ThrowsAsync<OrleansTransactionAbortedException>(
+            () => RunAsync(CallerOf(bank), async _ => await purse.Add(await payee.Add(1) - 2_000)));
+        await purse.Donate(payee, fails: false);
+        await Assert.ThrowsAsync<IOException>(() => purse.Donate(payee, fails: true));
+
+        Assert.Equal((29, 1, 1L), (await purse.Read(), await payee.Read(), await CountAsync()));
+        Assert.Empty(bank.ClientLog.Problems);
+    }
+
+    [Fact]
+    public async Task Calls_in_a_transaction_of_Orleans_keep_joining_that_one()
+    {
+        await using var bank = await StartAsync();
+        var (purse, plain) = (bank.NewPurse(), bank.Client.ServiceProvider.GetRequiredService<ITransactionClient>());
+
+        await plain.RunTransaction(TransactionOption.Create, async () =>
+        {
+            await RunAsync(CallerOf(bank), _ => purse.Add(30));
+            Assert.Equal((0, 0), bank.Storage.Of(purse));
+            return false;
+        });
+
+        Assert.Equal((0, 1L), (await purse.Read(), await CountAsync()));
+    }
+
+    [Fact]
+    public async Task Nested_work_commits_by_itself_and_warns_once()
+    {
+        await using var bank = await StartAsync();
+        var (outer, inner, caller) = (bank.NewPurse(), bank.NewPurse(), CallerOf(bank));
+        await RunAsync(caller, _ => Task.CompletedTask);
+        await RunAsync(caller, _ => Task.CompletedTask);
+        Assert.DoesNotContain(bank.Log.Problems, IsWarning);
+
+        await Assert.ThrowsAsync<FormatException>(() => RunAsync(caller, async _ =>
+        {
+            await RunAsync(caller, _ => inner.Add(1));
+            await RunAsync(caller, _ => inner.Add(1));
+            await outer.Add(1);
+            throw new FormatException();
+        }));
+
+        Assert.Equal((0, 2, 4L), (await outer.Read(), await inner.Read(), await CountAsync()));
+        Assert.Single(bank.Log.Problems, IsWarning);
+
+        static bool IsWarning(string line) => line.Contains("in the work of another", StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Client_without_DetectRollbacks_commits_and_warns_once_of_updates()
+    {
+        await using var bank = await StartAsync();
+        var purse = bank.NewPurse();
+
+        await RunAsync(bank.Keeper, _ => purse.Read());
+        Assert.Empty(bank.ClientLog.Problems);
+        await RunAsync(bank.Keeper, _ => purse.Add(1));
+        await RunAsync(bank.Keeper, _ => purse.Add(1));
+
+        Assert.Equal((2, 3L), (await purse.Read(), await CountAsync()));
+        Assert.Contains("DetectRollbacks", Assert.Single(bank.ClientLog.Problems), StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("chroot")]
+    [InlineData("service")]
+    [InlineData("package")]
+    public async Task Grain_that_cannot_take_part_may_be_read_but_not_changed(string difference)
+    {
+        await using var bank = await StartAsync(silo => _ = difference switch
+        {
+            "chroot" => silo.UseGrainKeeperTransactions().Services,
+            "service" => silo.UseGrainKeeperTransactions().Services
+                .PostConfigure<ClusterOptions>(o => o.ServiceId = "other"),
+            _ => silo.UseTransactions().Services,
+        });
+        await using var caller =
+            await bank.ConnectAsync(difference == "chroot" ? await PurseCluster.CreateChrootAsync(keeper) : null);
+        var purse = bank.NewPurse();
+
+        await RunAsync(caller, _ => purse.Read());
+        Assert.Contains("could not confirm a read", Assert.Single(bank.ClientLog.Problems), StringComparison.Ordinal);
+        await Assert.ThrowsAsync<CommitAbortedException>(() => RunAsync(caller, _ => purse.Add(30)));
+
+        Assert.Equal((1, 1L), (await purse.Add(1), await CountAsync()));
+    }
+
+    [Fact]
+    public async Task Later_UseTransactions_is_reported_and_grain_calls_still_join()
+    {
+        await using var bank = await StartAsync(silo => silo.UseGrainKeeperTransactions().UseTransactions());
+        var purse = bank.Silo.GetRequiredService<IGrainFactory>().GetGrain<IPurse>("ann");
+
+        await RunAsync(CallerOf(bank), _ => purse.AddTwice());
+
+        Assert.Equal(3, await purse.Read());
+        Assert.Single(bank.Log.Problems, line => line.Contains("UseTransactions was called", StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public async Task Work_reads_two_clusters_with_one_ServiceId()
+    {
+        await using PurseCluster bank = await StartAsync(), other = await StartAsync();
+        var (near, far) = (bank.NewPurse(), other.NewPurse());
+
+        await RunAsync(CallerOf(bank), async _ => await near.Add(await far.Read() + 1));
+
+        Assert.Equal((1, 1, 1L), (await near.Read(), await far.Add(1), await CountAsync()));
+    }
+
+    [Fact]
+    public async Task Work_that_outlasts_its_locks_commits_only_if_its_joined_calls_have_read_plainly()
+    {
+        await using var bank = await StartAsync(silo => silo.UseGrainKeeperTransactions()
+            .Configure<TransactionalStateOptions>(o => o.LockTimeout = TimeSpan.FromSeconds(1)));
+        IPurse enlisted = bank.NewPurse(), joined = bank.NewPurse();
+
+        var failures = await Task.WhenAll(
+            OutlastAsync(purse => purse.Read(), _ => Task.CompletedTask),
+            OutlastAsync(purse => purse.Read(), own => own.EnlistAsync(bank.Grains, () => enlisted.Add(1))),
+            OutlastAsync(purse => purse.Read(), _ => joined.Add(1)),
+            OutlastAsync(purse => purse.ReadExclusively(), _ => Task.CompletedTask));
+
+        Assert.Equal([true, true, false, false], failures.Select(failure => failure is null));
+        Assert.Equal((1, 0, 2L), (await enlisted.Read(), await joined.Read(), await CountAsync()));
+
+        Task<Exception> OutlastAsync(Func<IPurse, Task> read, Func<TransactionBuilder, Task> then) =>
+            Record.ExceptionAsync(() => RunAsync(CallerOf(bank), attempts: 1, work: async transaction =>
+            {
+                // The separate update gets the lock when that of the read has expired.
+                var purse = bank.NewPurse();
+                await read(purse);
+                await purse.AddSeparately(1);
+                await then(transaction);
+            }));
+    }
+
+    [Fact]
+    public async Task Work_is_repeated_if_a_grain_loses_its_read_early()
+    {
+        await using var bank = await StartAsync();
+        var (purse, attempts) = (bank.NewPurse(), 0);
+
+        await RunAsync(CallerOf(bank), async _ =>
+        {
+            var first = await purse.Activate();
+            await (++attempts == 1 ? purse.ReadAndLeave() : purse.Read());
+            await Eventually.Is(async () => attempts > 1 || await purse.Activate() != first, "the next activation");
+        });
+
+        Assert.Equal((2, 1L), (attempts, await CountAsync()));
+    }
+
+    private static GrainKeeperClient CallerOf(PurseCluster bank) => bank.Silo.GetRequiredService<GrainKeeperClient>();
+
+    private Task<PurseCluster> StartAsync() => StartAsync(
+        silo => silo.UseGrainKeeperTransactions().Services.AddSingleton(_ => NpgsqlDataSource.Create(
+            _database.ConnectionString)));
+
+    private Task<PurseCluster> StartAsync(Action<ISiloBuilder> configure) =>
+        new PurseCluster(_servers, new()) { Configure = configure }.StartAsync();
+
+    private async Task RunAsync(GrainKeeperClient caller, Func<TransactionBuilder, Task> work, int attempts = 10)
+    {
+        await using var connection = _database.CreateConnection();
+        await caller.Transactions.RunAsync(connection, WorkAsync, new EnlistedWorkOptions { MaxAttempts = attempts });
+
+        async Task WorkAsync(TransactionBuilder transaction, CancellationToken token)
+        {
+            await new NpgsqlCommand("insert into outbox values (1)", connection).ExecuteNonQueryAsync(token);
+            await work(transaction);
+        }
+    }
+
+    private async Task<long> CountAsync() =>
+        (long)(await _database.CreateCommand("select count(*) from outbox").ExecuteScalarAsync())!;
+}
