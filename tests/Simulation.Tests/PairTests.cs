@@ -52,6 +52,7 @@ public sealed class PairTests(ITestOutputHelper output)
 
         Assert.All(runs, done => Assert.Null(done.Failure));
         Assert.True(runs.Sum(done => done.Run.BranchCommits) > 10 * runs.Count, "branches have committed");
+        Assert.True(runs.Sum(done => done.Run.BranchGrainCommits) > runs.Count, "their grains have committed");
         Assert.Contains(runs, done => done.Run.Used.HasFlag(Features.Promotion));
 
         bool Add((PairSimulation Run, Exception? Failure) done)

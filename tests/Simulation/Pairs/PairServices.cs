@@ -9,7 +9,8 @@ namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>
 /// Processes that call each other within transactions, with the library's code of callers and branches. Requests and
-/// responses are lost, repeated or late. Processes die, or are suspended until their sessions expire.
+/// responses are lost, repeated or late. Processes die, or are suspended until their sessions expire. Some branches
+/// also use a grain.
 /// </summary>
 public sealed class PairServices : IDisposable
 {
@@ -24,6 +25,10 @@ public sealed class PairServices : IDisposable
     private readonly ProgramProcess _operator;
     private readonly EnlistedTransactionRecovery _worker;
     private readonly Dictionary<string, Row> _prepared = new(StringComparer.Ordinal);
+    private readonly BranchGrains _grains;
+
+    // The rows of the branches with grains, by their records.
+    private readonly Dictionary<string, Row> _rowsOfGrains = new(StringComparer.Ordinal);
     private EnlistedTransactionIds? _ids;
     private int _orders;
 
@@ -33,6 +38,7 @@ public sealed class PairServices : IDisposable
         (_world, _random, _tree) = (world, random, random.Below(world.Trees.Count));
         _processes.Add(_operator = new ProgramProcess(_tree, world, random.Fork(), renewsSession: true));
         _worker = new EnlistedTransactionRecovery(_operator.Client, _operator.Client.Time, NullLogger.Instance);
+        _grains = new BranchGrains(world, _operator, random.Fork());
     }
 
     /// <summary>Whether the callers begin transactions.</summary>
@@ -40,6 +46,9 @@ public sealed class PairServices : IDisposable
 
     /// <summary>The number of branches that have committed.</summary>
     public int Committed { get; private set; }
+
+    /// <summary>The number of grains that have committed an update in a branch.</summary>
+    public int GrainCommits { get; private set; }
 
     private bool MayHaveLost => (_world.Used & (Features.Promotion | Features.RestoredDisk | Features.Recovery)) != 0;
 
@@ -53,13 +62,19 @@ public sealed class PairServices : IDisposable
 
         var (database, known) = (new Database(this), new HashSet<string>());
         Repeat(_operator, () => _worker.RecoverAsync(database, known, CancellationToken.None));
+        var (grains, delivered) = (_grains.AsDatabase(), new HashSet<string>());
+        Repeat(_operator, () => _worker.RecoverAsync(grains, delivered, CancellationToken.None));
+        Repeat(_operator, _grains.AskAsync);
+        Repeat(_operator, () => MayHaveLost ? Task.CompletedTask : _grains.FollowAsync());
         Repeat(_operator, DecideByHandAsync);
         Disturb();
     }
 
     /// <inheritdoc cref="PairPrograms.FindUnfinished"/>
-    public string? FindUnfinished() => _prepared.Keys.Where(name => !MayHaveLost || _ids?.Contains(name[..36]) == true)
-        .Select(name => $"{name} is prepared in a service's database").FirstOrDefault();
+    public string? FindUnfinished() => _prepared.Keys.Concat(_grains.Prepared)
+        .Where(name => !MayHaveLost || _ids?.Contains(name[..36]) == true)
+        .Select(name => $"{name} is prepared in a service's database or grain").FirstOrDefault()
+        ?? _grains.Awaited.Where(_ => !MayHaveLost).Select(id => $"a grain waits for the branch {id}").FirstOrDefault();
 
     /// <inheritdoc cref="PairPrograms.Check"/>
     public void Check() => _processes.ForEach(p => p.Check());
@@ -202,9 +217,12 @@ public sealed class PairServices : IDisposable
                 async (transaction, _) =>
                 {
                     transaction.Enlist(own);
+                    var updated = _random.Chance(0.4) ? await UseGrainAsync(transaction, own, service) : [];
                     var isNested = depth < 2 && _random.Chance(0.25);
                     var further = isNested ? await CallAsync(transaction, order, depth + 1) : [];
-                    return _random.Chance(0.05) ? throw new IOException("the service refuses") : [own, .. further];
+                    return _random.Chance(0.05)
+                        ? throw new IOException("the service refuses")
+                        : [own, .. updated, .. further];
                 },
                 options);
             Require(own.WasPrepared, "a service prepares before it answers", order);
@@ -222,6 +240,19 @@ public sealed class PairServices : IDisposable
         }
     }
 
+    /// <summary>Adds a grain to a branch. Returns a row that stands for its update, or none for a read.</summary>
+    private async Task<List<Row>> UseGrainAsync(TransactionBuilder branch, Row own, ProgramProcess service)
+    {
+        var update = new Row(own.Order, service, this);
+        (var record, own.Grain) = await _grains.EnlistAsync(branch, update.ReachAsync, commit =>
+        {
+            GrainCommits += commit ? 1 : 0;
+            update.Finish(commit, "its grain");
+        });
+        _rowsOfGrains[record] = own;
+        return own.Grain.Access == GrainAccess.Update ? [update] : [];
+    }
+
     private void Carry(Action arrive)
     {
         if (!_random.Chance(0.08))
@@ -233,7 +264,8 @@ public sealed class PairServices : IDisposable
     /// <summary>The operator finishes the rows in doubt as their orders have ended elsewhere.</summary>
     private async Task DecideByHandAsync()
     {
-        if (!_prepared.Values.Any(row => _world.Loop.Now - row.PreparedAt > 5 * Second))
+        if (!_prepared.Values.Any(row => _world.Loop.Now - row.PreparedAt > 5 * Second)
+            && !(MayHaveLost && _grains.Prepared.Any()))
         {
             return;
         }
@@ -242,10 +274,19 @@ public sealed class PairServices : IDisposable
         await foreach (var listed in _operator.Client.EnlistedTransactions.ListAsync())
         {
             if (listed is { State: EnlistedTransactionState.InDoubt, Record.Decision: EnlistedTransactionRecord.Lost }
-                && MayHaveLost && _prepared.GetValueOrDefault($"{listed.Id}/1") is { } row)
+                && MayHaveLost
+                && (_prepared.GetValueOrDefault($"{listed.Id}/1") ?? _rowsOfGrains.GetValueOrDefault(listed.Id))
+                    is { } row)
             {
                 row.Order.CheckedUntil = row.Order.Outcome is null ? 0 : row.Order.CheckedUntil;
-                row.Finish(row.IsCounted && row.Order.Outcome == Decision.Commit, "the operator");
+                var commit = row.IsCounted && row.Order.Outcome == Decision.Commit;
+                row.Finish(commit, "the operator");
+                if (row.Grain is not null)
+                {
+                    var decision = commit ? EnlistedTransactionRecord.Commit : EnlistedTransactionRecord.Abort;
+                    await _operator.Client.EnlistedTransactions
+                        .WriteAsync(listed.Id, listed.Record with { Decision = decision }, listed.Version);
+                }
             }
         }
     }
@@ -290,6 +331,9 @@ public sealed class PairServices : IDisposable
         /// <summary>Whether all calls that lead to it have returned, so that it shares the outcome.</summary>
         public bool IsCounted { get; set; }
 
+        /// <summary>The grain that its branch has used.</summary>
+        public ModelGrain? Grain { get; set; }
+
         public bool WasPrepared => _branch.Length > 0;
 
         public long PreparedAt { get; private set; }
@@ -322,6 +366,10 @@ public sealed class PairServices : IDisposable
             {
                 services._prepared.Remove(_branch);
                 services.Require(IsCounted || !commit, "a call that has failed has no effect", order);
+                services.Require(
+                    !commit || Grain?.HasAdmitted != true || services.MayHaveLost,
+                    "a grain's next transaction sees the rows of earlier branches",
+                    order);
                 services.Committed += commit && IsBranch ? 1 : 0;
                 Outcome = commit;
                 Report(actor);
@@ -336,7 +384,7 @@ public sealed class PairServices : IDisposable
             }
         }
 
-        private async Task ReachAsync(CancellationToken token)
+        public async Task ReachAsync(CancellationToken token)
         {
             var (random, world) = (services._random, services._world);
             await services.DelayAsync(random.Between(0, random.Chance(0.1) ? 300 : 5) * Millisecond);

@@ -192,6 +192,9 @@ public sealed class PairSimulation
     /// <summary>The number of branches that called services have committed.</summary>
     public int BranchCommits => _services?.Committed ?? 0;
 
+    /// <inheritdoc cref="PairServices.GrainCommits"/>
+    public int BranchGrainCommits => _services?.GrainCommits ?? 0;
+
     /// <summary>How often clients have had a lock.</summary>
     public int Locks => _lockers.Sum(l => l.Acquired);
 
