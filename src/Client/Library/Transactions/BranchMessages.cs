@@ -8,7 +8,7 @@ namespace GrainKeeper.Client.Transactions;
 /// <summary>Identifies the transaction in a request to a service, as <c>RECORD/TRANSACTION[/wait]</c>.</summary>
 /// <param name="Record">The name of the outermost caller's record.</param>
 /// <param name="Transaction">Its <see cref="TransactionBuilder.Id"/>.</param>
-/// <param name="IsAwaited">Whether the caller waits until a branch has deleted its record. Earlier ones may not.</param>
+/// <param name="IsAwaited">Whether the caller waits until the branch has deleted its record.</param>
 internal sealed record CallToken(string Record, string Transaction, bool IsAwaited)
 {
     private const string Wait = "wait";

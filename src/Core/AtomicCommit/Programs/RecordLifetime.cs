@@ -1,6 +1,6 @@
 namespace GrainKeeper.Core.AtomicCommit.Programs;
 
-/// <summary>How long workers keep the record of a program's transaction: rule 5 of <see cref="ProgramCommit"/>.</summary>
+/// <summary>How long workers keep the record of a transaction: rule 5 of <see cref="ProgramCommit"/>.</summary>
 internal static class RecordLifetime
 {
     /// <summary>
@@ -17,7 +17,7 @@ internal static class RecordLifetime
     // The same for a scope with a database that its record does not list: no worker can know when that has finished.
     private static readonly TimeSpan OfUnlisted = TimeSpan.FromDays(30);
 
-    /// <summary>Notes that a transaction is no longer prepared in a database, and that a commit there is durable.</summary>
+    /// <summary>Notes that a transaction has finished in a database, and that a commit there is durable.</summary>
     /// <param name="record">Its record.</param>
     /// <param name="state">Committed, aborted or in doubt.</param>
     /// <param name="finished">One of the record's unfinished databases.</param>

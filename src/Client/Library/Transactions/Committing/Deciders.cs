@@ -28,7 +28,7 @@ internal interface IDecider
     ];
 }
 
-/// <summary>Decides by one multi. That is the fastest way, if the session's tree is the only other participant.</summary>
+/// <summary>Decides by one multi: the fastest way, if the session's tree is the only other participant.</summary>
 /// <param name="operations">The program's operations in that tree.</param>
 internal sealed class MultiDecider(IReadOnlyList<TreeOperation> operations) : IDecider
 {
