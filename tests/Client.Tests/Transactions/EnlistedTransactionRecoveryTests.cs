@@ -358,6 +358,26 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         Assert.Null(await client.EnlistedTransactions.ReadAsync(id, default));
     }
 
+    [Fact]
+    public async Task Finished_record_is_read_again_after_a_promotion()
+    {
+        var client = await ConnectAsync();
+        var (store, id) = (client.EnlistedTransactions, await EndAsync(client, isCommitted: true));
+        var database = new FakeDatabase();
+        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        await recovery.RecoverAsync(database, [id], default);
+        await recovery.RecoverAsync(database, [id], default);
+        Assert.Empty(await UnfinishedAsync(client));
+
+        // The standby lacks the worker's write.
+        await store.WriteAsync(id, _record with { Decision = EnlistedTransactionRecord.Commit });
+        Replica.BecomeFormerStandby(isPromoted: true);
+        Assert.Equal([id], await UnfinishedAsync(client));
+        await recovery.RecoverAsync(database, [id], default);
+        await recovery.RecoverAsync(database, [id], default);
+        Assert.Empty(await UnfinishedAsync(client));
+    }
+
     [Theory]
     [InlineData(2, 0)]
     [InlineData(0, 2)]

@@ -134,6 +134,12 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         _coverage.NoteIdentity(database, prepared.DatabaseId);
         _coverage.WarnOfWaiting(all, _time, logger);
         var finisher = _finishers.GetOrAdd(database, _ => new PreparedFinisher(_store, database, logger));
+        if (lineage != finisher.Listed.Lineage)
+        {
+            // A promotion or restore may have lost the writes that finished these records.
+            _finished.Clear();
+        }
+
         finisher.Listed.Note(lineage, prepared.Branches.Select(b => b.Name));
         var branches = prepared.Branches.Where(b => PreparedFinisher.IsWellFormed(b.Name))
             .ToLookup(b => PreparedFinisher.IdOf(b.Name) is var id && (ids.Contains(id) || ended.ContainsKey(id)));
