@@ -184,11 +184,11 @@ long_seeds() {
   done
 }
 
-# Every run of the small worlds, with one more deviation than in the gate. It takes about two processor hours.
+# Every run of the small worlds, with one more deviation than in the gate. It takes about four processor hours.
 long_explore() {
   built tests/Simulation
   step simulate --explore Founding --deviations 2
-  for world in TwoPhase ThreePhase PaxosCommit Election Failover; do
+  for world in TwoPhase ThreePhase PaxosCommit Program Service Election Failover; do
     step simulate --explore $world --deviations 3
   done
 }

@@ -10,6 +10,9 @@ public sealed class ExplorationTests(ITestOutputHelper output)
     [InlineData("ThreePhase", 9_000)]
     [InlineData("PaxosCommit", 12_000, 0, 2)]
     [InlineData("PaxosCommit", 12_000, 1, 2)]
+    [InlineData("Program", 24_000, 0, 2)]
+    [InlineData("Program", 24_000, 1, 2)]
+    [InlineData("Service", 36_000)]
     [InlineData("Founding", 200)]
     [InlineData("Election", 6_000, 0, 3)]
     [InlineData("Election", 6_000, 1, 3)]
@@ -32,6 +35,17 @@ public sealed class ExplorationTests(ITestOutputHelper output)
         var split = Assert.Single(result.Findings);
         Assert.Equal(("AC1 agreement", true), (split.Property, split.IsKnown));
         Assert.Matches("(?s)DEVIATION .* at PreCommit.*substitute.* has Commit, p1 has Abort", split.Example);
+    }
+
+    [Theory]
+    [InlineData("Program", "a restored database has its part", "restored grains keep their commit")]
+    [InlineData("Service", "a restored database has its part")]
+    public void One_deviation_splits_a_commit_of_a_program_only_by_the_documented_restores(
+        string world, params string[] limits)
+    {
+        var result = SmallWorld.Find(world)!.Explore(bound: 1, threads: 1);
+        Assert.True(result.Holds && result.Runs >= 140, $"{result}");
+        Assert.Equal(limits, result.Findings.Select(f => f.Property));
     }
 
     [Fact]

@@ -30,6 +30,27 @@ public enum Deviations
 
     /// <summary>A participant votes No.</summary>
     Refusal = 128,
+
+    /// <summary>A process stops for <see cref="Schedule.LongTime"/>, so that its session expires.</summary>
+    Suspension = 256,
+
+    /// <summary>A process stops for longer than workers keep the record of a finished transaction.</summary>
+    Hibernation = 512,
+
+    /// <summary>The session of a running program expires.</summary>
+    Expiry = 1024,
+
+    /// <summary>A program disposes of its transaction during the commit.</summary>
+    Disposal = 2048,
+
+    /// <summary>A database is restored from a backup.</summary>
+    Restore = 4096,
+
+    /// <summary>A standby is promoted, which may lack the last writes of the tree.</summary>
+    Promotion = 8192,
+
+    /// <summary>All servers return to a copy from before the transaction, and record no loss.</summary>
+    Rollback = 16384,
 }
 
 /// <summary>A deviation at the nth point of a run that offers any.</summary>

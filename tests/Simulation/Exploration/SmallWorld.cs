@@ -16,6 +16,8 @@ internal sealed record SmallWorld(string Name, int Bound, Action<Schedule, Actio
             IsKnown = (property, taken) => property == "AC1 agreement" && !CommitRun.IsTimely(taken),
         },
         Of(CommitProtocol.PaxosCommit, bound: 2),
+        new("Program", 2, ProgramRun.OfProgram) { IsKnown = ProgramRun.IsKnown },
+        new("Service", 2, ProgramRun.OfService) { IsKnown = ProgramRun.IsKnown },
         new("Founding", 1, (schedule, listener) => new ElectionRun(schedule, new(), listener).Found()),
         new("Election", 2, (schedule, listener) => new ElectionRun(schedule, new(), listener).Restart()),
         new("Failover", 2, (schedule, listener) => new ElectionRun(schedule, new(), listener).FailOver()),

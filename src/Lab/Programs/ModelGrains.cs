@@ -1,0 +1,81 @@
+using GrainKeeper.Core.AtomicCommit.Grains;
+using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Lab.World;
+
+namespace GrainKeeper.Lab.Programs;
+
+/// <summary>
+/// The enlisted grains of a cluster: an ordering participant. Workers cannot list what is prepared in it, so it reads
+/// the records itself, as <c>OutcomeInquiry</c> does.
+/// </summary>
+internal sealed class ModelGrains(ProgramWorld world, string name) : ModelDatabase(world, name)
+{
+    private const long Interval = EventLoop.Second;
+
+    /// <summary>A worker delivers the commit in this way.</summary>
+    public override Request<PartState> Verify(string xid) => new(
+        this,
+        $"confirm {xid}",
+        () => Finish(PartOf(xid), commits: true, null) ? PartState.Committed : PartState.RolledBack,
+        state => $"{state}");
+
+    protected override void OnStarted()
+    {
+        base.OnStarted();
+        _ = RunAsync();
+    }
+
+    private async Pending<bool> RunAsync()
+    {
+        while (true)
+        {
+            await SleepAsync(Interval);
+            var (change, isSettled) = (World.NextChange, true);
+            foreach (var part in Parts.FindAll(p => p.State == PartState.Prepared))
+            {
+                isSettled &= await InquireAsync(part);
+            }
+
+            _ = isSettled && await WaitAsync(change);
+        }
+    }
+
+    /// <summary>Returns false after a failure.</summary>
+    private async Pending<bool> InquireAsync(ModelPart part)
+    {
+        var (store, id, check) = (new ModelStore(this, null), part.Transaction.Id, World.Checker.BeginInquiry());
+        if (await store.ReadAsync([id]) is not { } records)
+        {
+            return false;
+        }
+
+        var found = records.FirstOrDefault();
+        var outcome = found?.State switch
+        {
+            null => await JudgeMissingAsync(store, part.Transaction),
+            EnlistedTransactionState.Committed => RecordedOutcome.Commit,
+            EnlistedTransactionState.Aborted => RecordedOutcome.Abort,
+            EnlistedTransactionState.InDoubt => RecordedOutcome.InDoubt,
+            _ => RecordedOutcome.Open,
+        };
+        if (outcome is RecordedOutcome.Commit or RecordedOutcome.Abort)
+        {
+            if (found is null && part is { IsRestored: true, HasCommitted: true })
+            {
+                part.LostBy = ProgramChecker.LostGrains;
+            }
+
+            Finish(part, outcome == RecordedOutcome.Commit, () => check(part));
+        }
+
+        return outcome == RecordedOutcome.InDoubt && part.State == PartState.Prepared
+            ? await store.MarkInDoubtAsync(id, found, Name)
+            : outcome is not null;
+    }
+
+    private static async Pending<RecordedOutcome?> JudgeMissingAsync(ModelStore store, ModelTransaction transaction) =>
+        await store.CallAsync(store.Tree.AskIfRolledBack(transaction.Created)) is (true, var isRolledBack)
+        && await store.CallAsync(store.Tree.ReadLineage()) is (true, var lineage)
+            ? EnlistedState.JudgeMissingRecord(true, lineage.MayHaveLost(transaction.Created.Epoch.Value), isRolledBack)
+            : null;
+}

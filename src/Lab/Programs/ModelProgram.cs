@@ -1,0 +1,152 @@
+using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Lab.World;
+
+namespace GrainKeeper.Lab.Programs;
+
+/// <summary>A program that runs transactions, or branches for its callers.</summary>
+internal sealed class ModelProgram(ProgramWorld world, string name) : ModelProcess(world, name)
+{
+    private readonly List<ModelCommit> _commits = [];
+    private ModelSession? _session;
+
+    /// <summary>Its newest transaction or branch since its start, or null.</summary>
+    public ModelCommit? Newest => _commits.LastOrDefault();
+
+    /// <summary>Runs a transaction. It asks once more for an outcome that is in doubt.</summary>
+    public async Pending<bool> RunAsync(string id, TransactionPlan plan)
+    {
+        var commit = Begin(new ModelTransaction(id, null), plan);
+        if (await commit.WorkAsync() && await commit.CommitAsync(Decider.Program, DecideAsync) is null)
+        {
+            await commit.RetryAsync();
+        }
+
+        return await commit.DisposeAsync();
+
+        // As MultiDecider.
+        async Pending<CommitInput> DecideAsync(DecidingWrite write) =>
+            await commit.Store.CallAsync(World.Tree.Decide(write)) switch
+            {
+                (true, true) => new CommitInput.Decided(),
+                (true, false) => new CommitInput.Refused(),
+                _ => new CommitInput.Unanswered(MayBeLocked: false),
+            };
+    }
+
+    /// <summary>Runs a branch, as <c>BranchRun</c> and <c>CallerDecider</c> do.</summary>
+    /// <param name="caller">The transaction that the request names.</param>
+    /// <param name="work">The branch's work.</param>
+    /// <param name="answer">Sends the votes, or a failure.</param>
+    public async Pending<bool> JoinAsync(
+        ModelTransaction caller, TransactionPlan work, Action<Reply<IReadOnlyList<CommittedRecord>>, string> answer)
+    {
+        var (tree, deadline) = (World.Tree, World.Loop.Now + ModelCommit.Timeout);
+        if (await CallAsync(tree.Read([caller.Id]), OpenSession()) is not (true, [{ Owner: not null }]))
+        {
+            answer(default, "error");
+            return false;
+        }
+
+        var number = World.Transactions.Count(t => t.Caller == caller) + 1;
+        var commit = Begin(new ModelTransaction($"{caller.Id}.{number}", caller), work);
+        var (hasVoted, released) = (false, tree.WatchOwnerAsync(caller.Id));
+        _ = await commit.WorkAsync() && await commit.CommitAsync(Decider.Caller, VoteAsync) == Decision.Commit;
+        await commit.DisposeAsync();
+        if (!hasVoted)
+        {
+            answer(default, "error");
+        }
+
+        return true;
+
+        async Pending<CommitInput> VoteAsync(DecidingWrite write)
+        {
+            hasVoted = true;
+            World.Checker.OnVoting(commit.Transaction);
+            answer(new(true, write.Parts), $"vote of {write.Id}");
+            var ended = tree.WatchOwnerAsync(write.Id);
+            _ = ReleaseAsync(ended);
+            var mayBeLocked = !await WaitAsync(ended, deadline - World.Loop.Now);
+            return !mayBeLocked
+                && await commit.Store.ReadAsync([write.Id]) is [{ State: EnlistedTransactionState.Committed }]
+                ? new CommitInput.Decided()
+                : new CommitInput.Unanswered(mayBeLocked);
+        }
+
+        async Pending<bool> ReleaseAsync(Pending<bool> ended)
+        {
+            ended.Complete(await released);
+            return true;
+        }
+    }
+
+    protected override void OnStopped(bool isCrash)
+    {
+        if (_session is { } session)
+        {
+            // Every suspension is longer than the session's timeout.
+            World.Loop.After(ModelTree.SessionTimeout, () => World.Tree.Expire(session));
+        }
+
+        if (isCrash)
+        {
+            foreach (var part in _commits.SelectMany(c => c.Transaction.Parts))
+            {
+                part.Database.Disconnect(part);
+            }
+
+            _commits.Clear();
+            _session = null;
+        }
+    }
+
+    private ModelSession OpenSession() => _session = _session is { IsOpen: true } ? _session : World.Tree.OpenSession();
+
+    private ModelCommit Begin(ModelTransaction transaction, TransactionPlan plan)
+    {
+        World.Transactions.Add(transaction);
+        _commits.Add(new ModelCommit(this, OpenSession(), transaction, plan));
+        return _commits[^1];
+    }
+}
+
+/// <summary>The calls of one transaction to services, as <c>OutgoingCalls</c> makes them.</summary>
+/// <param name="program">The caller.</param>
+/// <param name="store">Its session.</param>
+/// <param name="transaction">Its transaction.</param>
+internal sealed class ModelCalls(ModelProgram program, ModelStore store, ModelTransaction transaction)
+{
+    // Long enough for a request of the service to fail.
+    private const long Timeout = ModelProcess.RequestTimeout + (2 * EventLoop.Second);
+
+    /// <summary>The votes that count.</summary>
+    public List<CommittedRecord> Counted { get; } = [];
+
+    /// <summary>Makes a call, and counts its votes if it succeeds.</summary>
+    public async Pending<bool> RunAsync(PlannedCall call)
+    {
+        var request = new ModelMessage(program, call.Service, $"call in {transaction.Id}", false, IsRead: false);
+        var reply = await program.ExchangeAsync<IReadOnlyList<CommittedRecord>>(
+            request, Timeout, answer => _ = call.Service.JoinAsync(transaction, call.Work, answer));
+        if (reply is not (true, var votes))
+        {
+            return false;
+        }
+
+        var found = await store.ReadAsync([.. votes.Select(v => v.Id)]);
+        var areOpen = found?.Count(f => f.State == EnlistedTransactionState.Open) == votes.Count;
+        foreach (var vote in votes)
+        {
+            program.World[vote.Id].Counts = areOpen;
+            _ = areOpen ? null : DropAsync(vote.Id);
+        }
+
+        Counted.AddRange(areOpen ? votes : []);
+        return areOpen;
+    }
+
+    private async Pending<bool> DropAsync(string id) =>
+        await store.ReadAsync([id]) is [{ State: EnlistedTransactionState.Open }]
+        && (await store.EndAsync(id)).IsAnswered;
+}

@@ -1,0 +1,90 @@
+using GrainKeeper.Core.Quorum;
+
+namespace GrainKeeper.Lab.Programs;
+
+/// <summary>What a program does in a transaction.</summary>
+/// <param name="Databases">Its participants.</param>
+/// <param name="Calls">The services that it calls, one after the other.</param>
+/// <param name="RequiresLock">Whether it commits under a lock, and so has a barrier.</param>
+internal sealed record TransactionPlan(
+    IReadOnlyList<ModelDatabase> Databases, IReadOnlyList<PlannedCall> Calls, bool RequiresLock = false);
+
+/// <summary>A call to a service, and the work of its branch.</summary>
+internal sealed record PlannedCall(ModelProgram Service, TransactionPlan Work);
+
+/// <summary>What has really happened to a transaction or branch. No process may base a decision on it.</summary>
+/// <param name="id">The name of its record.</param>
+/// <param name="caller">Null unless it is a branch.</param>
+internal sealed class ModelTransaction(string id, ModelTransaction? caller)
+{
+    public string Id => id;
+
+    public ModelTransaction? Caller => caller;
+
+    public ModelTransaction Root => caller?.Root ?? this;
+
+    public List<ModelPart> Parts { get; } = [];
+
+    /// <summary>The creation of its record. A real id contains this zxid, so workers may read it.</summary>
+    public Zxid Created { get; set; }
+
+    /// <summary>The databases that its record has ever named.</summary>
+    public HashSet<string> Named { get; } = [];
+
+    /// <summary>Whether it must commit with its root. False for the branch of a call that has not succeeded.</summary>
+    public bool Counts { get; set; } = caller is null;
+
+    /// <summary>Whether a deciding write has ever been applied to its record.</summary>
+    public bool IsDecided { get; set; }
+
+    /// <summary>Whether the tree has lost that write.</summary>
+    public bool IsDecisionLost { get; set; }
+
+    public bool IsAbortedByOperator { get; set; }
+
+    /// <summary>What its program has last learned: committed, aborted or in-doubt.</summary>
+    public string? Reported { get; set; }
+}
+
+/// <summary>The changes of a transaction in one database.</summary>
+internal sealed class ModelPart(ModelTransaction transaction, ModelDatabase database)
+{
+    public ModelTransaction Transaction => transaction;
+
+    public ModelDatabase Database => database;
+
+    public string Name { get; } = $"{transaction.Id}/{transaction.Parts.Count + 1}";
+
+    public PartState State { get; set; }
+
+    public bool HoldsLocks => State is PartState.Open or PartState.Prepared;
+
+    /// <summary>When it was prepared, or null.</summary>
+    public long? PreparedAt { get; set; }
+
+    /// <summary>Whether it has committed, even if a restore has undone that.</summary>
+    public bool HasCommitted { get; set; }
+
+    /// <summary>Whether it was rolled back on request.</summary>
+    public bool IsUndone { get; set; }
+
+    /// <summary>Whether its database has found it prepared when it started.</summary>
+    public bool IsRecovered { get; set; }
+
+    /// <summary>Whether that start has followed a restore.</summary>
+    public bool IsRestored { get; set; }
+
+    /// <summary>The documented limit by which a restore has lost it, or null.</summary>
+    public string? LostBy { get; set; }
+
+    public override string ToString() => $"{transaction.Id} in {database.Name}";
+}
+
+/// <summary>The states of a <see cref="ModelPart"/>.</summary>
+internal enum PartState
+{
+    Open,
+    Prepared,
+    Committed,
+    RolledBack,
+}

@@ -1,0 +1,227 @@
+using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Lab.Traces;
+using GrainKeeper.Lab.World;
+
+namespace GrainKeeper.Lab.Programs;
+
+/// <summary>
+/// A recovery worker, which hosts <see cref="WorkerDecision"/>. It makes the requests of the client's
+/// <c>EnlistedTransactionRecovery</c> and <c>PreparedFinisher</c> in the same order, but omits a round that could only
+/// repeat the previous one.
+/// </summary>
+internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, ProgramWorld.WorkerName)
+{
+    private const long Interval = 1_500 * EventLoop.Millisecond;
+
+    // The loops of the databases do not run in step.
+    private const long Offset = 100 * EventLoop.Millisecond;
+
+    // The records that all databases have finished, and since when it knows that. It does not read them again.
+    private readonly Dictionary<string, (FoundRecord Found, long Since)> _finished = [];
+
+    /// <summary>The commits that it has logged as missing in a database.</summary>
+    public HashSet<(string Id, string Database)> Contradictions { get; } = [];
+
+    private ModelStore Store => new(this, null);
+
+    private ModelTree Tree => World.Tree;
+
+    protected override void OnStarted()
+    {
+        _finished.Clear();
+        Contradictions.Clear();
+        foreach (var (index, database) in World.Databases.Index())
+        {
+            _ = RunAsync(new DatabaseLoop(database), Interval + (index * Offset));
+        }
+    }
+
+    private async Pending<bool> RunAsync(DatabaseLoop loop, long interval)
+    {
+        while (true)
+        {
+            await SleepAsync(interval);
+            var change = World.NextChange;
+            loop.IsSettled = true;
+            if (!loop.Database.Running || (await RecoverAsync(loop) && loop.IsSettled))
+            {
+                var due = _finished.Values.Select(f => f.Since + (long)RecordLifetime.OfOutcome.TotalMicroseconds)
+                    .Where(time => time > World.Loop.Now - interval).Min(time => (long?)time);
+                await WaitAsync(change, due - World.Loop.Now);
+            }
+        }
+    }
+
+    /// <summary>Runs a round. Returns false if a failure has ended it.</summary>
+    private async Pending<bool> RecoverAsync(DatabaseLoop loop)
+    {
+        var check = World.Checker.BeginInquiry();
+        if (await Store.ReadAsync(null) is not { } listed)
+        {
+            return false;
+        }
+
+        var ended = listed.Select(f => _finished.GetValueOrDefault(f.Id).Found ?? f)
+            .Where(f => f.State != EnlistedTransactionState.Open).ToList();
+        foreach (var id in _finished.Keys.Except(listed.Select(f => f.Id)).ToList())
+        {
+            _finished.Remove(id);
+        }
+
+        foreach (var found in ended.Where(f => f.IsFinished && !_finished.ContainsKey(f.Id)))
+        {
+            if (found.Record.Barriers is null || (await CallAsync(Tree.ClearBarrier(found.Id))).Value)
+            {
+                _finished.TryAdd(found.Id, (found, World.Loop.Now));
+            }
+            else
+            {
+                loop.IsSettled = false;
+            }
+        }
+
+        if (await CallAsync(Tree.ReadLineage()) is not (true, var lineage)
+            || (loop.Database is ModelGrains ? new(true, []) : await CallAsync(loop.Database.List()))
+                is not (true, var prepared))
+        {
+            return false;
+        }
+
+        if (lineage != loop.Listed.Lineage)
+        {
+            _finished.Clear();
+            loop.IsSettled = false;
+        }
+
+        loop.Listed.Note(lineage, prepared.Select(p => p.Name));
+        var ages = Array.ConvertAll(prepared, p => TimeSpan.FromMicroseconds(World.Loop.Now - p.PreparedAt!.Value));
+        if (await ReadRecordsAsync(prepared, ended) is not { } records)
+        {
+            return false;
+        }
+
+        HashSet<string> remaining = [];
+        foreach (var (part, age) in prepared.Zip(ages))
+        {
+            var id = part.Transaction.Id;
+            _ = await FinishAsync(loop, part, age, records.Find(f => f.Id == id), check) || remaining.Add(id);
+        }
+
+        // Running programs delete their records themselves, so it changes only those that it has seen before.
+        var known = loop.Known;
+        loop.Known = [.. ended.Select(f => f.Id)];
+        loop.IsSettled &= loop.Known.All(known.Contains);
+        ended.RemoveAll(f => remaining.Contains(f.Id));
+        foreach (var found in ended.Where(f => !f.IsFinished && known.Contains(f.Id)))
+        {
+            loop.IsSettled &= await UpdateAsync(loop.Database, found);
+        }
+
+        foreach (var found in ended.Where(f => f.IsFinished && RecordLifetime.HasEnded(f.Record, f.State, AgeOf(f))))
+        {
+            loop.IsSettled = false;
+            _ = (await CallAsync(Tree.Delete(found.Id, found.Node.Version))).IsAnswered && _finished.Remove(found.Id);
+        }
+
+        return true;
+    }
+
+    private RecordAge AgeOf(FoundRecord found) => new(
+        TimeSpan.FromMicroseconds(_finished.TryGetValue(found.Id, out var known) ? World.Loop.Now - known.Since : 0),
+        TimeSpan.Zero,
+        TimeSpan.Zero);
+
+    private async Pending<List<FoundRecord>?> ReadRecordsAsync(ModelPart[] prepared, List<FoundRecord> ended)
+    {
+        var current = ended.FindAll(f => !f.IsFinished);
+        string[] unread = [.. prepared.Select(p => p.Transaction.Id).Except(current.Select(f => f.Id))];
+        if ((unread is [] ? [] : await Store.ReadAsync(unread)) is not { } read)
+        {
+            return null;
+        }
+
+        Array.ForEach(read, found => _finished.Remove(found.Id));
+        return [.. current, .. read];
+    }
+
+    /// <summary>Returns whether the part is no longer prepared.</summary>
+    private async Pending<bool> FinishAsync(
+        DatabaseLoop loop, ModelPart part, TimeSpan age, FoundRecord? record, Action<ModelPart> check)
+    {
+        var (database, id) = (loop.Database, part.Transaction.Id);
+        var earliest = part.Transaction.Created;
+        var found = new FoundTransaction(
+            part.Name, database.Name, age, record?.State, record?.Record, record is null ? earliest : null);
+        var decision = new WorkerDecision(found, loop.Listed);
+        while (decision.State < WorkerState.Wait)
+        {
+            WorkerInput? answer = decision.State switch
+            {
+                WorkerState.ListingAgain when await CallAsync(database.List()) is (true, var parts) =>
+                    new WorkerInput.Listed(parts.Contains(part)),
+                WorkerState.AskingDatabase when await CallAsync(database.AskIfReappeared(part)) is (true, var may) =>
+                    new WorkerInput.DatabaseAnswered(may),
+                WorkerState.AskingHistory when await CallAsync(Tree.AskIfRolledBack(earliest)) is (true, var lacks) =>
+                    new WorkerInput.HistoryAnswered(lacks),
+                WorkerState.ReadingLineage when await CallAsync(Tree.ReadLineage()) is (true, var lineage) =>
+                    new WorkerInput.LineageRead(lineage),
+                _ => null,
+            };
+            if (answer is null)
+            {
+                return loop.IsSettled = false;
+            }
+
+            decision.Step(answer);
+        }
+
+        Note(NoteKind.Plain, $"finds {part} prepared, record {record?.State.ToString() ?? "missing"}: {decision.State}");
+        var isAnswered = decision.State switch
+        {
+            WorkerState.Commit => (await CallAsync(database.Commit(part, () => check(part)))).IsAnswered,
+            WorkerState.RollBack => (await CallAsync(database.RollBack(part, () => check(part)))).IsAnswered,
+            WorkerState.Report => await Store.MarkInDoubtAsync(id, record, database.Name),
+            _ => true,
+        };
+        loop.IsSettled &= isAnswered && age >= WorkerDecision.Grace;
+        return isAnswered && decision.State is WorkerState.Commit or WorkerState.RollBack or WorkerState.Gone;
+    }
+
+    /// <summary>Marks a database as finished in a record. Returns false after a failure.</summary>
+    private async Pending<bool> UpdateAsync(ModelDatabase database, FoundRecord found)
+    {
+        var isInquiring = database is ModelGrains;
+        if (found.Record.Unfinished.FirstOrDefault(d => d.Id == database.Name) is not { } own
+            || Contradictions.Contains((found.Id, database.Name))
+            || (isInquiring && found.State == EnlistedTransactionState.InDoubt))
+        {
+            return true;
+        }
+
+        foreach (var xid in found.State == EnlistedTransactionState.Committed ? own.Xids : [])
+        {
+            if (await CallAsync(database.Verify(xid)) is not (true, PartState.Committed) and var reply)
+            {
+                return reply.Value == PartState.RolledBack && Contradictions.Add((found.Id, database.Name));
+            }
+        }
+
+        return (RecordLifetime.AfterFinishing(found.Record, found.State, own, isInquiring) is { } record
+            ? await Store.WriteAsync(found, record, $"{database.Name} has finished")
+            : await CallAsync(Tree.Delete(found.Id, found.Node.Version))).IsAnswered;
+    }
+
+    /// <summary>What it remembers about one database.</summary>
+    private sealed class DatabaseLoop(ModelDatabase database)
+    {
+        public ModelDatabase Database => database;
+
+        public ListedLineage Listed { get; } = new();
+
+        /// <summary>The transactions that had ended in the previous round.</summary>
+        public string[] Known { get; set; } = [];
+
+        /// <summary>Whether the next round would only repeat this one, unless the tree or a database changes.</summary>
+        public bool IsSettled { get; set; }
+    }
+}

@@ -1,0 +1,151 @@
+using GrainKeeper.Core.AtomicCommit.Programs;
+
+namespace GrainKeeper.Lab.Programs;
+
+/// <summary>Checks a <see cref="ProgramWorld"/> by what has really happened, which no process knows.</summary>
+internal sealed class ProgramChecker(ProgramWorld world)
+{
+    /// <summary>A documented limit: a backup from before the preparation lacks its part of a commit.</summary>
+    public const string LostPart = "a restored database has its part";
+
+    /// <summary>A known defect: grains that are restored as prepared take a missing record for an abort.</summary>
+    public const string LostGrains = "restored grains keep their commit";
+
+    public const string Ends = "every run ends";
+
+    private const string Named = "the record names a database first";
+    private const string Voted = "a branch votes when it is prepared";
+    private const string CommitFollows = "a commit follows the deciding write";
+    private const string RollbackIsFinal = "no deciding write beside a rollback";
+    private const string Ordered = "ordering participants commit last";
+    private const string Kept = "record and barrier stay until all have finished";
+    private const string Operator = "only the operator decides a doubt";
+    private const string Reported = "the reported outcome is true";
+    private const string Atomic = "atomicity";
+
+    public void OnPreparing(ModelPart part, string id) => Require(
+        id == part.Transaction.Id && part.Transaction.Named.Contains(part.Database.Name), Named, part, "is prepared");
+
+    public void OnVoting(ModelTransaction branch) =>
+        branch.Parts.ForEach(p => Require(p.PreparedAt is not null, Voted, p, "is not prepared"));
+
+    public void OnStored(StoredRecord node)
+    {
+        var transaction = world[node.Id];
+        transaction.Named.UnionWith(node.Record.Databases.Select(d => d.Id));
+        foreach (var finished in node.Record.Databases.Where(d => d.IsFinished))
+        {
+            RequireCommitted(transaction, p => p.Database.Name == finished.Id, Kept, "is marked as finished");
+        }
+    }
+
+    public void OnDecided(IEnumerable<string> ids)
+    {
+        foreach (var transaction in ids.Select(id => world[id]))
+        {
+            transaction.IsDecided = true;
+            transaction.Parts.ForEach(p => Require(!p.IsUndone, RollbackIsFinal, p, "is rolled back already"));
+            OnReported(transaction);
+        }
+    }
+
+    public void OnFinishing(ModelPart part, bool commits)
+    {
+        var transaction = part.Transaction;
+        if (commits)
+        {
+            Require(transaction.IsDecided, CommitFollows, part, "commits");
+            part.HasCommitted = true;
+            return;
+        }
+
+        var isAllowed = !transaction.IsDecided || transaction.IsAbortedByOperator || part.LostBy == LostGrains;
+        Require(isAllowed, RollbackIsFinal, part, "rolls back");
+        part.IsUndone = true;
+    }
+
+    /// <summary>A program commits a part. Grains let their next transaction read at once if it says so.</summary>
+    public void OnOrdering(ModelPart part, bool areOthersApplied)
+    {
+        if (part.Database is ModelGrains && areOthersApplied)
+        {
+            RequireCommitted(part.Transaction, p => p != part, Ordered, "is reported as applied");
+        }
+    }
+
+    /// <summary>A node is deleted for which the next holder of a lock, or the next transaction of a grain, waits.</summary>
+    public void OnReleased(ModelTransaction transaction, string node) =>
+        RequireCommitted(transaction, _ => true, Kept, $"loses its {node}");
+
+    public void OnReported(ModelTransaction transaction) => Require(
+        transaction.Reported != (transaction.IsDecided ? "aborted" : "committed"),
+        Reported,
+        transaction.Id,
+        $"is reported as {transaction.Reported}");
+
+    /// <summary>
+    /// Notes that a worker or a grain begins to read. It may still carry out what it has read before a doubt arose.
+    /// </summary>
+    /// <returns>The check for each part that it then finishes.</returns>
+    public Action<ModelPart> BeginInquiry()
+    {
+        var inDoubt = world.Databases.SelectMany(d => d.Parts).Where(NeedsOperator).ToList();
+        return part => Require(!inDoubt.Contains(part) || !NeedsOperator(part), Operator, part, "is finished");
+    }
+
+    /// <summary>Checks a world in which nothing happens any longer. The documented limits come last.</summary>
+    public void OnEnded()
+    {
+        var parts = world.Transactions.SelectMany(t => t.Parts).ToList();
+        parts.ForEach(p => Require(!p.HoldsLocks, Ends, p, "holds locks"));
+        foreach (var node in world.Tree.Records)
+        {
+            // Such a record stays for 30 days.
+            Require(node.Record.HasUnlistedDatabases && !node.Record.Unfinished.Any(), Ends, node.Id, "keeps a record");
+        }
+
+        Require(world.Tree.Barriers.Count == 0, Ends, "a barrier", "stays");
+        foreach (var part in parts.OrderBy(p => p.LostBy is not null))
+        {
+            var all = world.Transactions.FindAll(t => t.Root == part.Transaction.Root && t.Counts);
+            var hasCommitted = all.Exists(t => t.Parts.Exists(p => p.State == PartState.Committed));
+            var isDecided = part.Transaction.Root.IsDecided && !all.Exists(t => t.IsAbortedByOperator);
+            var commits = part.Transaction.Counts && (hasCommitted || (isDecided && part.LostBy is null));
+            var property = commits ? part.LostBy ?? Atomic : Atomic;
+            Require(part.State == PartState.Committed == commits, property, part, $"ends as {part.State}");
+        }
+    }
+
+    private bool NeedsOperator(ModelPart part)
+    {
+        if (part.State != PartState.Prepared)
+        {
+            return false;
+        }
+
+        var record = world.Tree.Find(part.Transaction.Id)?.Record;
+        var isUnexpected = record is null || (record.Decision is not null
+            && record.Databases.Any(d => d.Id == part.Database.Name && d.IsFinished));
+        return record?.Decision == EnlistedTransactionRecord.Lost
+            || (record?.Decision is null && part.Transaction.IsDecisionLost)
+            || (isUnexpected && part is { IsRestored: true, Database: not ModelGrains });
+    }
+
+    // After the loss of its decision, a record names only the databases that workers have found.
+    private void RequireCommitted(ModelTransaction transaction, Predicate<ModelPart> which, string property, string what)
+    {
+        if (transaction is { IsDecided: true, IsDecisionLost: false, IsAbortedByOperator: false })
+        {
+            transaction.Parts.FindAll(which)
+                .ForEach(p => Require(p.HasCommitted || p.LostBy is not null, property, p, $"{what} too early"));
+        }
+    }
+
+    private void Require(bool holds, string property, object subject, string what)
+    {
+        if (!holds)
+        {
+            world.Environment.Violate(property, $"{subject} {what}");
+        }
+    }
+}
