@@ -60,7 +60,7 @@ internal sealed class ModelCommit
 
     private List<ModelPart> Parts => Transaction.Parts;
 
-    /// <summary>Runs the statements while the record is written, and the calls. It repeats a failed call once.</summary>
+    /// <summary>Runs the statements while the record is written, and the calls. A call has two attempts.</summary>
     /// <returns>Whether all calls have succeeded.</returns>
     public async Pending<bool> WorkAsync()
     {
@@ -274,7 +274,8 @@ internal sealed class ModelCommit
         async Pending<bool> CommitOneAsync(ModelPart part)
         {
             var isConnected = !_broken.Contains(part);
-            var request = part.Database.Commit(part, () => World.Checker.OnOrdering(part, commit.AreOthersApplied));
+            var request = part.Database.Commit(part);
+            World.Checker.OnOrdering(part, commit.AreOthersApplied);
             var reply = await UseAsync(part, request);
             return (isConnected && _broken.Contains(part) ? await UseAsync(part, request) : reply).Value;
         }

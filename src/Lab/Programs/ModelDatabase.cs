@@ -2,7 +2,7 @@ using GrainKeeper.Lab.Traces;
 
 namespace GrainKeeper.Lab.Programs;
 
-/// <summary>A database with prepared transactions, as PostgreSQL has them. Transactions change different rows.</summary>
+/// <summary>A database that prepares as PostgreSQL does. Transactions change different rows.</summary>
 internal class ModelDatabase(ProgramWorld world, string name) : ModelProcess(world, name)
 {
     // The states of all parts after each preparation. The first backup has none.
@@ -13,7 +13,7 @@ internal class ModelDatabase(ProgramWorld world, string name) : ModelProcess(wor
     /// <summary>The number of different backups that could be restored.</summary>
     public int Backups => _backups.Count;
 
-    /// <summary>Begins a transaction, and runs its statements. They are no messages, because no rule sees them.</summary>
+    /// <summary>Begins a transaction, and runs its statements. No rule sees them, so they are no messages.</summary>
     public ModelPart Begin(ModelTransaction transaction)
     {
         var part = new ModelPart(transaction, this);

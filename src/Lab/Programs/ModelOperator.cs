@@ -5,7 +5,7 @@ namespace GrainKeeper.Lab.Programs;
 /// <summary>Follows docs/use/transactions-in-doubt.md, at a time when no process does anything.</summary>
 internal static class ModelOperator
 {
-    /// <summary>Decides the transactions in doubt, and removes the records of commits that a database has lost.</summary>
+    /// <summary>Decides the transactions in doubt, and removes the record of a commit that was lost.</summary>
     /// <returns>What it has done.</returns>
     public static List<string> Act(ProgramWorld world)
     {
@@ -24,7 +24,7 @@ internal static class ModelOperator
                 world.Tree.Write(done[^1], found.Id, found.Record with { Decision = decision }, found.Node.Version)
                     .Execute();
             }
-            else if (found.State == EnlistedTransactionState.Committed && !found.IsFinished
+            else if (found.State != EnlistedTransactionState.Open && !found.IsFinished
                 && found.Record.Unfinished.All(d => world.Worker.Contradictions.Contains((found.Id, d.Id))))
             {
                 done.Add($"gk deleteall {found.Id}");

@@ -27,6 +27,9 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
     /// <summary>The number of writes that it could lose.</summary>
     public int Writes => _history.Count - 1;
 
+    /// <summary>It changes only with a loss.</summary>
+    public Epoch Epoch => _last.Epoch;
+
     public StoredRecord? Find(string id) => Array.Find(_history[^1].Records, r => r.Id == id);
 
     /// <summary>Returns the present state of a record.</summary>
@@ -98,7 +101,7 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
             World[id].Created = owner is null ? World[id].Created : _last;
             return _last;
         },
-        zxid => zxid is null ? "refused" : "ok");
+        zxid => zxid is null ? "refused" : "created");
 
     /// <summary>Replaces the content of a record, unless it has another version.</summary>
     public Request<bool> Write(string label, string id, EnlistedTransactionRecord record, int version) =>
@@ -134,7 +137,8 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
 
     /// <summary>Deletes a record without an owner, unless it has another version than the given one.</summary>
     public Request<bool> Delete(string id, int? version) => Change(
-        $"delete {id}", () => Find(id) is { Owner: null } node && node.Version == (version ?? node.Version) && Drop(id));
+        $"delete {id}",
+        () => Find(id) is { Owner: null } node && node.Version == (version ?? node.Version) && Drop(id));
 
     /// <summary>Deletes a record with its owner, as far as they exist.</summary>
     public Request<bool> Remove(string id) => Change($"delete {id} and its owner", () =>

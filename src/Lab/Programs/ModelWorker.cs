@@ -175,7 +175,8 @@ internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, Prog
             decision.Step(answer);
         }
 
-        Note(NoteKind.Plain, $"finds {part} prepared, record {record?.State.ToString() ?? "missing"}: {decision.State}");
+        var state = record?.State.ToString() ?? "missing";
+        Note(NoteKind.Plain, $"finds {part} prepared, record {state}: {decision.State}");
         var isAnswered = decision.State switch
         {
             WorkerState.Commit => (await CallAsync(database.Commit(part, () => check(part)))).IsAnswered,

@@ -64,7 +64,7 @@ internal sealed class ProgramChecker(ProgramWorld world)
         part.IsUndone = true;
     }
 
-    /// <summary>A program commits a part. Grains let their next transaction read at once if it says so.</summary>
+    /// <summary>A program sends a commit. If that states so, grains let their next transaction read at once.</summary>
     public void OnOrdering(ModelPart part, bool areOthersApplied)
     {
         if (part.Database is ModelGrains && areOthersApplied)
@@ -73,7 +73,7 @@ internal sealed class ProgramChecker(ProgramWorld world)
         }
     }
 
-    /// <summary>A node is deleted for which the next holder of a lock, or the next transaction of a grain, waits.</summary>
+    /// <summary>A node is deleted for which a lock's next holder or a grain's next transaction waits.</summary>
     public void OnReleased(ModelTransaction transaction, string node) =>
         RequireCommitted(transaction, _ => true, Kept, $"loses its {node}");
 
@@ -90,7 +90,14 @@ internal sealed class ProgramChecker(ProgramWorld world)
     public Action<ModelPart> BeginInquiry()
     {
         var inDoubt = world.Databases.SelectMany(d => d.Parts).Where(NeedsOperator).ToList();
-        return part => Require(!inDoubt.Contains(part) || !NeedsOperator(part), Operator, part, "is finished");
+        var epoch = world.Tree.Epoch;
+
+        // A loss may bring back a record with a decision, and so end a doubt for a while.
+        return part => Require(
+            !inDoubt.Contains(part) || !NeedsOperator(part) || world.Tree.Epoch != epoch,
+            Operator,
+            part,
+            "is finished");
     }
 
     /// <summary>Checks a world in which nothing happens any longer. The documented limits come last.</summary>
@@ -132,7 +139,8 @@ internal sealed class ProgramChecker(ProgramWorld world)
     }
 
     // After the loss of its decision, a record names only the databases that workers have found.
-    private void RequireCommitted(ModelTransaction transaction, Predicate<ModelPart> which, string property, string what)
+    private void RequireCommitted(
+        ModelTransaction transaction, Predicate<ModelPart> which, string property, string what)
     {
         if (transaction is { IsDecided: true, IsDecisionLost: false, IsAbortedByOperator: false })
         {

@@ -53,7 +53,7 @@ internal sealed class ProgramWorld
     /// <summary>Whether a record exists, or a database holds locks.</summary>
     public bool IsBusy => Tree.Records.Count > 0 || Databases.Any(d => d.Parts.Exists(p => p.HoldsLocks));
 
-    /// <summary>Completes when the tree or a database next changes. Until then, polling them would be useless.</summary>
+    /// <summary>Completes when the tree or a database next changes. Until then, polling is useless.</summary>
     public Pending<bool> NextChange => _nextChange;
 
     public ModelTransaction this[string id] => Transactions.Find(t => t.Id == id)!;

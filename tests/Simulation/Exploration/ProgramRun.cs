@@ -166,7 +166,8 @@ internal sealed class ProgramRun : IProgramEnvironment
 
     private bool Expires(ModelTree tree)
     {
-        var node = tree.Records.FirstOrDefault(r => r.Owner is { IsOpen: true } && Takes(Deviations.Expiry, tree, r.Id));
+        var node = tree.Records
+            .FirstOrDefault(r => r.Owner is { IsOpen: true } && Takes(Deviations.Expiry, tree, r.Id));
         if (node is not null)
         {
             tree.Expire(node.Owner!);
