@@ -40,6 +40,7 @@
   - { name: Atomic commit, href: atomic-commit.md }
   - { name: Transaction hosting, href: transaction-hosting.md }
   - { name: Transaction participants, href: transaction-participants.md }
+  - { name: The commit that programs run, href: program-commit.md }
   - { name: Enlisted grains, href: enlisted-grains.md }
   - { name: Detached entities, href: detached-entities.md }
   - { name: JSON without JsonOptions, href: json.md }

@@ -3,6 +3,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Lab.Clients;
 using GrainKeeper.Lab.Ensemble;
+using GrainKeeper.Lab.Programs;
 using GrainKeeper.Lab.Scenarios;
 using GrainKeeper.Lab.Transactions;
 
@@ -13,7 +14,8 @@ internal sealed class ExpectationEvaluator(
     IReadOnlyDictionary<string, LabServer> servers,
     IReadOnlyDictionary<string, LabClient> clients,
     IReadOnlyDictionary<string, LabTransactionHost> processes,
-    LabTransactionCluster? cluster)
+    LabTransactionCluster? cluster,
+    LabPrograms? programs)
 {
     /// <summary>Evaluates an expectation.</summary>
     /// <returns>Whether it holds, and the current state.</returns>
@@ -21,6 +23,8 @@ internal sealed class ExpectationEvaluator(
     {
         switch (expectation)
         {
+            case var _ when programs is not null:
+                return programs.Evaluate(expectation);
             case Expectation.Leader leader:
                 return (Leaders().SequenceEqual(leader.Server is null ? [] : [leader.Server]), DescribeLeaders());
             case Expectation.SomeLeader:

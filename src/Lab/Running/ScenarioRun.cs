@@ -1,6 +1,7 @@
 using GrainKeeper.Lab.Clients;
 using GrainKeeper.Lab.Ensemble;
 using GrainKeeper.Lab.Network;
+using GrainKeeper.Lab.Programs;
 using GrainKeeper.Lab.Scenarios;
 using GrainKeeper.Lab.Traces;
 using GrainKeeper.Lab.Transactions;
@@ -18,6 +19,7 @@ internal sealed class ScenarioRun
     private readonly Dictionary<string, LabClient> _clients = [];
     private readonly Dictionary<string, LabTransactionHost> _processes = [];
     private readonly LabTransactionCluster? _cluster;
+    private readonly LabPrograms? _programs;
     private readonly ExpectationEvaluator _evaluator;
 
     internal ScenarioRun(Scenario scenario, long seed)
@@ -48,7 +50,8 @@ internal sealed class ScenarioRun
             process.Start();
         }
 
-        _evaluator = new ExpectationEvaluator(_servers, _clients, _processes, _cluster);
+        _programs = scenario.Programs.Count > 0 ? new LabPrograms(_context, scenario) : null;
+        _evaluator = new ExpectationEvaluator(_servers, _clients, _processes, _cluster, _programs);
     }
 
     internal ScenarioTrace Run()
@@ -71,6 +74,11 @@ internal sealed class ScenarioRun
         if (step.Command is not (ScenarioCommand.Say or ScenarioCommand.Expect or ScenarioCommand.Show))
         {
             _context.Trace.Command(step.Line, step.Text);
+        }
+
+        if (_programs?.TryExecute(step) == true)
+        {
+            return;
         }
 
         switch (step.Command)

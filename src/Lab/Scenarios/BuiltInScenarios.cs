@@ -13,6 +13,7 @@ public static class BuiltInScenarios
         "2pc-commit", "2pc-abort", "2pc-conservative", "2pc-blocking", "2pc-inconsistent", "2pc-deadlock",
         "3pc-commit", "3pc-crash", "3pc-partition",
         "paxos-commit", "paxos-crash", "paxos-partition",
+        "program-commit", "program-crash", "service-commit", "service-crash",
         "zab-write", "five-servers", "leader-crash",
     ];
 

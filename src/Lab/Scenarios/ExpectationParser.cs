@@ -27,6 +27,12 @@ internal static class ExpectationParser
             _ when cast.ServerNames.Contains(word) => ReadServer(word, reader),
             _ when cast.Clients.Contains(word) => ReadClient(word, reader),
             _ when cast.TransactionHostNames.Contains(word) => ReadParty(word, reader, cast),
+            _ when cast.Databases.Contains(word) && reader.Skip("locked") => new Expectation.Locked(word, true),
+            _ when cast.Databases.Contains(word) && reader.Skip("free") => new Expectation.Locked(word, false),
+            _ when cast.Databases.Contains(word) || cast.Programs.Contains(word) =>
+                new Expectation.State(word, OneOf(reader, PartyStates)),
+            _ when cast.Programs.Count > 0 => throw reader.CreateError(
+                $"'{word}' is not an expectation: use a program, a database, or one of caller, agreement, split"),
             _ => throw reader.CreateError($"'{word}' is not an expectation: use a server, client, participant, or one of leader, epoch, same, caller, agreement, split"),
         };
     }

@@ -1,6 +1,7 @@
 using System.Globalization;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Lab.Programs;
 using GrainKeeper.Lab.Traces;
 
 namespace GrainKeeper.Lab.Scenarios;
@@ -17,7 +18,7 @@ public sealed record Scenario
     /// <summary>The maximum number of voting servers, and of participants of transactions.</summary>
     public const int MaxServers = 9;
 
-    /// <summary>The maximum number of observers, of clients, and of acceptors.</summary>
+    /// <summary>The maximum number of observers, of clients, of acceptors, of programs, and of databases.</summary>
     public const int MaxOthers = 5;
 
     /// <summary>The maximum duration of a run, in seconds of virtual time.</summary>
@@ -53,6 +54,12 @@ public sealed record Scenario
     /// <summary>The number of acceptors of Paxos Commit.</summary>
     public required int Acceptors { get; init; }
 
+    /// <summary>The names of the programs that commit in databases. With them come a tree and a worker.</summary>
+    public IReadOnlyList<string> Programs { get; init; } = [];
+
+    /// <summary>The names of their databases.</summary>
+    public IReadOnlyList<string> Databases { get; init; } = [];
+
     /// <summary>The commands, in order.</summary>
     internal IReadOnlyList<ScenarioStep> Steps { get; init; } = [];
 
@@ -64,6 +71,10 @@ public sealed record Scenario
         .. Participants.Count > 0 ? [new ScenarioActor(Transactions.LabTransactionCluster.CoordinatorName, "coordinator")] : Array.Empty<ScenarioActor>(),
         .. Participants.Select(p => new ScenarioActor(p, "participant")),
         .. Enumerable.Range(1, Acceptors).Select(i => new ScenarioActor(Lab.Transactions.LabTransactionCluster.AcceptorName(i), "acceptor")),
+        .. Programs.Select(p => new ScenarioActor(p, "program")),
+        .. Programs.Take(1).Select(_ => new ScenarioActor(ProgramWorld.TreeName, "ensemble")),
+        .. Databases.Select(d => new ScenarioActor(d, "database")),
+        .. Programs.Take(1).Select(_ => new ScenarioActor(ProgramWorld.WorkerName, "recovery")),
     ];
 }
 
@@ -112,6 +123,9 @@ internal abstract record ScenarioCommand
 
     /// <summary>Starts a transaction.</summary>
     internal sealed record Transaction(string Name, CommitProtocol Protocol, IReadOnlyList<string> No) : ScenarioCommand;
+
+    /// <summary>Starts a transaction that a program commits.</summary>
+    internal sealed record Commit(string Name, ProgramWork Work) : ScenarioCommand;
 
     /// <summary>Checks an expectation.</summary>
     internal sealed record Expect(Expectation Expectation) : ScenarioCommand;

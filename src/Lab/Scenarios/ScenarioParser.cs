@@ -1,6 +1,7 @@
 using System.Text;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Lab.Programs;
 
 namespace GrainKeeper.Lab.Scenarios;
 
@@ -63,7 +64,8 @@ public sealed class ScenarioParser
 
     private Scenario Make(string name)
     {
-        if (_cast.Servers == 0 && _cast.Participants.Count == 0)
+        ProgramParser.CheckCast(_cast);
+        if (_cast.Servers == 0 && _cast.Participants.Count == 0 && _cast.Programs.Count == 0)
         {
             throw new ScenarioException(0, "the scenario has no processes: write 'servers 5' or 'participants a b c' at the top");
         }
@@ -85,6 +87,8 @@ public sealed class ScenarioParser
             Clients = _cast.Clients,
             Participants = _cast.Participants,
             Acceptors = _cast.Acceptors,
+            Programs = _cast.Programs,
+            Databases = _cast.Databases,
             Steps = _steps,
         };
     }
@@ -137,6 +141,12 @@ public sealed class ScenarioParser
             case "participants":
                 _cast.Add(_cast.Participants, reader, "participant", Scenario.MaxServers);
                 break;
+            case "programs" when !_cast.Clients.Contains(word):
+                ProgramParser.ReadNames(reader, _cast, _cast.Programs, "program");
+                break;
+            case "databases" when !_cast.Clients.Contains(word):
+                ProgramParser.ReadNames(reader, _cast, _cast.Databases, "database");
+                break;
             case "acceptors":
                 _cast.Acceptors = reader.Number("number of acceptors", 1, Scenario.MaxOthers);
                 if (_cast.Acceptors % 2 == 0)
@@ -175,10 +185,13 @@ public sealed class ScenarioParser
         "hide" => new ScenarioCommand.Show(false),
         "show" => new ScenarioCommand.Show(true),
         _ when _cast.Clients.Contains(word) => ReadAsk(word, reader),
+        "commit" => new ScenarioCommand.Commit(ReadTransactionName(reader), ProgramParser.ReadWork(reader, _cast)),
         _ => null,
     };
 
-    private IEnumerable<string> TransactionNames => _steps.Select(s => s.Command).OfType<ScenarioCommand.Transaction>().Select(t => t.Name);
+    private IEnumerable<string> TransactionNames => _steps
+        .Select(s => (s.Command as ScenarioCommand.Transaction)?.Name ?? (s.Command as ScenarioCommand.Commit)?.Name)
+        .OfType<string>();
 
     private List<string> Names(ScenarioTokenizer reader)
     {
@@ -298,7 +311,7 @@ public sealed class ScenarioParser
         return path.Length > 1 && path[0] == '/' && !path.EndsWith('/') ? path : throw reader.CreateError($"'{path}' is not a valid path: write for example /a");
     }
 
-    private ScenarioCommand.Transaction ReadTransaction(ScenarioTokenizer reader)
+    private string ReadTransactionName(ScenarioTokenizer reader)
     {
         var name = reader.Word("a name for the transaction");
         if (name.Length > 12 || !name.All(char.IsAsciiLetterOrDigit) || TransactionNames.Contains(name))
@@ -306,6 +319,12 @@ public sealed class ScenarioParser
             throw reader.CreateError($"'{name}' is not a valid name for a transaction: use at most 12 letters and digits, and each name once");
         }
 
+        return name;
+    }
+
+    private ScenarioCommand.Transaction ReadTransaction(ScenarioTokenizer reader)
+    {
+        var name = ReadTransactionName(reader);
         var word = reader.Word("2pc, 3pc or paxos");
         var protocol = word switch
         {
@@ -353,6 +372,10 @@ internal sealed class ScenarioNames
 
     internal List<string> Participants { get; } = [];
 
+    internal List<string> Programs { get; } = [];
+
+    internal List<string> Databases { get; } = [];
+
     internal IEnumerable<string> ServerNames => Enumerable.Range(1, Servers + Observers).Select(i => $"{i}");
 
     /// <summary>The names of the transaction processes.</summary>
@@ -361,10 +384,11 @@ internal sealed class ScenarioNames
         : [Transactions.LabTransactionCluster.CoordinatorName, .. Participants, .. Enumerable.Range(1, Acceptors).Select(Transactions.LabTransactionCluster.AcceptorName)];
 
     /// <summary>The names of the processes that can start and crash.</summary>
-    internal IEnumerable<string> ProcessNames => ServerNames.Concat(TransactionHostNames);
+    internal IEnumerable<string> ProcessNames =>
+        [.. ServerNames, .. TransactionHostNames, .. Programs, .. Databases, .. WithPrograms(ProgramWorld.WorkerName)];
 
     /// <summary>The names of all senders and receivers of messages.</summary>
-    internal IEnumerable<string> EndpointNames => Clients.Concat(ProcessNames);
+    internal IEnumerable<string> EndpointNames => [.. Clients, .. ProcessNames, .. WithPrograms(ProgramWorld.TreeName)];
 
     /// <summary>Adds the names defined by a line.</summary>
     internal void Add(List<string> names, ScenarioTokenizer reader, string what, int max)
@@ -376,7 +400,8 @@ internal sealed class ScenarioNames
                 throw reader.CreateError($"'{name}' is not a valid name for a {what}: use a lower-case letter, then at most 11 letters and digits");
             }
 
-            if (Reserved.Contains(name) || name.StartsWith("acceptor", StringComparison.Ordinal) || Clients.Contains(name) || Participants.Contains(name))
+            if (Reserved.Contains(name) || name.StartsWith("acceptor", StringComparison.Ordinal)
+                || Clients.Concat(Participants).Concat(Programs).Concat(Databases).Contains(name))
             {
                 throw reader.CreateError($"the name '{name}' is already used: choose another");
             }
@@ -401,4 +426,6 @@ internal sealed class ScenarioNames
                 ? $"'{name}': the scenario has no {what}; define them at the top"
                 : $"'{name}' is not a {what} of this scenario: use one of {string.Join(", ", names)}");
     }
+
+    private string[] WithPrograms(string name) => Programs.Count > 0 ? [name] : [];
 }
