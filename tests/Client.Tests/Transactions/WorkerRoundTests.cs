@@ -1,0 +1,262 @@
+using System.Collections.Concurrent;
+using GrainKeeper.Client.Tests.Recipes;
+using GrainKeeper.Client.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
+using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Logging.Testing;
+
+namespace GrainKeeper.Client.Tests.Transactions;
+
+/// <summary>Tests what a worker's round changes in the records, and what it logs.</summary>
+public sealed class WorkerRoundTests : RecipeTest
+{
+    private readonly FakeLogger _log = new();
+    private readonly Database _database = new();
+    private readonly HashSet<string> _known = [];
+    private readonly AdvanceableTimeProvider _clock = new();
+    private GrainKeeperClient _client = null!;
+    private EnlistedTransactionRecovery _worker = null!;
+
+    private EnlistedTransactionStore Store => _client.EnlistedTransactions;
+
+    [Theory]
+    [InlineData("young")]
+    [InlineData("failing")]
+    public async Task Database_is_not_finished_while_the_transaction_may_be_prepared(string obstacle)
+    {
+        await StartAsync();
+        var id = await RecordAsync("commit");
+        _database.Prepared = [id + "/1"];
+        _database.Age = obstacle == "young" ? TimeSpan.Zero : _database.Age;
+        _database.Finishing = () => throw new IOException("it is down");
+
+        await RoundsAsync(2);
+
+        Assert.False((await Store.ReadAsync(id, default))!.IsFinished);
+        var warning = $"Warning Transaction {id} could not be committed in orders, and holds locks there. "
+            + "Retrying: it is down";
+        Assert.Equal(obstacle == "young" ? [] : [warning, warning], Logged());
+    }
+
+    [Theory]
+    [InlineData("commit", "committed")]
+    [InlineData("abort", "rolled back")]
+    public async Task Record_is_changed_only_in_the_second_round_because_its_program_may_still_run(
+        string decision, string finished)
+    {
+        await StartAsync();
+        var id = await RecordAsync(decision);
+        _database.Prepared = [id + "/1"];
+
+        await RoundsAsync(1);
+        Assert.False((await Store.ReadAsync(id, default))!.IsFinished);
+        _database.Prepared = [];
+        await RoundsAsync(1);
+
+        Assert.True((await Store.ReadAsync(id, default))!.IsFinished);
+        var line = $"Transaction {id} of shop on h was {finished} in orders, because the program did not finish it";
+        Assert.Equal(["Information " + line], Logged());
+    }
+
+    [Fact]
+    public async Task Open_transaction_is_left_alone()
+    {
+        await StartAsync();
+        var id = await Store.CreateAsync(new() { Databases = [new("orders", "1")] });
+        _database.Prepared = [id + "/1"];
+        await RoundsAsync(2);
+        _database.Prepared = [];
+
+        await RoundsAsync(2);
+
+        var record = await Store.ReadAsync(id, default);
+        Assert.Equal((EnlistedTransactionState.Open, 0), (record!.State, record.Version));
+        Assert.Empty(_database.Calls);
+    }
+
+    [Fact]
+    public async Task Record_of_a_later_version_is_reported_once_and_nothing_is_changed()
+    {
+        await StartAsync();
+        var id = await RecordAsync("of a later version");
+        _database.Prepared = [id + "/1"];
+
+        await RoundsAsync(3);
+
+        Assert.StartsWith($"Error Transaction {id} cannot be finished", Logged().Single(), StringComparison.Ordinal);
+        Assert.Equal(1, (await Store.ReadAsync(id, default))!.Version);
+        Assert.Empty(_database.Calls);
+    }
+
+    [Fact]
+    public async Task Transaction_that_has_finished_since_the_list_gets_no_record_and_no_rollback()
+    {
+        await StartAsync();
+        var id = await RecordAsync("commit");
+        await Store.DeleteAsync(id, -1, default);
+        _database.Prepared = [id + "/1", id + "/12"];
+        _database.Listed = () => _database.Prepared = [id + "/12"];
+
+        await RoundsAsync(1);
+
+        Assert.Equal([$"roll back {id}/12"], _database.Calls);
+        Assert.Null(await Store.ReadAsync(id, default));
+    }
+
+    [Fact]
+    public async Task Transaction_in_doubt_is_reported_once()
+    {
+        await StartAsync();
+        var id = await RecordAsync("commit");
+        await Store.DeleteAsync(id, -1, default);
+        (_database.Prepared, _database.IsRestored) = ([id + "/1"], true);
+
+        await RoundsAsync(3);
+
+        Assert.StartsWith($"Error Transaction {id} stays prepared", Logged().Single(), StringComparison.Ordinal);
+        Assert.Equal(EnlistedTransactionState.InDoubt, (await Store.ReadAsync(id, default))!.State);
+        Assert.Empty(_database.Calls);
+    }
+
+    [Fact]
+    public async Task Database_that_cannot_verify_one_commit_is_not_asked_about_the_others()
+    {
+        await StartAsync();
+        await Task.WhenAll(RecordAsync("commit"), RecordAsync("commit"));
+        await RoundsAsync(1);
+        _database.Finishing = () => throw new IOException("its standby is down");
+
+        await Assert.ThrowsAsync<IOException>(() => RoundsAsync(1));
+
+        Assert.Equal(["verify"], _database.Calls);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Record_that_another_process_changes_during_the_round_is_not_overwritten(bool isDeleted)
+    {
+        await StartAsync();
+        var id = await RecordAsync("commit");
+        await RoundsAsync(1);
+        _database.Finishing = () => isDeleted
+            ? Store.DeleteAsync(id, -1, default)
+            : Store.WriteAsync(id, new() { Decision = "commit", Program = "other" });
+
+        await RoundsAsync(1);
+
+        Assert.Equal(isDeleted ? null : "other", (await Store.ReadAsync(id, default))?.Record.Program);
+    }
+
+    [Fact]
+    public async Task Outage_is_logged_once_and_so_is_its_end()
+    {
+        await StartAsync();
+        await RecordAsync("commit");
+        var lists = 0;
+        _database.Listed = () =>
+        {
+            if (Interlocked.Increment(ref lists) is 2 or 3)
+            {
+                throw new IOException("it is down");
+            }
+        };
+        using var stop = new CancellationTokenSource();
+
+        var running = _worker.RunAsync(_database, stop.Token);
+        await Eventually.Is(
+            () =>
+            {
+                _clock.Advance(TimeSpan.FromSeconds(2));
+                return Volatile.Read(ref lists) > 5;
+            },
+            "six rounds");
+        await stop.CancelAsync();
+        await SoonAsync(running);
+
+        string[] expected =
+        [
+            "Warning Transactions of programs that have died cannot be finished in orders at present, and may hold "
+                + "locks there. Retrying: it is down",
+            "Information Recovery of transactions in orders has resumed",
+        ];
+        Assert.Equal(expected, Logged());
+        Assert.Equal(["verify", "dispose"], _database.Calls);
+    }
+
+    private async Task StartAsync()
+    {
+        _client = await ConnectAsync();
+        _worker = new(_client, _clock, _log);
+    }
+
+    private async Task RoundsAsync(int count)
+    {
+        for (var round = 0; round < count; round++)
+        {
+            await _worker.RecoverAsync(_database, _known, default);
+        }
+    }
+
+    /// <summary>Creates the record of a transaction whose program has ended.</summary>
+    private async Task<string> RecordAsync(string decision)
+    {
+        var record = new EnlistedTransactionRecord { Program = "shop", Host = "h", Databases = [new("orders", "1")] };
+        var id = await Store.CreateAsync(record);
+        var decided = (record with { Decision = decision }).Encode();
+        await _client.MultiAsync(EnlistedTransactionStore.CommitEncoded(id, decided));
+        return id;
+    }
+
+    private string[] Logged() => [.. _log.Collector.GetSnapshot()
+        .Where(r => r.Level >= LogLevel.Information).Select(r => $"{r.Level} {r.Message}")];
+
+    private sealed class Database : IRecoverableDatabase
+    {
+        public string Name => "orders";
+
+        public string[] Prepared { get; set; } = [];
+
+        public TimeSpan Age { get; set; } = TimeSpan.FromMinutes(1);
+
+        public bool IsRestored { get; set; }
+
+        /// <summary>Runs after each list.</summary>
+        public Action? Listed { get; set; }
+
+        /// <summary>Runs in each commit, rollback and verification.</summary>
+        public Func<Task> Finishing { get; set; } = () => Task.CompletedTask;
+
+        public ConcurrentQueue<string> Calls { get; } = [];
+
+        public Task<PreparedTransactions> ListAsync(string prefix, CancellationToken cancellationToken)
+        {
+            var names = Prepared.Where(name => name.StartsWith(prefix, StringComparison.Ordinal));
+            var list = new PreparedTransactions("1", [.. names.Select(name => (name, Age))]);
+            Listed?.Invoke();
+            return Task.FromResult(list);
+        }
+
+        public Task<bool> MayHaveReappearedAsync(string branch, CancellationToken cancellationToken) =>
+            Task.FromResult(IsRestored);
+
+        public Task CommitAsync(string branch, CancellationToken cancellationToken) => RunAsync("commit " + branch);
+
+        public Task RollbackAsync(string branch, CancellationToken cancellationToken) =>
+            RunAsync("roll back " + branch);
+
+        public async Task<string?> VerifyAsync(IReadOnlyList<string> xids, CancellationToken cancellationToken)
+        {
+            await RunAsync("verify");
+            return null;
+        }
+
+        public ValueTask DisposeAsync() => new(RunAsync("dispose"));
+
+        private Task RunAsync(string call)
+        {
+            Calls.Enqueue(call);
+            return Finishing();
+        }
+    }
+}
