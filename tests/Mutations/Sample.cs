@@ -24,12 +24,12 @@ internal static class Sample
 
     private static readonly string[] Projects = ["src/Core", "src/Storage", "src/Client/Library"];
 
-    public static void Draw(int seed, int count, string[] folders)
+    public static void Draw(int seed, int count, string[] paths)
     {
         File.WriteAllText("src/Core/MutationSwitch.cs", Switch.Replace("COUNT", $"{count}", StringComparison.Ordinal));
         var sources = ReadSources();
         var all = sources.SyntaxTrees
-            .Where(file => folders.Any(folder => file.FilePath.StartsWith($"{folder}/", StringComparison.Ordinal)))
+            .Where(file => paths.Any(path => $"{file.FilePath}/".StartsWith($"{path}/", StringComparison.Ordinal)))
             .SelectMany(Mutation.AllIn)
             .ToArray();
         new Random(seed).Shuffle(all);
