@@ -20,9 +20,10 @@ internal static class Sample
     private const string ImplicitUsings = """
         global using System; global using System.Collections.Generic; global using System.IO;
         global using System.Linq; global using System.Threading; global using System.Threading.Tasks;
+        global using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
         """;
 
-    private static readonly string[] Projects = ["src/Core", "src/Storage", "src/Client/Library"];
+    private static readonly string[] Projects = ["src/Core", "src/Messages", "src/Storage", "src/Client/Library"];
 
     public static void Draw(int seed, int count, string[] paths)
     {
