@@ -64,6 +64,32 @@ public class RestoreInPairTests
     }
 
     [Fact]
+    public void Server_that_has_kept_running_while_the_others_lost_their_disks_asks_for_its_permission_again()
+    {
+        var ensemble = new TestEnsemble(3);
+        var (survivor, leader) = (ensemble[1], ensemble.Leader);
+        leader.Command(new StandbyCommand.SetRecord(leader.CreateRecord()));
+        var writer = new TestClient(leader).Connect();
+        var copied = survivor.State.LastApplied;
+        ensemble.Cut(survivor, leader);
+        writer.Create("/lock");
+        foreach (var server in ensemble.Servers.Skip(1))
+        {
+            ensemble.Kill(server);
+            server.Empty(EmptyReason.Unknown);
+        }
+
+        ensemble.Heal(survivor, leader);
+        ensemble[2].Restart();
+        ensemble[3].Restart();
+        survivor.Run(new ReplicaInput.Tick());
+
+        Assert.Equal((copied, false), (survivor.Peer.LastLogged, survivor.Core.Status.Serving));
+        survivor.Permit();
+        Assert.True(survivor.Core.Status.Serving);
+    }
+
+    [Fact]
     public void Another_tree_leaves_an_epoch_from_before_the_restore_of_root()
     {
         var tree = new TestEnsemble(1, new ReplicaOptions { Tree = "shop" }).Leader;
