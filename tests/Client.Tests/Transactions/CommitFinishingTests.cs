@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Client.Transactions.Committing;
 using static GrainKeeper.Client.Tests.Transactions.UncertainTransactionTests;
@@ -132,7 +133,7 @@ public sealed class CommitFinishingTests : ScriptedCommitTest
         var decider = Servers(async operations =>
         {
             await cancellation.CancelAsync();
-            await stopped.Task;
+            await SoonAsync(stopped.Task);
             return await ApplyAsync(operations);
         });
 
@@ -160,6 +161,61 @@ public sealed class CommitFinishingTests : ScriptedCommitTest
         Assert.Equal("Open a", await ReadTreeAsync());
         await commit.DisposeAsync();
         await TreeBecomesAsync("Aborted a");
+
+        // The servers may still lock the owner, so another session has deleted it.
+        Assert.Equal(2, Replica.Dialled.Count);
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Connection_keeps_its_place_in_a_pooler_while_another_caller_waits()
+    {
+        await using var commit = await BeginAsync();
+        Enlist(new PooledParticipant("a", Calls));
+        var answer = new TaskCompletionSource<TransactionOutcome>();
+        var decider = Servers(_ => answer.Task);
+        var waiting = commit.CommitAsync(decider, default);
+        await Eventually.Is(() => !Calls.IsEmpty, "the prepare");
+
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => commit.CommitAsync(decider, new(canceled: true)));
+
+        var calls = Calls.ToArray();
+        answer.SetResult(new TransactionOutcome.InDoubt(Ticket, "no leader"));
+        await waiting;
+        Assert.Equal(["prepare a/1"], calls);
+    }
+
+    [Fact]
+    public async Task Record_of_a_commit_without_branches_is_deleted_before_the_next_request()
+    {
+        await using var commit = await BeginAsync();
+        Enlist("a");
+
+        await CommitAsync();
+
+        Assert.Equal("missing", await ReadTreeAsync());
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Disposal_does_not_prolong_a_short_wait_for_the_outcome()
+    {
+        await using var commit = await BeginAsync(timeout: 100);
+        await using var slower = new EnlistedCommit(Client, "root:7:2", TimeSpan.FromSeconds(2.5));
+        Enlist("a");
+        slower.Enlist(new FakeResource());
+        await Task.WhenAll(commit.StoreAsync(), slower.StoreAsync());
+        Replica.DialFailure = () => new ServerConnectionException("down");
+        var answer = new TaskCompletionSource<TransactionOutcome>();
+        var decider = Servers(_ => answer.Task);
+        Task<TransactionOutcome>[] both = [commit.CommitAsync(decider, default), slower.CommitAsync(decider, default)];
+        var disposing = commit.DisposeAsync();
+
+        answer.SetException(new TimeoutException("no answer"));
+
+        Assert.Same(both[0], await Task.WhenAny(both));
+        Assert.All(await Task.WhenAll(both), outcome => Assert.IsType<TransactionOutcome.InDoubt>(outcome));
+        await disposing;
     }
 
     [Theory]

@@ -256,7 +256,7 @@ public sealed class CommitRefusalTests : ScriptedCommitTest
         var decider = Servers(_ =>
         {
             cancellation.Cancel();
-            return answer.Task;
+            return SoonAsync(answer.Task);
         });
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => commit.CommitAsync(decider, cancellation.Token));
 

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.AtomicCommit.Programs;
@@ -11,11 +12,12 @@ namespace GrainKeeper.Client.Tests.Transactions;
 public sealed class WorkerRoundTests : RecipeTest
 {
     private readonly FakeLogger _log = new();
-    private readonly Database _database = new();
     private readonly HashSet<string> _known = [];
     private readonly AdvanceableTimeProvider _clock = new();
     private GrainKeeperClient _client = null!;
     private EnlistedTransactionRecovery _worker = null!;
+
+    private Database Orders { get; } = new();
 
     private EnlistedTransactionStore Store => _client.EnlistedTransactions;
 
@@ -26,9 +28,9 @@ public sealed class WorkerRoundTests : RecipeTest
     {
         await StartAsync();
         var id = await RecordAsync("commit");
-        _database.Prepared = [id + "/1"];
-        _database.Age = obstacle == "young" ? TimeSpan.Zero : _database.Age;
-        _database.Finishing = () => throw new IOException("it is down");
+        Orders.Prepared = [id + "/1"];
+        Orders.Age = obstacle == "young" ? TimeSpan.Zero : Orders.Age;
+        Orders.Finishing = () => throw new IOException("it is down");
 
         await RoundsAsync(2);
 
@@ -46,11 +48,11 @@ public sealed class WorkerRoundTests : RecipeTest
     {
         await StartAsync();
         var id = await RecordAsync(decision);
-        _database.Prepared = [id + "/1"];
+        Orders.Prepared = [id + "/1"];
 
         await RoundsAsync(1);
         Assert.False((await Store.ReadAsync(id, default))!.IsFinished);
-        _database.Prepared = [];
+        Orders.Prepared = [];
         await RoundsAsync(1);
 
         Assert.True((await Store.ReadAsync(id, default))!.IsFinished);
@@ -63,15 +65,15 @@ public sealed class WorkerRoundTests : RecipeTest
     {
         await StartAsync();
         var id = await Store.CreateAsync(new() { Databases = [new("orders", "1")] });
-        _database.Prepared = [id + "/1"];
+        Orders.Prepared = [id + "/1"];
         await RoundsAsync(2);
-        _database.Prepared = [];
+        Orders.Prepared = [];
 
         await RoundsAsync(2);
 
         var record = await Store.ReadAsync(id, default);
         Assert.Equal((EnlistedTransactionState.Open, 0), (record!.State, record.Version));
-        Assert.Empty(_database.Calls);
+        Assert.Empty(Orders.Calls);
     }
 
     [Fact]
@@ -79,13 +81,13 @@ public sealed class WorkerRoundTests : RecipeTest
     {
         await StartAsync();
         var id = await RecordAsync("of a later version");
-        _database.Prepared = [id + "/1"];
+        Orders.Prepared = [id + "/1"];
 
         await RoundsAsync(3);
 
         Assert.StartsWith($"Error Transaction {id} cannot be finished", Logged().Single(), StringComparison.Ordinal);
         Assert.Equal(1, (await Store.ReadAsync(id, default))!.Version);
-        Assert.Empty(_database.Calls);
+        Assert.Empty(Orders.Calls);
     }
 
     [Fact]
@@ -94,12 +96,12 @@ public sealed class WorkerRoundTests : RecipeTest
         await StartAsync();
         var id = await RecordAsync("commit");
         await Store.DeleteAsync(id, -1, default);
-        _database.Prepared = [id + "/1", id + "/12"];
-        _database.Listed = () => _database.Prepared = [id + "/12"];
+        Orders.Prepared = [id + "/1", id + "/12"];
+        Orders.Listed = () => Orders.Prepared = [id + "/12"];
 
         await RoundsAsync(1);
 
-        Assert.Equal([$"roll back {id}/12"], _database.Calls);
+        Assert.Equal([$"roll back {id}/12"], Orders.Calls);
         Assert.Null(await Store.ReadAsync(id, default));
     }
 
@@ -109,13 +111,13 @@ public sealed class WorkerRoundTests : RecipeTest
         await StartAsync();
         var id = await RecordAsync("commit");
         await Store.DeleteAsync(id, -1, default);
-        (_database.Prepared, _database.IsRestored) = ([id + "/1"], true);
+        (Orders.Prepared, Orders.IsRestored) = ([id + "/1"], true);
 
         await RoundsAsync(3);
 
         Assert.StartsWith($"Error Transaction {id} stays prepared", Logged().Single(), StringComparison.Ordinal);
         Assert.Equal(EnlistedTransactionState.InDoubt, (await Store.ReadAsync(id, default))!.State);
-        Assert.Empty(_database.Calls);
+        Assert.Empty(Orders.Calls);
     }
 
     [Fact]
@@ -124,11 +126,11 @@ public sealed class WorkerRoundTests : RecipeTest
         await StartAsync();
         await Task.WhenAll(RecordAsync("commit"), RecordAsync("commit"));
         await RoundsAsync(1);
-        _database.Finishing = () => throw new IOException("its standby is down");
+        Orders.Finishing = () => throw new IOException("its standby is down");
 
         await Assert.ThrowsAsync<IOException>(() => RoundsAsync(1));
 
-        Assert.Equal(["verify"], _database.Calls);
+        Assert.Equal(["verify"], Orders.Calls);
     }
 
     [Theory]
@@ -139,7 +141,7 @@ public sealed class WorkerRoundTests : RecipeTest
         await StartAsync();
         var id = await RecordAsync("commit");
         await RoundsAsync(1);
-        _database.Finishing = () => isDeleted
+        Orders.Finishing = () => isDeleted
             ? Store.DeleteAsync(id, -1, default)
             : Store.WriteAsync(id, new() { Decision = "commit", Program = "other" });
 
@@ -148,13 +150,97 @@ public sealed class WorkerRoundTests : RecipeTest
         Assert.Equal(isDeleted ? null : "other", (await Store.ReadAsync(id, default))?.Record.Program);
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Failure_of_the_tree_stops_only_its_own_transaction_and_a_cancellation_the_round(bool cancels)
+    {
+        await StartAsync();
+        await Task.WhenAll(RecordAsync("commit"), RecordAsync("commit"));
+        await RoundsAsync(1);
+        using var stop = new CancellationTokenSource();
+        Orders.Finishing = async () =>
+        {
+            if (Orders.Calls.Count == 1)
+            {
+                throw new ConnectionLossException("lost");
+            }
+
+            await (cancels ? stop.CancelAsync() : Task.CompletedTask);
+            stop.Token.ThrowIfCancellationRequested();
+        };
+
+        var failure = await Record.ExceptionAsync(() => _worker.RecoverAsync(Orders, _known, stop.Token));
+
+        Assert.IsType(cancels ? typeof(OperationCanceledException) : typeof(ConnectionLossException), failure);
+        Assert.Equal([false, !cancels], await Store.ListAsync().Select(t => t.IsFinished).ToListAsync());
+    }
+
+    [Theory]
+    [InlineData(300, 0)]
+    [InlineData(301, 1)]
+    public async Task Transaction_of_another_tree_is_reported_only_after_five_minutes(int seconds, int warnings)
+    {
+        await StartAsync();
+        await RecordAsync("abort");
+        (Orders.Prepared, Orders.Age) = ([Guid.NewGuid() + "/1"], TimeSpan.FromSeconds(seconds));
+
+        await RoundsAsync(1);
+
+        Assert.Equal((warnings, 0), (Logged().Length, Orders.Calls.Count));
+    }
+
+    [Fact]
+    public async Task Commits_finish_again_when_a_physical_copy_has_got_its_own_identity()
+    {
+        await StartAsync();
+        await RecordAsync("abort");
+        var copy = new Database { Server = "copy" };
+        await AlternateAsync();
+        var id = await RecordAsync("commit");
+        await AlternateAsync();
+        Assert.False((await Store.ReadAsync(id, default))!.IsFinished);
+
+        copy.Id = "2";
+        await AlternateAsync();
+
+        Assert.True((await Store.ReadAsync(id, default))!.IsFinished);
+
+        async Task AlternateAsync()
+        {
+            foreach (var database in new[] { copy, Orders, copy, Orders })
+            {
+                _clock.Advance(TimeSpan.FromSeconds(1));
+                await _worker.RecoverAsync(database, _known, default);
+            }
+        }
+    }
+
+    [Fact]
+    public async Task Late_answer_of_the_server_before_a_failover_is_no_sign_of_a_copy()
+    {
+        await StartAsync();
+        await RecordAsync("abort");
+        await RoundsAsync(1);
+        _clock.Advance(TimeSpan.FromSeconds(1));
+        Orders.Answering = () =>
+        {
+            _clock.Advance(TimeSpan.FromSeconds(1));
+            return _worker.RecoverAsync(new Database { Server = "promoted" }, [], default);
+        };
+
+        await RoundsAsync(1);
+
+        Assert.Empty(Logged());
+    }
+
     [Fact]
     public async Task Outage_is_logged_once_and_so_is_its_end()
     {
         await StartAsync();
         await RecordAsync("commit");
         var lists = 0;
-        _database.Listed = () =>
+        Orders.Listed = () =>
         {
             if (Interlocked.Increment(ref lists) is 2 or 3)
             {
@@ -163,7 +249,7 @@ public sealed class WorkerRoundTests : RecipeTest
         };
         using var stop = new CancellationTokenSource();
 
-        var running = _worker.RunAsync(_database, stop.Token);
+        var running = _worker.RunAsync(Orders, stop.Token);
         await Eventually.Is(
             () =>
             {
@@ -181,7 +267,7 @@ public sealed class WorkerRoundTests : RecipeTest
             "Information Recovery of transactions in orders has resumed",
         ];
         Assert.Equal(expected, Logged());
-        Assert.Equal(["verify", "dispose"], _database.Calls);
+        Assert.Equal(["verify", "dispose"], Orders.Calls);
     }
 
     private async Task StartAsync()
@@ -194,7 +280,7 @@ public sealed class WorkerRoundTests : RecipeTest
     {
         for (var round = 0; round < count; round++)
         {
-            await _worker.RecoverAsync(_database, _known, default);
+            await _worker.RecoverAsync(Orders, _known, default);
         }
     }
 
@@ -215,6 +301,13 @@ public sealed class WorkerRoundTests : RecipeTest
     {
         public string Name => "orders";
 
+        public string Id { get; set; } = "1";
+
+        public string? Server { get; init; }
+
+        /// <summary>Delays the answer with a list.</summary>
+        public Func<Task> Answering { get; set; } = () => Task.CompletedTask;
+
         public string[] Prepared { get; set; } = [];
 
         public TimeSpan Age { get; set; } = TimeSpan.FromMinutes(1);
@@ -229,12 +322,13 @@ public sealed class WorkerRoundTests : RecipeTest
 
         public ConcurrentQueue<string> Calls { get; } = [];
 
-        public Task<PreparedTransactions> ListAsync(string prefix, CancellationToken cancellationToken)
+        public async Task<PreparedTransactions> ListAsync(string prefix, CancellationToken cancellationToken)
         {
             var names = Prepared.Where(name => name.StartsWith(prefix, StringComparison.Ordinal));
-            var list = new PreparedTransactions("1", [.. names.Select(name => (name, Age))]);
+            var list = new PreparedTransactions(Id, [.. names.Select(name => (name, Age))]) { Server = Server };
             Listed?.Invoke();
-            return Task.FromResult(list);
+            await Answering();
+            return list;
         }
 
         public Task<bool> MayHaveReappearedAsync(string branch, CancellationToken cancellationToken) =>
