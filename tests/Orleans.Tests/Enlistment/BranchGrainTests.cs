@@ -34,6 +34,21 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
         await AssertBalancesAsync(commits ? 8 : 0, commits ? 15 : 0);
     }
 
+    [Theory]
+    [InlineData(TransactionOption.CreateOrJoin, 0)]
+    [InlineData(TransactionOption.Create, 3)]
+    public async Task RunTransaction_with_an_exclusive_lock_joins_or_leaves_the_work(TransactionOption option, int kept)
+    {
+        await RunAsync(commits: false, async _ =>
+        {
+            await Plain.RunTransaction(option, Task () => _bob.Add(1), useExclusiveLock: true);
+            await Plain.RunTransaction(option, async () => await _bob.Add(2) == 3, useExclusiveLock: true);
+            await Assert.ThrowsAsync<ArgumentNullException>(() => Plain.RunTransaction(option, (Func<Task>)null!));
+        });
+
+        await AssertBalancesAsync(0, kept);
+    }
+
     [Fact]
     public async Task Separate_calls_commit_although_the_caller_aborts()
     {
