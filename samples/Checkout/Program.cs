@@ -17,9 +17,11 @@ if (args is [_, var service, .. var addresses])
 string[] names = ["orders", "stock", "payment"];
 List<Process> processes = [];
 using var http = new HttpClient();
+string payment;
 try
 {
-    var orders = await StartAsync("orders", await StartAsync("stock"), await StartAsync("payment"));
+    payment = await StartAsync("payment");
+    var orders = await StartAsync("orders", await StartAsync("stock"), payment);
     bool[] results =
     [
         await OrderAsync(orders, "plain", "An order", rows: 1),
@@ -27,7 +29,7 @@ try
         await OrderAsync(orders, Services.Lost, "Payment's response is lost", rows: 1),
         await OrderAsync(orders, Services.Killed, "The caller is killed", rows: 0),
     ];
-    Console.WriteLine(results.Contains(false) ? "FAILED" : "OK: each order is in all databases once, or in none");
+    Console.WriteLine(results.Contains(false) ? "FAILED" : "OK: each order is in all services once, or in none");
     return results.Contains(false) ? 1 : 0;
 }
 finally
@@ -39,7 +41,7 @@ finally
     }
 }
 
-// Sends an order, waits until nothing is prepared, and counts its rows in each database.
+// Sends an order, waits until nothing is prepared, and counts its rows in each database and its charges in the grain.
 async Task<bool> OrderAsync(string url, string order, string title, long rows)
 {
     string answer;
@@ -67,8 +69,9 @@ async Task<bool> OrderAsync(string url, string order, string title, long rows)
     var found = await Task.WhenAll(
         names.Select(name => QueryAsync("checkout_" + name, $"select count(*) from entries where id = '{order}'")));
     var text = string.Join(", ", names.Zip(found, (name, count) => $"{name} {count}"));
-    Console.WriteLine($"{title}: {answer}. Rows after {waiting.Elapsed.TotalSeconds:0.0} s: {text}");
-    return found.All(count => rows.Equals(count));
+    var charges = await http.GetFromJsonAsync<int>($"{payment}/{order}");
+    Console.WriteLine($"{title}: {answer}. After {waiting.Elapsed.TotalSeconds:0.0} s: {text}, grain {charges}");
+    return found.All(count => rows.Equals(count)) && charges == rows;
 }
 
 // Creates the database of a service, starts its process, and returns its address.

@@ -1,9 +1,9 @@
-using System.Collections.Concurrent;
-using System.Data.Common;
 using System.Diagnostics;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Orleans;
+using Microsoft.EntityFrameworkCore;
 using Npgsql;
 
 namespace GrainKeeper.Samples.Checkout;
@@ -19,35 +19,62 @@ internal static class Services
     {
         var builder = WebApplication.CreateSlimBuilder(["--urls", "http://127.0.0.1:0"]);
         builder.Logging.SetMinimumLevel(LogLevel.Error).AddConsole(o => o.LogToStandardErrorThreshold = LogLevel.Trace);
-        builder.AddGrainKeeperClient();
-        builder.Services.AddGrainKeeperTransactions(o => o.Recover(database));
-        builder.Services.AddHttpClient("called").AddGrainKeeperTransactionHandler()
-            .AddStandardResilienceHandler(o => o.Retry.Delay = TimeSpan.FromMilliseconds(50));
-        await using var app = builder.Build();
-        if (name == "orders")
+        builder.AddGrainKeeperTransactions(database);
+        builder.Services.AddDbContext<Store>(o => o.UseNpgsql(database).UseGrainKeeperTransactions());
+        await using var app = name switch
         {
-            MapCaller(app, database, called);
-        }
-        else
-        {
-            MapCalled(app, database, isPayment: name == "payment");
-        }
-
+            "stock" => BuildStock(builder),
+            "payment" => BuildPayment(builder),
+            _ => BuildOrders(builder, called),
+        };
         await app.StartAsync();
         Console.WriteLine(app.Urls.Single());
         await Console.In.ReadToEndAsync();
         await app.StopAsync();
     }
 
-    private static void MapCaller(WebApplication app, NpgsqlDataSource database, string[] called) =>
-        app.MapPost("/{order}", async (string order, IGrainKeeperClient keeper, IHttpClientFactory clients) =>
+    private static WebApplication BuildStock(WebApplicationBuilder builder)
+    {
+        builder.Services.AddControllers();
+        var app = builder.Build();
+        app.MapControllers();
+        return app;
+    }
+
+    private static WebApplication BuildPayment(WebApplicationBuilder builder)
+    {
+        builder.UseOrleans(silo => silo
+            .UseLocalhostClustering(builder.Configuration.GetValue("SiloPort", 11111), 0, serviceId: "payment")
+            .AddGrainKeeperGrainDirectory()
+            .AddGrainKeeperGrainStorageAsDefault()
+            .UseGrainKeeperTransactions());
+        var app = builder.Build();
+        LoseOneResponse(app);
+        app.MapPost("/{order}", async (string order, Store store, IGrainFactory grains, CancellationToken token) =>
         {
-            await using var connection = database.CreateConnection();
+            // The grain joins the same transaction as the row.
+            await grains.GetGrain<IAccount>("ann").Charge(order);
+            await store.AddEntryAsync(order, token);
+            return order == Refused ? Results.StatusCode(402) : Results.Ok();
+        }).JoinTransaction<Store>();
+        app.MapGet("/{order}", (string order, IGrainFactory grains) =>
+            grains.GetGrain<IAccount>("ann").CountCharges(order));
+        return app;
+    }
+
+    private static WebApplication BuildOrders(WebApplicationBuilder builder, string[] called)
+    {
+        builder.Services.AddHttpClient("called").AddGrainKeeperTransactionHandler()
+            .AddStandardResilienceHandler(o => o.Retry.Delay = TimeSpan.FromMilliseconds(50));
+        var app = builder.Build();
+        var clients = app.Services.GetRequiredService<IHttpClientFactory>();
+        app.MapPost("/{order}", async (string order, Store store, IGrainKeeperClient keeper, CancellationToken ended) =>
+        {
             try
             {
-                await keeper.Transactions.RunAsync(connection, async (transaction, token) =>
+                await keeper.Transactions.RunAsync(store, async (transaction, token) =>
                 {
-                    await InsertAsync(connection, order, token);
+                    await store.AddEntryAsync(order, token);
                     foreach (var service in called)
                     {
                         await transaction.CallAsync(() => PostAsync($"{service}/{order}", token), token);
@@ -58,46 +85,34 @@ internal static class Services
                         // SIGKILL, while both services have prepared.
                         Process.GetCurrentProcess().Kill();
                     }
-                });
+                }, ended);
                 return "committed";
             }
             catch (HttpRequestException e)
             {
                 return $"aborted ({e.StatusCode})";
             }
-
-            async Task PostAsync(string url, CancellationToken token)
-            {
-                using var response = await clients.CreateClient("called").PostAsync(url, null, token);
-                response.EnsureSuccessStatusCode();
-            }
         });
+        return app;
 
-    private static void MapCalled(WebApplication app, NpgsqlDataSource database, bool isPayment)
-    {
-        var seen = new ConcurrentDictionary<string, bool>();
-        app.MapPost("/{order}", async (string order, HttpContext http) =>
+        async Task PostAsync(string url, CancellationToken token)
         {
-            var result = await http.JoinTransactionAsync(database, async (_, connection, token) =>
-            {
-                await InsertAsync(connection, order, token);
-                return isPayment && order == Refused ? Results.StatusCode(402) : Results.Ok();
-            });
-            if (isPayment && order == Lost && seen.TryAdd(order, true))
-            {
-                // The payment is prepared, but its response is lost. The caller's handler sends the request again.
-                http.Abort();
-            }
-
-            return result;
-        });
+            using var response = await clients.CreateClient("called").PostAsync(url, null, token);
+            response.EnsureSuccessStatusCode();
+        }
     }
 
-    private static async Task InsertAsync(DbConnection connection, string order, CancellationToken token)
+    // The payment is prepared, but its response is lost. The caller's handler sends the request again.
+    private static void LoseOneResponse(WebApplication app)
     {
-        await using var command = connection.CreateCommand();
-        command.CommandText = "insert into entries values ($1)";
-        command.Parameters.Add(new NpgsqlParameter { Value = order });
-        await command.ExecuteNonQueryAsync(token);
+        var requests = 0;
+        app.UseWhen(
+            http => http.Request.Path == $"/{Lost}" && Interlocked.Increment(ref requests) == 1,
+            losing => losing.Use(async (http, next) =>
+            {
+                http.Response.Body = Stream.Null;
+                await next(http);
+                http.Abort();
+            }));
     }
 }
