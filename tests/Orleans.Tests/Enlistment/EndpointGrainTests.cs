@@ -1,0 +1,77 @@
+using System.Net;
+using GrainKeeper.Client.Hosting;
+using GrainKeeper.Client.Transactions;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Hosting;
+using Microsoft.AspNetCore.Http;
+using Microsoft.EntityFrameworkCore;
+using Microsoft.Extensions.DependencyInjection;
+using Npgsql;
+
+namespace GrainKeeper.Orleans.Tests.Enlistment;
+
+/// <summary>An endpoint that joins by the attribute, and changes both a row and a grain.</summary>
+[Collection(nameof(GrainKeeperFixture))]
+[Trait("Tier", "Full")]
+public sealed class EndpointGrainTests(GrainKeeperFixture keeper)
+{
+    [Fact]
+    public async Task Row_and_grain_of_an_endpoint_commit_only_if_its_call_succeeds_and_the_caller_commits()
+    {
+        var servers = await PurseCluster.CreateChrootAsync(keeper);
+        using var postgres = await ExternalStoreProcess.StartPostgresAsync("max_prepared_transactions=10");
+        await using var database =
+            NpgsqlDataSource.Create($"Host=127.0.0.1:{postgres.Port};Username=gk;Database=postgres");
+        await database.CreateCommand("create table payment (amount int)").ExecuteNonQueryAsync();
+        await using var bank = await new PurseCluster(servers, new()).StartAsync();
+        var purse = bank.NewPurse();
+        await using var app = Build(servers, database);
+        app.MapPost("/{amount}/{status}", [JoinTransaction<Store>] async (Store store, int amount, int status) =>
+        {
+            await purse.Add(amount);
+            await store.Database.ExecuteSqlAsync($"insert into payment values ({amount})");
+            return Results.StatusCode(status);
+        });
+        await app.StartAsync();
+        var http = app.Services.GetRequiredService<IHttpClientFactory>().CreateClient("own");
+
+        await CallAsync(1, HttpStatusCode.OK, commits: false);
+        await CallAsync(2, HttpStatusCode.PaymentRequired, commits: true);
+        await CallAsync(4, HttpStatusCode.OK, commits: true);
+        await PostAsync(8, HttpStatusCode.OK);
+
+        await bank.SettlesAsync(purse, 12);
+        await using var rows = database.CreateCommand(
+            "select array_agg(amount order by amount) from payment where not exists (select from pg_prepared_xacts)");
+        int[] committed = [4, 8];
+        Assert.Equal(committed, await rows.ExecuteScalarAsync());
+
+        async Task CallAsync(int amount, HttpStatusCode status, bool commits)
+        {
+            await using var caller = await bank.Keeper.Transactions.BeginAsync(new() { WaitForParticipants = true });
+            await caller.CallAsync(() => PostAsync(amount, status));
+            await (commits ? caller.CommitOrThrowAsync() : Task.CompletedTask);
+        }
+
+        async Task PostAsync(int amount, HttpStatusCode status)
+        {
+            using var response = await http.PostAsync($"{app.Urls.Single()}/{amount}/{(int)status}", null);
+            Assert.Equal(status, response.StatusCode);
+        }
+    }
+
+    private static WebApplication Build(string servers, NpgsqlDataSource database)
+    {
+        var builder = WebApplication.CreateEmptyBuilder(new());
+        builder.WebHost.UseKestrelCore().ConfigureKestrel(o => o.Listen(IPAddress.Loopback, 0));
+        builder.Configuration["GrainKeeper:Servers"] = servers;
+        builder.Configuration["GrainKeeper:ClusterId"] = TestSilo.Cluster;
+        builder.AddGrainKeeperTransactions(database);
+        builder.Services.AddRouting().AddDbContext<Store>(o => o.UseNpgsql(database).UseGrainKeeperTransactions());
+        builder.Services.AddHttpClient("own").AddGrainKeeperTransactionHandler()
+            .ConfigurePrimaryHttpMessageHandler(() => new SocketsHttpHandler { UseProxy = false });
+        return builder.Build();
+    }
+
+    private sealed class Store(DbContextOptions<Store> options) : DbContext(options);
+}
