@@ -12,7 +12,9 @@ using Microsoft.AspNetCore.Mvc;
 using Microsoft.AspNetCore.Mvc.Filters;
 using Microsoft.AspNetCore.TestHost;
 using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.Diagnostics;
 using Microsoft.EntityFrameworkCore.Infrastructure;
+using Microsoft.EntityFrameworkCore.Storage;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
 
@@ -62,8 +64,7 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         await service.StartAsync(app =>
         {
             Handle(app, 500).MapControllers();
-            var group = app.MapGroup("/group");
-            group.JoinTransaction<CartStore>();
+            var group = app.MapGroup("/group").JoinTransaction<CartStore>();
             group.MapPost("/save", (Cart cart) => cart.SaveAsync("a"));
             group.MapPost("/query", async (Cart cart) =>
                 cart.Lines.Take(await cart.SaveAsync("a") + 1).Select(l => l.Item));
@@ -108,14 +109,16 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     [InlineData("SQLite", "SqliteConnection cannot be enlisted")]
     [InlineData("no DbContext", "JoinTransaction<String> cannot work: the service is no DbContext")]
     [InlineData("isolation", "lack its IsolationLevel")]
+    [InlineData("interceptor", "Outbox intercepts the begin or the commit")]
     [InlineData("no client", "call AddGrainKeeperClient")]
     public async Task Attribute_that_cannot_work_fails_the_start(string fault, string remedy)
     {
         await using var service = Create();
         await using var shared = shop.Stock.CreateConnection();
-        var options = new DbContextOptionsBuilder<CartStore>();
+        var options = new DbContextOptionsBuilder<CartStore>().EnableServiceProviderCaching(false);
         _ = fault switch
         {
+            "interceptor" => options.UseNpgsql(shop.Stock).AddInterceptors(new FailureLog(), new Outbox()),
             "SQLite" => options.UseSqlite("Data Source=:memory:"),
             "connection" => options.UseNpgsql(shared),
             _ => options.UseNpgsql(shop.Stock),
@@ -128,7 +131,7 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
                 "no DbContext" => app.MapPost("/", [JoinTransaction<string>] () => 1),
                 "isolation" => app.MapPost("/", () => 1)
                     .JoinTransaction<CartStore>(new() { IsolationLevel = IsolationLevel.Chaos }),
-                _ => app.MapControllers(),
+                _ => (IEndpointConventionBuilder)app.MapControllers(),
             },
             builder => _ = fault switch
             {
@@ -167,6 +170,115 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
 
         Assert.Contains(text, response, StringComparison.Ordinal);
         Assert.Equal((Unchanged, A), (lines, (await service.PostAsync("/", commits: null)).Lines));
+    }
+
+    [Theory]
+    [InlineData("nothing", "200 added")]
+    [InlineData("saves", "500")]
+    [InlineData("saves, and ignores the error", "500")]
+    public async Task Response_with_unsaved_changes_counts_only_if_no_middleware_wants_them(string later, string status)
+    {
+        await using var service = Create(StoreKind.PooledPostgres);
+        await service.StartAsync(app =>
+        {
+            app.Use(async (http, next) =>
+            {
+                await next();
+                var store = http.RequestServices.GetRequiredService<CartStore>();
+                var saving = later == "nothing" ? Task.CompletedTask : store.SaveChangesAsync();
+                await (later == "saves" ? saving : Record.ExceptionAsync(() => saving));
+            });
+            app.MapPost("/", async (Cart cart) =>
+            {
+                cart.Add("b", await cart.SaveAsync("a"));
+                return Results.Text("added");
+            }).JoinTransaction<CartStore>();
+        });
+
+        var (response, lines) = await service.PostAsync("/", commits: true);
+
+        Assert.StartsWith(status, response, StringComparison.Ordinal);
+        Assert.Equal(later == "nothing" ? A : Unchanged, lines);
+    }
+
+    [Theory]
+    [InlineData("inner")]
+    [InlineData("Throw")]
+    public async Task Endpoint_that_throws_has_no_effect_although_a_handler_answers_200(string path)
+    {
+        await using var service = Create(StoreKind.PooledPostgres);
+        await service.StartAsync(
+            app =>
+            {
+                app.Use((_, next) => Record.ExceptionAsync(next));
+                app.MapControllers();
+                app.MapPost("/inner", async (HttpContext http, Cart cart) =>
+                {
+                    await http.JoinTransactionAsync(
+                        shop.Stock, (_, own, _) => own.ExecuteAsync($"INSERT INTO line VALUES ({cart.Id}, 'b', 1)"));
+                    throw new OverflowException();
+                }).JoinTransaction<CartStore>();
+            },
+            builder => builder.Services.Configure<MvcOptions>(o => o.Filters.Add(new Envelope())));
+        var cart = await service.CreateCartAsync();
+        await using (var transaction = await service.Keeper.Transactions.BeginAsync())
+        {
+            var error = await Assert.ThrowsAsync<InvalidOperationException>(
+                () => transaction.CallAsync(() => service.Http.PostAsync($"/{path}?cart={cart}", null)));
+            Assert.Contains("without a vote", error.Message, StringComparison.Ordinal);
+            await transaction.CommitOrThrowAsync();
+        }
+
+        Assert.Equal(Unchanged, await service.ReadAsync(cart));
+    }
+
+    [Fact]
+    public async Task Save_whose_lock_wait_the_endpoint_takes_for_a_duplicate_fails_the_call()
+    {
+        await using var service = Create(StoreKind.PooledPostgres);
+        await service.StartAsync(app => app
+            .MapPost("/", async (Cart cart) => await Record.ExceptionAsync(() => cart.SaveAsync("a")) is null)
+            .JoinTransaction<CartStore>(new() { LockWait = TimeSpan.FromMilliseconds(50) }));
+        var cart = await service.CreateCartAsync();
+        await using var first = await service.Keeper.Transactions.BeginAsync();
+        await using var second = await service.Keeper.Transactions.BeginAsync();
+        await first.CallAsync(() => service.Http.PostAsync($"/?cart={cart}", null));
+
+        var error = await Assert.ThrowsAsync<HttpRequestException>(
+            () => second.CallAsync(() => service.Http.PostAsync($"/?cart={cart}", null)));
+
+        Assert.Equal(JoinFailure.LockWait, Assert.IsType<JoinFailedException>(error.InnerException).Reason);
+        await first.CommitOrThrowAsync();
+        Assert.Equal(A, await service.ReadAsync(cart));
+    }
+
+    [Theory]
+    [InlineData(StoreKind.PooledPostgres, "ReadCommitted")]
+    [InlineData(StoreKind.PooledMySql, "RepeatableRead")]
+    public async Task Own_transaction_keeps_the_default_level_of_its_driver(StoreKind kind, string level)
+    {
+        await using var service = Create(kind);
+        await service.StartAsync(app => app.MapPost("/", (CartStore store) =>
+            store.Database.CreateExecutionStrategy().Execute(() =>
+            {
+                using var own = store.Database.BeginTransaction();
+                return $"{own.GetDbTransaction().IsolationLevel}";
+            })).JoinTransaction<CartStore>());
+
+        Assert.StartsWith($"200 {level}", (await service.PostAsync("/", true)).Response, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Context_of_the_branch_cannot_run_another_transaction()
+    {
+        await using var service = Create(StoreKind.PooledPostgres);
+        await service.StartAsync(app => Handle(app, 500).MapPost("/", (Cart cart) =>
+            service.Keeper.Transactions.RunAsync(cart.Store, (_, _) => cart.SaveAsync("a")))
+            .JoinTransaction<CartStore>());
+
+        var (response, lines) = await service.PostAsync("/", commits: true);
+
+        Assert.Equal((true, Unchanged), (response.Contains("pass another context", StringComparison.Ordinal), lines));
     }
 
     [Fact]
@@ -342,6 +454,24 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     private JoiningService Create(StoreKind kind = StoreKind.Postgres) => new(shop, server.ConnectString, kind);
+
+    private sealed class Envelope : IExceptionFilter
+    {
+        public void OnException(ExceptionContext context) => context.Result = new OkResult();
+    }
+
+    private sealed class FailureLog : DbTransactionInterceptor
+    {
+        public override void TransactionFailed(DbTransaction transaction, TransactionErrorEventData eventData)
+        {
+        }
+    }
+
+    private sealed class Outbox : DbTransactionInterceptor
+    {
+        public override InterceptionResult TransactionCommitting(
+            DbTransaction transaction, TransactionEventData eventData, InterceptionResult result) => result;
+    }
 
     /// <summary>Fails an action temporarily, outside of its database, and handles that exception.</summary>
     private sealed class Faults(Func<bool> isDue) : IActionFilter, IExceptionFilter, IOrderedFilter

@@ -58,6 +58,7 @@ internal sealed class JoiningService(ShopDatabases shop, string servers, StoreKi
         Http = App.Urls.Count == 0 ? null! : App.Services.GetRequiredService<IHttpClientFactory>().CreateClient("own");
     }
 
+    // EF Core throws if it caches more than 20 configurations in one process.
     public void Configure(DbContextOptionsBuilder options) => (kind switch
     {
         StoreKind.Postgres => options.UseNpgsql(shop.Stock, o => o.EnableRetryOnFailure()),
@@ -66,7 +67,7 @@ internal sealed class JoiningService(ShopDatabases shop, string servers, StoreKi
             shop.MySql.TextOf("stock") + ";IgnoreCommandTransaction=true",
             ServerVersion.AutoDetect(shop.MySql.TextOf("stock")),
             o => o.EnableRetryOnFailure()),
-    }).UseGrainKeeperTransactions().UseLockGuard();
+    }).UseGrainKeeperTransactions().UseLockGuard().EnableServiceProviderCaching(false);
 
     public async Task<int> CreateCartAsync()
     {

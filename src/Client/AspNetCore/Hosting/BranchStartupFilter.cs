@@ -33,9 +33,16 @@ internal sealed class BranchStartupFilter : IStartupFilter
 
     private static async Task RunAsync(HttpContext http, RequestDelegate inner)
     {
+        var late = http.Request.Headers.ContainsKey(TransactionHeaders.Token) ? new LateResponse() : null;
+        if (late is not null)
+        {
+            http.Features.Set(late);
+        }
+
         try
         {
             await inner(http).ConfigureAwait(false);
+            await (late?.SendAsync(http.Response) ?? Task.CompletedTask).ConfigureAwait(false);
         }
         catch (BadHttpRequestException e) when (BranchRefusals.IsRefusal(e)
             && (!http.Response.HasStarted || http.Response.Headers.ContainsKey(TransactionHeaders.Failure)))

@@ -1,7 +1,10 @@
 using System.Data.Common;
+using System.Runtime.ExceptionServices;
 using GrainKeeper.Client.Errors;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -17,18 +20,23 @@ internal sealed class EndpointBranch
 
     // The branch of another context, within which this one runs.
     private readonly EndpointBranch? _outer;
+
+    // The contexts with unsaved changes, of all branches of the request.
+    private readonly List<IInjectedContext> _unsaved;
     private ServiceCall? _call;
-    private bool _hasFailedTemporarily;
+    private Exception? _handled;
 
     private EndpointBranch(HttpContext http, Type type)
     {
         (_http, _type, _outer) = (http, type, http.Features.Get<EndpointBranch>());
+        _unsaved = _outer?._unsaved ?? [];
         _context = InjectedContexts.Resolve(http.RequestServices, type);
     }
 
     // The endpoint or its filters may have caught the cause. A request without a vote may have committed alone.
     private bool IsRepeatable => _call?.HasMissedVote != true
-        && (_hasFailedTemporarily || _context.HasFailedTemporarily || _call?.HasFailedTemporarily == true);
+        && ((_handled is not null && EnlistedRun.CanPass(_handled)) || _context.TemporaryFailure is not null
+            || _call?.HasFailedTemporarily == true);
 
     /// <summary>Whether the request has a transaction, which this context has not joined yet.</summary>
     public static bool IsNeeded(HttpContext http, IJoinMetadata join) =>
@@ -43,26 +51,43 @@ internal sealed class EndpointBranch
         var branch = new EndpointBranch(http, join.ContextType);
         var buffer = new ResponseBuffer();
         await using var end = buffer.ConfigureAwait(false);
-        await branch.JoinAsync(endpoint, buffer, (nearest ?? join).Options).ConfigureAwait(false);
+        var options = (nearest ?? join).Options;
+        options = options with { IsolationLevel = options.ChosenIsolation ?? branch._context.DefaultIsolation };
+        await branch.JoinAsync(endpoint, buffer, options).ConfigureAwait(false);
+        branch._unsaved.AddRange(branch._context.HasUnsavedChanges ? [branch._context] : []);
+        if (branch is { _outer: null, _unsaved: [_, ..] } && http.Response.Headers.ContainsKey(TransactionHeaders.Vote))
+        {
+            LateResponse.Hold(http, buffer, branch._unsaved);
+            return;
+        }
+
         await buffer.SendAsync(http.Response).ConfigureAwait(false);
     }
 
-    /// <summary>Notes an exception of the endpoint.</summary>
-    public void Note(Exception? error) => _hasFailedTemporarily |= error is not null && EnlistedRun.CanPass(error);
+    /// <summary>Notes an exception of the endpoint, which fails its branch even if a filter handles it.</summary>
+    public void Note(Exception? error) => _handled ??= error;
 
     private bool Covers(Type type) => _type == type || _outer?.Covers(type) == true;
 
     private async Task JoinAsync(RequestDelegate endpoint, ResponseBuffer buffer, BranchOptions options)
     {
+        var hasJoined = false;
         try
         {
             await _http.JoinTransactionAsync(LendingRun.DatabaseOf(_context), WorkAsync, options).ConfigureAwait(false);
+            hasJoined = true;
         }
         catch (FailedStatusException)
         {
             if (IsRepeatable)
             {
                 BranchRefusals.MarkAsTemporary(_http.Response);
+                _http.RequestServices.GetService<ILogger<EndpointBranch>>()?.LogWarning(
+                    _handled ?? _context.TemporaryFailure,
+                    "{Endpoint} has answered {Status} after a temporary failure of a statement or a request, so its "
+                        + "caller repeats the transaction",
+                    _http.GetEndpoint(),
+                    _http.Response.StatusCode);
             }
         }
         catch (Exception e) when (IsRepeatable && !_http.Response.HasStarted && !BranchRefusals.IsRefusal(e)
@@ -70,14 +95,25 @@ internal sealed class EndpointBranch
         {
             throw BranchRefusals.Temporary(_http.Response, e);
         }
+        finally
+        {
+            // The other branches of the endpoint must not commit either, if a handler answers with a status 2xx.
+            _ = hasJoined || _http.Response.HasStarted || _http.Response.Headers.Remove(TransactionHeaders.Vote);
+        }
 
         async Task WorkAsync(TransactionBuilder branch, DbConnection connection, CancellationToken token)
         {
             // The endpoint is one call, so that its requests join too.
             await branch.CallAsync(() => RunBufferedAsync(endpoint, buffer, token), token).ConfigureAwait(false);
-            if (_http.Response.StatusCode is < 200 or > 299)
+            if (_http.Response.StatusCode is < 200 or > 299 || _handled is not null)
             {
                 throw new FailedStatusException();
+            }
+
+            // Alone, the statement would have waited longer, or been repeated. So the endpoint has misread its failure.
+            if (_context.TemporaryFailure is { } caught)
+            {
+                ExceptionDispatchInfo.Throw(caught);
             }
         }
     }
@@ -104,5 +140,5 @@ internal sealed class EndpointBranch
         }
     }
 
-    private sealed class FailedStatusException() : Exception("the endpoint has answered with a status outside of 2xx");
+    private sealed class FailedStatusException() : Exception("the endpoint has answered with a failure");
 }

@@ -14,12 +14,18 @@ namespace GrainKeeper.Client.Transactions;
 public sealed class JoinTransactionAttribute<TContext> : Attribute, IAsyncResourceFilter, IActionFilter, IJoinMetadata
     where TContext : class
 {
+    private BranchOptions _options = new();
+
     /// <inheritdoc cref="BranchOptions.IsolationLevel"/>
-    public IsolationLevel IsolationLevel { get; set; } = IsolationLevel.ReadCommitted;
+    public IsolationLevel IsolationLevel
+    {
+        get => _options.IsolationLevel;
+        set => _options = _options with { IsolationLevel = value };
+    }
 
     Type IJoinMetadata.ContextType => typeof(TContext);
 
-    BranchOptions IJoinMetadata.Options => new() { IsolationLevel = IsolationLevel };
+    BranchOptions IJoinMetadata.Options => _options;
 
     Task IAsyncResourceFilter.OnResourceExecutionAsync(ResourceExecutingContext context, ResourceExecutionDelegate next)
     {

@@ -1,5 +1,6 @@
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Routing;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -25,6 +26,18 @@ public static class JoiningEndpoints
         });
         return endpoints;
     }
+
+    /// <inheritdoc cref="JoinTransaction{TContext}(IEndpointConventionBuilder, BranchOptions)"/>
+    public static RouteGroupBuilder JoinTransaction<TContext>(
+        this RouteGroupBuilder endpoints, BranchOptions? options = null)
+        where TContext : class =>
+        (RouteGroupBuilder)JoinTransaction<TContext>((IEndpointConventionBuilder)endpoints, options);
+
+    /// <inheritdoc cref="JoinTransaction{TContext}(IEndpointConventionBuilder, BranchOptions)"/>
+    public static RouteHandlerBuilder JoinTransaction<TContext>(
+        this RouteHandlerBuilder endpoints, BranchOptions? options = null)
+        where TContext : class =>
+        (RouteHandlerBuilder)JoinTransaction<TContext>((IEndpointConventionBuilder)endpoints, options);
 
     internal static RequestDelegate Wrap(RequestDelegate inner, IJoinMetadata join) =>
         http => EndpointBranch.IsNeeded(http, join) ? EndpointBranch.RunAsync(http, join, inner) : inner(http);

@@ -11,7 +11,10 @@ internal sealed class EnlistedContextRun(DbContext context, EnlistedWorkOptions 
 
     // Queries would return the old values of tracked entities. Detaching these would lose the program's changes.
     internal static EnlistedContextRun Create(DbContext context, EnlistedWorkOptions options) =>
-        context.Database.CurrentTransaction is not null
+        BranchTransactionManager.Of(context)?.Scope is not null
+            ? throw new InvalidOperationException($"{context.GetType().Name} works in the branch of its request: run "
+                + "the work directly, or pass another context for a transaction of its own")
+        : context.Database.CurrentTransaction is not null
             ? throw new InvalidOperationException($"{context.GetType().Name} has a transaction: end it first")
         : context.ChangeTracker.Entries().Any()
             ? throw new InvalidOperationException($"{context.GetType().Name} tracks entities that are older than the "

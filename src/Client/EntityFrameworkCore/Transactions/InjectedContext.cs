@@ -20,7 +20,15 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
     private readonly DbContextId _lease = context.ContextId;
     private SavepointScope? _scope;
 
-    public bool HasFailedTemporarily => _scope?.HasFailedTemporarily == true;
+    public Exception? TemporaryFailure => _scope?.TemporaryFailure;
+
+    public IsolationLevel DefaultIsolation => context.Database.GetDbConnection().GetType().Namespace == "MySqlConnector"
+        ? IsolationLevel.RepeatableRead
+        : IsolationLevel.ReadCommitted;
+
+    public bool HasUnsavedChanges { get; private set; }
+
+    public bool HasRefusedSave { get; private set; }
 
     // An endpoint may dispose of its injected context. A pooled one may then serve another request.
     private bool IsDisposed
@@ -44,6 +52,9 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
         : RelationalOptionsExtension.Extract(context.GetService<IDbContextOptions>()).Connection is not null
             ? "its options have a connection object, whose other users would commit alone: pass a data source or a "
                 + "connection string"
+        : FindCommitInterceptor() is { } interceptor
+            ? $"{interceptor.Name} intercepts the begin or the commit of transactions, which a branch does not report: "
+                + "move its work to an interceptor of saves or connections"
         : DriverEnlistment.FindObstacle(context.Database.GetDbConnection());
 
     public DbConnection CreateConnection()
@@ -77,6 +88,7 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
 
         if (!IsDisposed && context.ChangeTracker.HasChanges())
         {
+            HasUnsavedChanges = true;
             context.SavingChanges += Refuse;
         }
     }
@@ -98,9 +110,23 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
     }
 
     // A pool removes this handler when the context returns.
-    private void Refuse(object? sender, SavingChangesEventArgs e) => throw new InvalidOperationException(
-        $"{context.GetType().Name} has unsaved changes of an endpoint whose branch has ended, so they would commit "
-        + "alone: save them in the endpoint or in a filter, instead of in a middleware");
+    private void Refuse(object? sender, SavingChangesEventArgs e)
+    {
+        HasRefusedSave = true;
+        throw new InvalidOperationException(
+            $"{context.GetType().Name} has unsaved changes of an endpoint whose branch has ended, so they would commit "
+            + "alone: save them in the endpoint, or in a filter of actions or endpoints, instead of in a middleware");
+    }
+
+    /// <summary>Finds an interceptor whose work would be skipped, such as writing an outbox before a commit.</summary>
+    private Type? FindCommitInterceptor() =>
+        (context.GetService<IDbContextOptions>().FindExtension<CoreOptionsExtension>()?.Interceptors ?? [])
+            .Concat(context.GetService<IEnumerable<IInterceptor>>())
+            .Where(each => each is IDbTransactionInterceptor and not GuardInterceptor).Select(each => each.GetType())
+            .FirstOrDefault(type => type.GetInterfaceMap(typeof(IDbTransactionInterceptor)).TargetMethods.Any(method =>
+                method.DeclaringType!.Assembly != typeof(DbTransactionInterceptor).Assembly
+                && (method.Name.Contains("TransactionStart", StringComparison.Ordinal)
+                    || method.Name.Contains("TransactionCommit", StringComparison.Ordinal))));
 
     private async Task RunInScopeAsync(DbTransaction local, Func<Task> work)
     {

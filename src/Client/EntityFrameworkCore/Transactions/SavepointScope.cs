@@ -17,13 +17,13 @@ internal sealed class SavepointScope(IDbContextTransaction branch, IsolationLeve
     /// <summary>The program's own transaction; null without one.</summary>
     public IDbContextTransaction? Current { get; private set; }
 
-    /// <inheritdoc cref="IInjectedContext.HasFailedTemporarily"/>
-    public bool HasFailedTemporarily { get; private set; }
+    /// <inheritdoc cref="IInjectedContext.TemporaryFailure"/>
+    public Exception? TemporaryFailure { get; private set; }
 
     private IDbContextTransaction Branch => branch;
 
     /// <summary>Notes the failure of a statement.</summary>
-    public void Note(Exception failure) => HasFailedTemporarily |= EnlistedRun.CanPass(failure);
+    public void Note(Exception failure) => TemporaryFailure ??= EnlistedRun.CanPass(failure) ? failure : null;
 
     public IDbContextTransaction Begin(IsolationLevel level)
     {

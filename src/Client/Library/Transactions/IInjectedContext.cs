@@ -1,3 +1,4 @@
+using System.Data;
 using System.Data.Common;
 
 namespace GrainKeeper.Client.Transactions;
@@ -8,8 +9,17 @@ namespace GrainKeeper.Client.Transactions;
 /// </summary>
 internal interface IInjectedContext
 {
-    /// <summary>Whether a statement has failed temporarily, even if the endpoint has caught the exception.</summary>
-    bool HasFailedTemporarily { get; }
+    /// <summary>The first temporary failure of a statement, even if the endpoint has caught it; or null.</summary>
+    Exception? TemporaryFailure { get; }
+
+    /// <summary>The level that a transaction of the endpoint would have without a branch.</summary>
+    IsolationLevel DefaultIsolation { get; }
+
+    /// <summary>Whether the work has left changes. The context then refuses to save.</summary>
+    bool HasUnsavedChanges { get; }
+
+    /// <summary>Whether it has refused to save them.</summary>
+    bool HasRefusedSave { get; }
 
     /// <summary>Returns why the options of the context prevent it from joining, or null.</summary>
     string? FindObstacle();

@@ -179,8 +179,15 @@ public sealed class PreparedBranch<T>
 /// <summary>The options of a called service's part in a transaction.</summary>
 public sealed record BranchOptions
 {
-    /// <summary>Default READ COMMITTED.</summary>
-    public IsolationLevel IsolationLevel { get; init; } = IsolationLevel.ReadCommitted;
+    /// <summary>
+    /// Default READ COMMITTED. With <c>JoinTransaction</c>, the default is that of the driver's own transactions, which
+    /// is REPEATABLE READ for MySQL and MariaDB.
+    /// </summary>
+    public IsolationLevel IsolationLevel
+    {
+        get => ChosenIsolation ?? IsolationLevel.ReadCommitted;
+        init => ChosenIsolation = value;
+    }
 
     /// <summary>How long a statement waits for a lock. 1 ms to 1 h; default 5 s.</summary>
     public TimeSpan LockWait { get; init; } = TimeSpan.FromSeconds(5);
@@ -188,6 +195,9 @@ public sealed record BranchOptions
     /// <summary>The time from the request until the caller's commit, after which the branch aborts.</summary>
     /// <remarks>100 ms to 1 h; default 30 s.</remarks>
     public TimeSpan Timeout { get; init; } = TimeSpan.FromSeconds(30);
+
+    /// <summary>The <see cref="IsolationLevel"/> that the program has set, or null.</summary>
+    internal IsolationLevel? ChosenIsolation { get; private init; }
 
     /// <exception cref="ArgumentException">A limit is out of range.</exception>
     internal TransactionSettings ToSettings()
