@@ -19,7 +19,7 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
     private Zxid _last = Zxid.Of(new Epoch(1), 0);
     private Lineage _lineage;
 
-    public IReadOnlyList<StoredRecord> Records => _history[^1].Records;
+    public IReadOnlyList<RecordNode> Records => _history[^1].Records;
 
     /// <summary>The transactions that have a barrier.</summary>
     public IReadOnlyList<string> Barriers => _history[^1].Barriers;
@@ -30,10 +30,10 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
     /// <summary>It changes only with a loss.</summary>
     public Epoch Epoch => _last.Epoch;
 
-    public StoredRecord? Find(string id) => Array.Find(_history[^1].Records, r => r.Id == id);
+    public RecordNode? Find(string id) => Array.Find(_history[^1].Records, r => r.Id == id);
 
     /// <summary>Returns the present state of a record.</summary>
-    public FoundRecord Judge(StoredRecord node) => FoundRecord.Of(node, _lineage);
+    public FoundRecord Judge(RecordNode node) => FoundRecord.Of(node, _lineage);
 
     public ModelSession OpenSession()
     {
@@ -97,7 +97,7 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
                 return null;
             }
 
-            Store(new StoredRecord(id, record, _last.Next(), owner, 0));
+            Store(new RecordNode(id, record, _last.Next(), owner, 0));
             World[id].Created = owner is null ? World[id].Created : _last;
             return _last;
         },
@@ -153,7 +153,7 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
     public Request<bool> ClearBarrier(string id) => Change($"clear the barrier of {id}", () => TryClearBarrier(id));
 
     /// <summary>Reads some records, or all.</summary>
-    public Request<StoredRecord[]> Read(string[]? ids) => new(
+    public Request<RecordNode[]> Read(string[]? ids) => new(
         this,
         ids is null ? "list the records" : $"read {string.Join(", ", ids)}",
         () => Array.FindAll(_history[^1].Records, r => ids?.Contains(r.Id) != false),
@@ -174,10 +174,10 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
     private Request<bool> Change(string label, Func<bool> execute) =>
         new(this, label, execute, isDone => isDone ? "ok" : "refused");
 
-    private StoredRecord[] Replace(StoredRecord[] nodes) =>
+    private RecordNode[] Replace(RecordNode[] nodes) =>
         [.. Records.Where(r => !Array.Exists(nodes, n => n.Id == r.Id)), .. nodes];
 
-    private bool Store(StoredRecord node)
+    private bool Store(RecordNode node)
     {
         World.Checker.OnStored(node);
         return Append(Replace([node]), _history[^1].Barriers);
@@ -202,7 +202,7 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
 
     private bool TryClearBarrier(string id) => (Find(id) is not { } node || Judge(node).IsFinished) && DropBarrier(id);
 
-    private bool Append(StoredRecord[] records, string[] barriers, string[]? decided = null)
+    private bool Append(RecordNode[] records, string[] barriers, string[]? decided = null)
     {
         _last = _last.Next();
         _history.Add(new(records, barriers, _last) { Decided = decided ?? [] });
@@ -221,7 +221,7 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
     }
 
     /// <summary>All nodes after a write.</summary>
-    private sealed record Nodes(StoredRecord[] Records, string[] Barriers, Zxid Zxid)
+    private sealed record Nodes(RecordNode[] Records, string[] Barriers, Zxid Zxid)
     {
         /// <summary>The records that this write has committed.</summary>
         public string[] Decided { get; init; } = [];
@@ -238,16 +238,16 @@ internal sealed class ModelSession(Epoch epoch)
 }
 
 /// <summary>The node of a record, with the session of its child <c>owner</c>.</summary>
-internal sealed record StoredRecord(
+internal sealed record RecordNode(
     string Id, EnlistedTransactionRecord Record, Zxid Created, ModelSession? Owner, int Version)
 {
-    public StoredRecord With(EnlistedTransactionRecord record) => this with { Record = record, Version = Version + 1 };
+    public RecordNode With(EnlistedTransactionRecord record) => this with { Record = record, Version = Version + 1 };
 
     public string Describe() => Owner is not null ? "has its owner" : $"no owner, {Record.Decision ?? "no decision"}";
 }
 
 /// <summary>A record that a process has read, with its state.</summary>
-internal sealed record FoundRecord(StoredRecord Node, EnlistedTransactionState State)
+internal sealed record FoundRecord(RecordNode Node, EnlistedTransactionState State)
 {
     public string Id => Node.Id;
 
@@ -256,7 +256,7 @@ internal sealed record FoundRecord(StoredRecord Node, EnlistedTransactionState S
     public bool IsFinished => State is EnlistedTransactionState.Committed or EnlistedTransactionState.Aborted
         && !Record.Unfinished.Any();
 
-    public static FoundRecord Of(StoredRecord node, Lineage lineage) => new(
+    public static FoundRecord Of(RecordNode node, Lineage lineage) => new(
         node,
         EnlistedTransactionRecord.StateOf(
             node.Record, node.Owner is not null, lineage.MayHaveLost(node.Created.Epoch.Value)));

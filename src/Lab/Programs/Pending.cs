@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
+using GrainKeeper.Core;
 
 namespace GrainKeeper.Lab.Programs;
 
@@ -33,7 +34,6 @@ internal sealed class Pending<T> : INotifyCompletion
 }
 
 /// <summary>Lets an async method return a <see cref="Pending{T}"/>. Only the compiler calls it.</summary>
-#pragma warning disable CA1822 // The compiler needs instance methods.
 internal sealed class PendingBuilder<T>
 {
     private Action? _resume;
@@ -43,13 +43,21 @@ internal sealed class PendingBuilder<T>
     public static PendingBuilder<T> Create() => new();
 
     public void Start<TMachine>(ref TMachine machine)
-        where TMachine : IAsyncStateMachine => machine.MoveNext();
+        where TMachine : IAsyncStateMachine
+    {
+        Invariant.That(_resume is null);
+        machine.MoveNext();
+    }
 
     public void SetStateMachine(IAsyncStateMachine machine) => _resume = machine.MoveNext;
 
     public void SetResult(T result) => Task.Complete(result);
 
-    public void SetException(Exception exception) => ExceptionDispatchInfo.Throw(exception);
+    public void SetException(Exception exception)
+    {
+        _resume = null;
+        ExceptionDispatchInfo.Throw(exception);
+    }
 
     public void AwaitOnCompleted<TAwaiter, TMachine>(ref TAwaiter awaiter, ref TMachine machine)
         where TAwaiter : INotifyCompletion
@@ -59,4 +67,3 @@ internal sealed class PendingBuilder<T>
         where TAwaiter : ICriticalNotifyCompletion
         where TMachine : IAsyncStateMachine => AwaitOnCompleted(ref awaiter, ref machine);
 }
-#pragma warning restore CA1822

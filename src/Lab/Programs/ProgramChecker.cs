@@ -29,7 +29,7 @@ internal sealed class ProgramChecker(ProgramWorld world)
     public void OnVoting(ModelTransaction branch) =>
         branch.Parts.ForEach(p => Require(p.PreparedAt is not null, Voted, p, "is not prepared"));
 
-    public void OnStored(StoredRecord node)
+    public void OnStored(RecordNode node)
     {
         var transaction = world[node.Id];
         transaction.Named.UnionWith(node.Record.Databases.Select(d => d.Id));
