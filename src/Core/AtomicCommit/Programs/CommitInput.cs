@@ -12,7 +12,14 @@ internal abstract record CommitInput
     /// <param name="Branches">The votes of the calls that count.</param>
     public sealed record Commit(
         Decider Decider, IReadOnlyList<CommitParticipant> Participants, IReadOnlyList<CommittedRecord> Branches)
-        : CommitInput;
+        : CommitInput
+    {
+        /// <summary>The open branches with calls that count. They have not voted yet.</summary>
+        public IReadOnlyList<CountedCalls> Open { get; init; } = [];
+
+        /// <inheritdoc cref="CallLedger.HasMissed"/>
+        public bool HasMissedCall { get; init; }
+    }
 
     /// <summary>The program gives the transaction up, at any time.</summary>
     public sealed record Abandon : CommitInput;
@@ -31,7 +38,11 @@ internal abstract record CommitInput
     /// <param name="HasUnlistedDatabases">See <see cref="EnlistedTransactionRecord.HasUnlistedDatabases"/>.</param>
     /// <param name="Epoch">The last epoch that the session has seen.</param>
     public sealed record Prepared(IReadOnlyList<IReadOnlyList<string>> Xids, bool HasUnlistedDatabases, Epoch Epoch)
-        : CommitInput;
+        : CommitInput
+    {
+        /// <summary>The votes of the open branches, and those of their calls.</summary>
+        public IReadOnlyList<CommittedRecord> Votes { get; init; } = [];
+    }
 
     /// <summary>Recording or preparing has failed, or the deciding write will certainly never be applied.</summary>
     public sealed record Refused : CommitInput;
@@ -75,7 +86,11 @@ internal abstract record CommitEffect
     public sealed record Record : CommitEffect;
 
     /// <summary>Request: prepare all participants, under names that begin with the id of the record.</summary>
-    public sealed record Prepare(string Id) : CommitEffect;
+    public sealed record Prepare(string Id) : CommitEffect
+    {
+        /// <summary>The open branches that must prepare too.</summary>
+        public IReadOnlyList<CountedCalls> Open { get; init; } = [];
+    }
 
     /// <summary>Request: send the write, or have the <see cref="Decider"/> send it.</summary>
     public sealed record Decide(DecidingWrite Write, bool IsRepeated) : CommitEffect;

@@ -47,6 +47,9 @@ internal sealed record EnlistedTransactionRecord
     /// </summary>
     public string? Caller { get; init; }
 
+    /// <summary>Whether it is an <see cref="OpenBranch"/> until its caller commits.</summary>
+    public bool Continues { get; init; }
+
     /// <summary><see cref="Commit"/>, <see cref="Lost"/>, <see cref="Abort"/>, or null without a decision.</summary>
     public string? Decision { get; init; }
 

@@ -48,6 +48,9 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
             case (_, CommitInput.Abandon):
                 Abandon(effects);
                 break;
+            case (ProgramCommitState.Working, CommitInput.Commit { HasMissedCall: true }):
+                Abort(effects);
+                break;
             case (ProgramCommitState.Working, CommitInput.Commit request):
                 (_request, State) = (request, ProgramCommitState.Recording);
                 effects.Add(new CommitEffect.Record());
@@ -101,13 +104,13 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
     {
         Invariant.That(_request.Participants.All(p => recorded.Record.Databases.Any(d => d.Id == p.DatabaseId)));
         (_recorded, _mayBePrepared, State) = (recorded, true, ProgramCommitState.Preparing);
-        effects.Add(new CommitEffect.Prepare(recorded.Id));
+        effects.Add(new CommitEffect.Prepare(recorded.Id) { Open = _request.Open });
     }
 
     // Rule 2. The write that commits a branch is its caller's, so the branch sends its part of it as the vote.
     private void Decide(CommitInput.Prepared prepared, long now, List<CommitEffect> effects)
     {
-        if (_isAbandoned)
+        if (_isAbandoned || !_request.Open.All(open => prepared.Votes.Any(vote => vote.Id == open.Record)))
         {
             Abort(effects);
             return;
@@ -119,7 +122,8 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
             HasUnlistedDatabases = prepared.HasUnlistedDatabases,
             Databases = [.. _recorded.Record.Databases.Select(d => d with { Xids = [.. XidsIn(d)] })],
         };
-        _write = new(_recorded.Id, record, [new(_recorded.Id, record.Encode()), .. _request.Branches]);
+        _write = new(
+            _recorded.Id, record, [new(_recorded.Id, record.Encode()), .. _request.Branches, .. prepared.Votes]);
 
         // The caller of a branch may decide in any ensemble that has the branch's record.
         _decidedIn = _request.Decider == Decider.Caller ? _recorded.CreatedIn : prepared.Epoch;
