@@ -25,6 +25,10 @@ public sealed class TxShowBranchesTests
             [$"{caller} in doubt", "  it is still running", Branch(1, dropped, "running"), Branch(2, kept, "running")],
             await SummaryAsync(caller));
 
+        await store.WriteAsync(kept, stock with { Continues = true });
+        Assert.Equal(Branch(2, kept, "open for further calls"), (await SummaryAsync(caller)).Last());
+        Assert.Contains($"  it is an open branch of {caller}", await SummaryAsync(kept));
+
         // A worker of an earlier version drops the name of the caller when it rewrites a record.
         await store.EndAsync(dropped, default);
         await store.WriteAsync(dropped, stock with { Caller = null, Databases = [] });

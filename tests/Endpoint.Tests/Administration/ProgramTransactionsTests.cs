@@ -94,6 +94,21 @@ public sealed class ProgramTransactionsTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Branch_that_continues_is_open_until_its_owner_is_deleted()
+    {
+        var open = await CreateAsync(2, Order with { Caller = IdOf(1), Continues = true });
+        await _anna.CreateAsync(open + "/owner");
+        await _anna.CreateAsync(await CreateAsync(3, Order with { Caller = IdOf(1) }) + "/owner");
+        Assert.Equal((true, false), (await IsOpenAsync(2), await IsOpenAsync(3)));
+
+        await _anna.DeleteAsync(open + "/owner");
+        Assert.False(await IsOpenAsync(2));
+
+        async Task<bool> IsOpenAsync(int number) =>
+            (bool?)(await GetAsync(IdOf(number)))["transactions"]![0]!["program"]!["isOpen"] == true;
+    }
+
+    [Fact]
     public async Task ACLs_hide_records_with_the_permissions_at_their_deletion_and_now()
     {
         foreach (var chroot in new[] { "/closed", "/opened", "/above", "/again" })

@@ -229,6 +229,9 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     /// <summary>Whether it can still commit.</summary>
     internal bool IsRunning => current?.State == EnlistedTransactionState.Open;
 
+    /// <summary>Whether it is a running branch that later calls continue.</summary>
+    internal bool IsOpenBranch => IsRunning && current!.Record.Continues;
+
     /// <summary>For a branch: the name of its caller's record. Otherwise null.</summary>
     /// <remarks>An earlier version drops it when it rewrites the record, so the first value stays.</remarks>
     internal string? Caller { get; private set; } = current?.Record.Caller;

@@ -63,7 +63,7 @@ internal static class TxShowCommand
     private static IEnumerable<string> Details(Findings found)
     {
         IEnumerable<string> caller = found.History?.Caller is { } id
-            ? [$"it is a branch of {EnlistedTransactionReader.Plain(id)}"]
+            ? [$"it is {(found.History.IsOpenBranch ? "an open" : "a")} branch of {EnlistedTransactionReader.Plain(id)}"]
             : [];
         var branches = found.Branches.SelectMany((branch, i) => Locks(branch, branch.Outcome).Concat(Xids(branch))
             .Select(line => "  " + line)
@@ -81,7 +81,9 @@ internal static class TxShowCommand
             select $"its xid in {EnlistedTransactionReader.Plain(database.Name)} is {xid}";
 
         static string StateOf(EnlistedTransactionHistory branch) =>
-            branch.IsRunning ? "running" : TxOutput.NameOf(branch.Outcome);
+            branch.IsOpenBranch ? "open for further calls"
+            : branch.IsRunning ? "running"
+            : TxOutput.NameOf(branch.Outcome);
 
         static IEnumerable<string> Locks(EnlistedTransactionHistory? history, TransactionOutcome? outcome) =>
             from database in outcome is TransactionOutcome.InDoubt ? [] : history?.Locked ?? []
@@ -220,6 +222,7 @@ internal static class TxShowCommand
         {
             record = b.Id,
             program = TransactionBranches.ProgramOf(b),
+            open = b.IsOpenBranch,
             outcome = b.Outcome is { } own ? TxOutput.Object(own) : null,
             locked = b.Locked,
         }),

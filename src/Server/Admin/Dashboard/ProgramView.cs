@@ -21,6 +21,9 @@ internal sealed record ProgramView(
     /// <summary>The server of a party that is a program's database.</summary>
     private const int NoServer = -1;
 
+    /// <summary>Whether it is a running branch that later calls continue.</summary>
+    public bool IsOpen { get; init; }
+
     /// <summary>Returns a row for each caller with its branches, and for each branch whose caller is missing.</summary>
     public static IEnumerable<TransactionView> RowsOf(IReadOnlyList<ProgramTransaction> all)
     {
@@ -60,7 +63,10 @@ internal sealed record ProgramView(
         {
             IsFinished = transaction.IsFinished,
             Program = new(
-                name, transaction.Tree, node.Chroot, Text(record?.Transaction), Text(record?.Caller), node.Removed),
+                name, transaction.Tree, node.Chroot, Text(record?.Transaction), Text(record?.Caller), node.Removed)
+            {
+                IsOpen = node.HasOwner && record is { Continues: true },
+            },
         };
     }
 }

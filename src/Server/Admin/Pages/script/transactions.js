@@ -65,7 +65,8 @@ const gaps = list => [
 const keyOf = t => JSON.stringify([t.id, t.program?.tree, t.program?.chroot]);
 
 const row = (t, kind) => h("tr", { key: keyOf(t), class: kind },
-  h("th", { scope: "row" }, link(t.id), t.program && h("small", null, t.program.caller && "branch in ", nameOf(t))),
+  h("th", { scope: "row" }, link(t.id),
+    t.program && h("small", null, t.program.isOpen && "open ", t.program.caller && "branch in ", nameOf(t))),
   h("td", null, h("span", { class: "state" }, signOf(t, 10), " ", t.state)),
   h("td", { class: "when" }, t.isOlder ? "before " : "", moment(t.since)),
   h("td", null, t.protocol ?? "–"),
@@ -83,9 +84,10 @@ const remedies = {
 
 // A transaction that a program coordinates, with its databases and branches.
 function recordOf(t, isNested) {
-  const { tree, chroot, transaction, caller, ended } = t.program;
+  const { tree, chroot, transaction, caller, ended, isOpen } = t.program;
   return h("section", { key: keyOf(t), class: isNested ? "record branch" : "record" },
-    h("p", { class: "state" }, signOf(t, 12), " ", h("b", null, t.state), caller ? ": a branch in " : ": ", nameOf(t)),
+    h("p", { class: "state" }, signOf(t, 12), " ", h("b", null, t.state),
+      isOpen ? ": an open branch in " : caller ? ": a branch in " : ": ", nameOf(t)),
     h("p", { class: "soft" }, link(t.id), `, began ${moment(t.since)}`,
       ended && `, removed after ${duration(Math.max(0, ended - t.since))}`,
       !isNested && [", in tree ", said(tree), chroot && [", chroot ", said(chroot)]]),
