@@ -42,11 +42,15 @@ internal static class BranchRefusals
         var (response, body) = (http.Response, Encoding.UTF8.GetBytes(failure.Message));
 
         // Resilience handlers do not repeat a conflict. Only a new transaction is sure to free a lost attempt's rows.
-        response.StatusCode = failure.Reason is JoinFailure.Ended or JoinFailure.LockWait
+        response.StatusCode = failure.Reason is JoinFailure.Ended or JoinFailure.LockWait or JoinFailure.Closed
             ? StatusCodes.Status409Conflict
+            : failure.Reason is JoinFailure.Misdirected ? StatusCodes.Status421MisdirectedRequest
             : failure.IsTransient ? StatusCodes.Status503ServiceUnavailable
             : StatusCodes.Status400BadRequest;
-        response.Headers[TransactionHeaders.Failure] = failure.Reason.ToString();
+
+        // Earlier callers take an unknown name for a temporary failure.
+        response.Headers[TransactionHeaders.Failure] =
+            (failure.Reason is JoinFailure.CannotContinue ? JoinFailure.Malformed : failure.Reason).ToString();
         (response.ContentType, response.ContentLength) = ("text/plain; charset=utf-8", body.Length);
         if (HttpProtocol.IsHttp11(http.Request.Protocol))
         {

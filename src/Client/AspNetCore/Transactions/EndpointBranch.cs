@@ -71,6 +71,11 @@ internal sealed class EndpointBranch
 
     private async Task JoinAsync(RequestDelegate endpoint, ResponseBuffer buffer, BranchOptions options)
     {
+        if (options.Continues)
+        {
+            options = options with { Request = HttpBranches.RequestOf(_http) with { EndsWithWork = true } };
+        }
+
         var hasJoined = false;
         try
         {

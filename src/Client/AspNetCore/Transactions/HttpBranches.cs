@@ -1,8 +1,10 @@
 using System.Data.Common;
+using GrainKeeper.Client.Transactions.Continuing;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.HttpResults;
 using Microsoft.AspNetCore.Mvc.Infrastructure;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -35,8 +37,8 @@ public static class HttpBranches
         DbDataSource database,
         Func<TransactionBuilder, DbConnection, CancellationToken, Task<T>> work,
         BranchOptions? options = null) =>
-        JoinAsync(http, (own, token) => own.JoinAsync(
-            token, database, (branch, at, end) => CheckAsync(work(branch, at, end)), options, http.RequestAborted));
+        JoinAsync(http, options, (own, token, given) => own.JoinAsync(
+            token, database, (branch, at, end) => CheckAsync(work(branch, at, end)), given, http.RequestAborted));
 
     /// <summary>Joins the caller's transaction with work that has no result.</summary>
     public static Task JoinTransactionAsync(
@@ -53,8 +55,8 @@ public static class HttpBranches
         Func<TransactionBuilder, TContext, CancellationToken, Task<T>> work,
         BranchOptions? options = null)
         where TContext : class, IAsyncDisposable =>
-        JoinAsync(http, (own, token) => own.JoinAsync(
-            token, database, (branch, at, end) => CheckAsync(work(branch, at, end)), options, http.RequestAborted));
+        JoinAsync(http, options, (own, token, given) => own.JoinAsync(
+            token, database, (branch, at, end) => CheckAsync(work(branch, at, end)), given, http.RequestAborted));
 
     /// <summary>Joins the caller's transaction with a new context of EF Core, and work that has no result.</summary>
     public static Task JoinTransactionAsync<TContext>(
@@ -70,13 +72,19 @@ public static class HttpBranches
         this HttpContext http,
         Func<TransactionBuilder, CancellationToken, Task<T>> work,
         BranchOptions? options = null) =>
-        JoinAsync(http, (own, token) => own.JoinAsync(
-            token, (branch, end) => CheckAsync(work(branch, end)), options, http.RequestAborted));
+        JoinAsync(http, options, (own, token, given) => own.JoinAsync(
+            token, (branch, end) => CheckAsync(work(branch, end)), given, http.RequestAborted));
 
     /// <summary>Joins the caller's transaction without a database, with work that has no result.</summary>
     public static Task JoinTransactionAsync(
         this HttpContext http, Func<TransactionBuilder, CancellationToken, Task> work, BranchOptions? options = null) =>
         http.JoinTransactionAsync((branch, end) => WithResultAsync(work(branch, end)), options);
+
+    /// <summary>Describes a request for a branch that continues.</summary>
+    internal static IncomingRequest RequestOf(HttpContext http) => new(
+        http.Request.Headers[TransactionHeaders.Request],
+        http.RequestServices.GetService<IHostEnvironment>()?.ApplicationName ?? AppDomain.CurrentDomain.FriendlyName,
+        http);
 
     private static async Task<bool> WithResultAsync(Task work)
     {
@@ -85,7 +93,9 @@ public static class HttpBranches
     }
 
     private static async Task<T> JoinAsync<T>(
-        HttpContext http, Func<ITransactions, string?, Task<PreparedBranch<T>>> join)
+        HttpContext http,
+        BranchOptions? options,
+        Func<ITransactions, string?, BranchOptions?, Task<PreparedBranch<T>>> join)
     {
         ArgumentNullException.ThrowIfNull(http);
         var client = http.RequestServices.GetService<IGrainKeeperClient>()
@@ -95,7 +105,10 @@ public static class HttpBranches
         try
         {
             var token = http.Request.Headers[TransactionHeaders.Token];
-            branch = await join((client.Unwrap() ?? client).Transactions, token).ConfigureAwait(false);
+            options = options is { Continues: true, Request: null }
+                ? options with { Request = RequestOf(http) }
+                : options;
+            branch = await join((client.Unwrap() ?? client).Transactions, token, options).ConfigureAwait(false);
         }
         catch (Refusal<T> refusal)
         {
@@ -114,6 +127,12 @@ public static class HttpBranches
 
         try
         {
+            if (branch.EndTurn is { } endTurn)
+            {
+                // A lazy result belongs to this call, so the next one waits for the response.
+                http.Response.OnCompleted(() => Task.Run(endTurn));
+            }
+
             RequireNotStarted(http.Response);
             AddVote(http, branch.Vote, branch.Abandon);
             return branch.Result;
@@ -166,8 +185,9 @@ public static class HttpBranches
         var (response, isSent) = (http.Response, false);
 
         // Some proxies pass on only one line of a repeated header.
+        var all = Sent() is { Length: > 0 } earlier ? $"{earlier},{vote}" : vote;
         response.Headers[TransactionHeaders.Vote] =
-            string.Join(',', response.Headers[TransactionHeaders.Vote].Append(vote));
+            http.Request.Headers.ContainsKey(TransactionHeaders.Request) ? PackedVotes.Pack(all) : all;
 
         // After the headers, a caller may abort the request, and still count the vote.
         var aborted = http.RequestAborted.UnsafeRegister(_ => abandon(), null);
@@ -183,10 +203,11 @@ public static class HttpBranches
             return Check();
         });
 
+        string Sent() => PackedVotes.Unpack(response.Headers[TransactionHeaders.Vote].ToString());
+
         Task Check()
         {
-            if (!isSent || response.StatusCode is < 200 or > 299
-                || !response.Headers[TransactionHeaders.Vote].ToString().Contains(vote, StringComparison.Ordinal))
+            if (!isSent || response.StatusCode is < 200 or > 299 || !Sent().Contains(vote, StringComparison.Ordinal))
             {
                 abandon();
             }

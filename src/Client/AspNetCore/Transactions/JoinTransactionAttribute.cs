@@ -23,9 +23,12 @@ public sealed class JoinTransactionAttribute<TContext> : Attribute, IAsyncResour
         set => _options = _options with { IsolationLevel = value };
     }
 
+    /// <inheritdoc cref="BranchOptions.Continues"/>
+    public bool Continues { get; set; }
+
     Type IJoinMetadata.ContextType => typeof(TContext);
 
-    BranchOptions IJoinMetadata.Options => _options;
+    BranchOptions IJoinMetadata.Options => _options with { Continues = Continues };
 
     Task IAsyncResourceFilter.OnResourceExecutionAsync(ResourceExecutingContext context, ResourceExecutionDelegate next)
     {

@@ -49,13 +49,18 @@ internal sealed class TransactionHandler : DelegatingHandler
         Current.Value = null;
         request.Headers.Remove(TransactionHeaders.Token);
         request.Headers.Add(TransactionHeaders.Token, call.Token.ToString());
+        var own = call.Calls.BeginRequest();
+        request.Headers.Remove(TransactionHeaders.Request);
+        request.Headers.Add(TransactionHeaders.Request, own.Header);
         HttpResponseMessage? response = null;
+        var hasVotes = false;
         try
         {
             response = await base.SendAsync(request, token).ConfigureAwait(false);
             if (response.IsSuccessStatusCode && Read(response, TransactionHeaders.Vote) is { } text)
             {
-                var votes = call.Accept(text);
+                var votes = call.Accept(PackedVotes.Unpack(text), own.Number);
+                hasVotes = true;
                 response.Content = new VotingContent(response.Content, error =>
                 {
                     Note(call, error);
@@ -66,6 +71,11 @@ internal sealed class TransactionHandler : DelegatingHandler
             {
                 var reason = Enum.GetValues<JoinFailure>().FirstOrDefault(known => known.ToString() == name);
                 var failure = new JoinFailedException(reason);
+                if (reason == JoinFailure.Misdirected)
+                {
+                    call.Calls.NoteMisdirected();
+                }
+
                 throw new HttpRequestException($"{NameOf(request)}: {failure.Message}", failure, response.StatusCode);
             }
             else if (response.IsSuccessStatusCode)
@@ -88,6 +98,13 @@ internal sealed class TransactionHandler : DelegatingHandler
             Note(call, e);
             response?.Dispose();
             throw;
+        }
+        finally
+        {
+            if (!hasVotes)
+            {
+                call.Calls.Fail(own.Number);
+            }
         }
     }
 

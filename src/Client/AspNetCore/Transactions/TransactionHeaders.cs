@@ -6,6 +6,11 @@ internal static class TransactionHeaders
     /// <summary>In a request: a <see cref="CallToken"/>.</summary>
     public const string Token = "GrainKeeper-Transaction";
 
+    /// <summary>
+    /// In a request: a <see cref="Continuing.RequestHeader"/>. Its caller also reads <see cref="PackedVotes"/>.
+    /// </summary>
+    public const string Request = "GrainKeeper-Request";
+
     /// <summary>In a successful response: one <see cref="BranchVote"/> or more.</summary>
     public const string Vote = "GrainKeeper-Vote";
 

@@ -27,8 +27,8 @@ internal sealed class EnlistedContextRun(DbContext context, EnlistedWorkOptions 
         await new SingleAttempt(context).ExecuteAsync(context.Database.OpenConnectionAsync, token)
             .ConfigureAwait(false);
         _hasOpened = true;
-        var local = await (enlistment with { NeedsLocal = true }).RunAsync(token).ConfigureAwait(false);
-        await context.Database.UseTransactionAsync(local, token).ConfigureAwait(false);
+        Local = await (enlistment with { NeedsLocal = true }).RunAsync(token).ConfigureAwait(false);
+        await context.Database.UseTransactionAsync(Local, token).ConfigureAwait(false);
     }
 
     internal override Task WorkAsync(Func<Task> work, CancellationToken token) =>
@@ -39,6 +39,14 @@ internal sealed class EnlistedContextRun(DbContext context, EnlistedWorkOptions 
             context.ChangeTracker.DetectChanges();
             await context.SaveChangesAsync(token).ConfigureAwait(false);
         });
+
+    // Each call begins like one with a context of its own. An earlier call may have been undone.
+    internal override Task ContinueAsync(EnlistedRun open, Func<Task> work, CancellationToken token)
+    {
+        var first = (EnlistedContextRun)open;
+        first.Reset();
+        return first.WorkAsync(work, token);
+    }
 
     internal override async Task EndAsync(bool hasCommitted)
     {
@@ -57,6 +65,12 @@ internal sealed class EnlistedContextRun(DbContext context, EnlistedWorkOptions 
         {
             await context.Database.CloseConnectionAsync().ConfigureAwait(false);
         }
+    }
+
+    private void Reset()
+    {
+        context.SavedChanges -= AcceptChanges;
+        context.ChangeTracker.Clear();
     }
 
     // The last save would repeat changes that the work has saved without accepting them.

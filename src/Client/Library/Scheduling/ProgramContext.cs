@@ -72,6 +72,8 @@ internal static class ProgramTasks
 
     internal static ConfiguredAsyncDisposable OnPool(this IAsyncDisposable owner) => owner.ConfigureAwait(Stays);
 
+    internal static Task OrCompleted(this Task? task) => task ?? Task.CompletedTask;
+
     /// <summary>Ignores the task's failure or cancellation.</summary>
     internal static ConfiguredTaskAwaitable EndedOnPool(this Task task) =>
         Stays ? task.Ended() : task.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);

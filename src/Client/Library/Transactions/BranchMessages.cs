@@ -1,5 +1,6 @@
 using System.Buffers.Text;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Transactions.Continuing;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Programs;
 
@@ -27,7 +28,10 @@ internal sealed record CallToken(string Record, string Transaction, bool IsAwait
     public override string ToString() => IsAwaited ? $"{Record}/{Transaction}/{Wait}" : $"{Record}/{Transaction}";
 }
 
-/// <summary>States that a branch is prepared, as <c>RECORD.BASE64URL</c>. Commas separate several votes.</summary>
+/// <summary>
+/// States that a branch is prepared, as <c>RECORD.BASE64URL</c>, or that an open branch has run a call, as
+/// <c>RECORD~NUMBER~KEY</c>. Commas separate several votes.
+/// </summary>
 /// <param name="Record">The name of the branch's record.</param>
 /// <param name="Committed">The content of that record after a commit.</param>
 internal sealed record BranchVote(string Record, byte[] Committed)
@@ -35,7 +39,14 @@ internal sealed record BranchVote(string Record, byte[] Committed)
     /// <summary>The maximum number of branches of a transaction.</summary>
     public const int MaxBranches = 64;
 
-    private const int MaxLength = 4_096;
+    /// <summary>The maximum length of one vote.</summary>
+    public const int MaxLength = 4_096;
+
+    /// <summary>The call of an open branch; null if the branch is prepared.</summary>
+    public OpenCall? Call { get; init; }
+
+    /// <summary>The <see cref="CallRequest.Number"/> of the request that has received it, or 0.</summary>
+    public int Request { get; init; }
 
     /// <summary>Parses the votes of a response.</summary>
     /// <param name="text">The text.</param>
@@ -47,14 +58,23 @@ internal sealed record BranchVote(string Record, byte[] Committed)
             : throw TooMany();
 
     public static BadArgumentsException TooMany() => new(
-        $"a transaction has at most {MaxBranches} branches, one for each call: do more work in one call", null);
+        $"a transaction has at most {MaxBranches} branches, one for each call: do more work in one call, or let the "
+        + "services set Continues",
+        null);
 
     public static BadArgumentsException Foreign(string record) => new(
         $"the response has a vote for {record}, which is no branch of this transaction: return the vote that joining "
         + "it has given, and do not cache responses",
         null);
 
-    public override string ToString() => $"{Record}.{Base64Url.EncodeToString(Committed)}";
+    public static BadArgumentsException Malformed() => new(
+        $"the response has a vote that is malformed, or has more than {MaxLength} characters: return the vote that "
+        + "joining the transaction has given, unchanged",
+        null);
+
+    public override string ToString() => Call is { } call
+        ? FormattableString.Invariant($"{Record}~{call.Number}~{call.Key}")
+        : $"{Record}.{Base64Url.EncodeToString(Committed)}";
 
     private static BranchVote ParseOne(string text, string caller)
     {
@@ -65,9 +85,9 @@ internal sealed record BranchVote(string Record, byte[] Committed)
             return record.Caller == caller && record.Barriers is null ? new(id, data) : throw Foreign(id);
         }
 
-        throw new BadArgumentsException(
-            $"the response has a vote that is malformed, or has more than {MaxLength} characters: return the vote "
-            + "that joining the transaction has given, unchanged",
-            null);
+        return text.Length <= MaxLength && text.Split('~') is [var open, var call, var key]
+            && CallToken.IsRecordName(open) && RequestHeader.NumbersOf(call) is [var number] && RequestHeader.IsKey(key)
+            ? new(open, []) { Call = new OpenCall(key, number) }
+            : throw Malformed();
     }
 }

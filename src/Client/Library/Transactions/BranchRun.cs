@@ -30,6 +30,9 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
     /// <summary>Runs after the outcome, or after a failure. Its argument is whether the branch has committed.</summary>
     public Func<bool, Task>? CleanUp { get; init; }
 
+    /// <inheritdoc cref="TransactionBuilder.Continues"/>
+    public bool Continues { get; init; }
+
     /// <summary>Ends when the branch has finished, or is left to a worker. Never fails.</summary>
     public Task Finishing { get; private set; } = Task.CompletedTask;
 
@@ -79,6 +82,7 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
         {
             Flow = new TransactionFlow().Enter(),
             Caller = caller,
+            Continues = Continues,
         };
         (Exception? Failure, TransactionOutcome? Outcome) ended = default;
         try
@@ -133,7 +137,8 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
         }
     }
 
-    private static Exception Explain(TransactionBuilder branch, Exception failure)
+    /// <summary>Returns the exception that reports a failure of the work.</summary>
+    public static Exception Explain(TransactionBuilder branch, Exception failure)
     {
         EnlistedRun.NoteBrokenConnection(branch, failure);
         return EnlistedRun.FindPartialCommit(branch, failure)
@@ -210,7 +215,8 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
 
         async Task FollowAsync(RecipeCall call)
         {
-            if (await call.GetAsync(path, watch: true).ConfigureAwait(true) is not null)
+            // A branch that has continued writes its vote to this node.
+            while (await call.GetAsync(path, watch: true).ConfigureAwait(true) is not null)
             {
                 await call.ChangedAsync().ConfigureAwait(true);
             }

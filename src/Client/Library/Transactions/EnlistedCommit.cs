@@ -4,7 +4,6 @@ using GrainKeeper.Client.Transactions.Committing;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Quorum;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;
@@ -101,6 +100,9 @@ internal sealed class EnlistedCommit : IAsyncDisposable
 
     /// <summary>In a branch: the transaction that decides it. Otherwise null.</summary>
     public CallToken? Caller { get; set; }
+
+    /// <inheritdoc cref="EnlistedTransactionRecord.Continues"/>
+    public bool Continues { get; set; }
 
     /// <summary>The calls to other services; null before the first.</summary>
     public OutgoingCalls? Calls => _calls;
@@ -257,6 +259,17 @@ internal sealed class EnlistedCommit : IAsyncDisposable
             decider.Kind,
             [.. Resources.Select(r => new CommitParticipant(r.DatabaseId, r is IOrderingResource))],
             [.. (Calls?.Close() ?? []).Select(vote => new CommittedRecord(vote.Record, vote.Committed))]);
+        if (Calls?.CloseOpenBranches(Caller?.Record ?? Record.Id!) is var (open, hasMissed))
+        {
+            request = request with { Open = open, HasMissedCall = hasMissed };
+        }
+
+        if (request.HasMissedCall)
+        {
+            var missed = new JoinFailedException(JoinFailure.Misdirected);
+            Explain(Answer.Refused([new TransactionNo("a called service", missed.Message)], missed));
+        }
+
         Groups?.BeginCommit();
         try
         {
@@ -280,7 +293,7 @@ internal sealed class EnlistedCommit : IAsyncDisposable
                     input = Explain(await Record.StoreAsync().OnPool());
                     break;
                 case CommitEffect.Prepare prepare:
-                    input = Explain(await PrepareAsync(prepare.Id, decider).OnPool());
+                    input = Explain(await Preparation.RunAsync(this, prepare, decider).OnPool());
                     break;
                 case CommitEffect.Decide decide:
                     Record.Trace?.Enter("Decide");
@@ -307,44 +320,6 @@ internal sealed class EnlistedCommit : IAsyncDisposable
     {
         (_explained, Cause) = (answer, answer.Cause ?? Cause);
         return answer.Input;
-    }
-
-    private async Task<Answer> PrepareAsync(string id, IDecider decider)
-    {
-        var votes = await Participants.PrepareAsync(id).OnPool();
-        var refusals = votes.Refusals;
-        if (refusals is [] && await FindObjectionAsync().OnPool() is { } objection)
-        {
-            refusals = [new TransactionNo("the scope", objection)];
-        }
-
-        if (refusals is not [])
-        {
-            return Answer.Refused(refusals, votes.Cause);
-        }
-
-        await decider.WaitForTurnAsync(this).OnPool();
-        var epoch = new Zxid(Client.LastZxid).Epoch;
-        return new(new CommitInput.Prepared(votes.Xids, HasUnlistedDatabases, epoch)) { Votes = [] };
-    }
-
-    private async Task<string?> FindObjectionAsync()
-    {
-        if (CheckPrepared is null)
-        {
-            return null;
-        }
-
-        using var limit = new CancellationTokenSource();
-        ProgramContext.CancelAfter(limit, Timeout);
-        try
-        {
-            return await CheckPrepared(limit.Token).OnPool();
-        }
-        catch (Exception e) when (e is not OutOfMemoryException)
-        {
-            return e.Message;
-        }
     }
 
     private async Task RollBackAsync(CommitEffect.Aborted aborted)

@@ -20,6 +20,9 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
 
     internal DbConnection Connection => connection;
 
+    /// <summary>The driver's transaction, which commands must name; null if they need none.</summary>
+    internal DbTransaction? Local { get; set; }
+
     internal async Task RunAsync(
         ITransactions transactions,
         IEnlistableGrains grains,
@@ -57,6 +60,9 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
         enlistment.RunAsync(token);
 
     internal virtual Task WorkAsync(Func<Task> work, CancellationToken token) => work();
+
+    /// <summary>Runs a call of a branch that this run or another one of its kind has opened.</summary>
+    internal virtual Task ContinueAsync(EnlistedRun open, Func<Task> work, CancellationToken token) => work();
 
     /// <summary>Follows each attempt. Its exceptions are ignored, because they would hide the outcome.</summary>
     internal virtual Task EndAsync(bool hasCommitted) => _wasClosed ? connection.CloseAsync() : Task.CompletedTask;

@@ -38,8 +38,6 @@ internal interface IInjectedContext
 /// <summary>Enlists a new connection in a branch, and lends it to the context of the request.</summary>
 internal sealed class LendingRun(IInjectedContext context) : EnlistedRun(context.CreateConnection(), new())
 {
-    private DbTransaction? _local;
-
     /// <summary>Returns the database of a context. The work of its branch receives the connection.</summary>
     public static BranchDatabase<DbConnection> DatabaseOf(IInjectedContext context) => new(_ =>
     {
@@ -50,10 +48,12 @@ internal sealed class LendingRun(IInjectedContext context) : EnlistedRun(context
     internal override async Task EnlistAsync(DriverEnlistment enlistment, CancellationToken token)
     {
         await context.OpenAsync(Connection, token).ConfigureAwait(false);
-        _local = await (enlistment with { NeedsLocal = true, RefusesCommit = true }).RunAsync(token)
+        Local = await (enlistment with { NeedsLocal = true, RefusesCommit = true }).RunAsync(token)
             .ConfigureAwait(false);
     }
 
-    internal override Task WorkAsync(Func<Task> work, CancellationToken token) =>
-        context.RunAsync(Connection, _local!, work);
+    internal override Task WorkAsync(Func<Task> work, CancellationToken token) => ContinueAsync(this, work, token);
+
+    internal override Task ContinueAsync(EnlistedRun open, Func<Task> work, CancellationToken token) =>
+        context.RunAsync(open.Connection, open.Local!, work);
 }

@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -19,7 +20,8 @@ public sealed class JoinFailedException : GrainKeeperException
 
     private static ErrorCode CodeOf(JoinFailure reason) => reason switch
     {
-        JoinFailure.Missing or JoinFailure.Malformed or JoinFailure.Foreign => ErrorCode.BadArguments,
+        JoinFailure.Missing or JoinFailure.Malformed or JoinFailure.Foreign or JoinFailure.CannotContinue
+            or JoinFailure.TooManyCalls => ErrorCode.BadArguments,
         JoinFailure.Denied => ErrorCode.NoAuth,
         _ => ErrorCode.OperationTimeout,
     };
@@ -28,7 +30,8 @@ public sealed class JoinFailedException : GrainKeeperException
     {
         JoinFailure.Missing => "the request has no transaction: send it within CallAsync, with a client that has "
             + "AddGrainKeeperTransactionHandler, or pass the token of CallServiceAsync",
-        JoinFailure.Malformed => "the request names its transaction in an unknown form: pass the token unchanged",
+        JoinFailure.Malformed => "the request names its transaction in an unknown form: pass the token unchanged. "
+            + "For a service with Continues, let proxies pass the header GrainKeeper-Request",
         JoinFailure.Foreign => "the caller's transaction belongs to another ensemble, tree or chroot than the "
             + "service's client: configure the same ones in all services",
         JoinFailure.Denied => "the service may not read the record of the caller's transaction: grant the identities "
@@ -40,7 +43,17 @@ public sealed class JoinFailedException : GrainKeeperException
         JoinFailure.LockWait => "the service has waited for a lock for longer than its BranchOptions.LockWait. Another "
             + "transaction may hold it: try again. If 'gk tx list' shows an old one in the service's database, run a "
             + "recovery worker for it (AddGrainKeeperTransactions). Or an earlier call of the same transaction, or "
-            + "an attempt whose response was lost, holds it: change each row in only one call",
+            + "an attempt whose response was lost, holds it: set Continues in the service, or change each row in "
+            + "only one call",
+        JoinFailure.Misdirected => "a call has missed the branch that an earlier call has opened with Continues, so "
+            + "the transaction cannot commit. That branch has ended, or the call has reached another instance: let "
+            + "the load balancer choose it by a hash of the header GrainKeeper-Transaction (in nginx: hash "
+            + "$http_grainkeeper_transaction consistent)",
+        JoinFailure.Closed => "the open branch cannot take this call, because the caller's transaction has ended, its "
+            + "BranchOptions.Timeout has passed, or a failed call cannot be undone: begin another transaction",
+        JoinFailure.CannotContinue => "the service has set Continues, but its caller cannot ask a branch to prepare: "
+            + "upgrade the caller's packages, call over HTTP, and let proxies pass the header GrainKeeper-Request",
+        JoinFailure.TooManyCalls => $"a branch keeps at most {OpenBranch.MaxCalls} calls: do more work in one call",
         _ => "the service has failed temporarily, as its log shows: try again",
     };
 }
@@ -56,4 +69,8 @@ internal enum JoinFailure
     Ended,
     Timeout,
     LockWait,
+    Misdirected,
+    Closed,
+    CannotContinue,
+    TooManyCalls,
 }

@@ -1,6 +1,7 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Client.Transactions.Continuing;
 using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;
@@ -15,18 +16,20 @@ internal sealed class OutgoingCalls(GrainKeeperClient client)
     private readonly Lock _lock = new();
     private readonly List<BranchVote> _counted = [];
     private readonly AsyncLocal<ServiceCall?> _current = new();
+    private readonly CallLedger _ledger = new(Random.Shared.NextInt64());
     private bool _isClosed;
+
+    /// <summary>Whether it belongs to an open branch, whose calls all run within <see cref="HoldAsync"/>.</summary>
+    public bool HoldsAll { get; set; }
 
     /// <summary>Runs a call, and counts its votes if it returns, and the calls that contain it do too.</summary>
     public async Task<T> RunAsync<T>(CallToken token, Func<ServiceCall, Task<T>> send, CancellationToken cancellation)
     {
         var outer = _current.Value is { HasEnded: false } running ? running : null;
-        var call = _current.Value = new ServiceCall(this, token);
+        var (result, votes) = await HoldAsync(
+            token, outer is null && HoldsAll ? throw EndedWithoutCall(token) : send, cancellation).OnPool();
         try
         {
-            var result = await send(call).OnPool();
-            var votes = call.End();
-            await VerifyAsync(votes, token.Record, cancellation).OnPool();
             if (outer is null)
             {
                 Count(votes, token);
@@ -40,8 +43,115 @@ internal sealed class OutgoingCalls(GrainKeeperClient client)
         }
         catch
         {
+            Drop(votes, token.Record);
+            throw;
+        }
+    }
+
+    /// <summary>Runs a call, and returns its votes, which the caller must count or drop.</summary>
+    public async Task<(T Result, IReadOnlyList<BranchVote> Votes)> HoldAsync<T>(
+        CallToken token, Func<ServiceCall, Task<T>> send, CancellationToken cancellation)
+    {
+        var call = _current.Value = new ServiceCall(this, token);
+        try
+        {
+            var result = await send(call).OnPool();
+            var votes = call.End();
+            await VerifyAsync(votes, token.Record, cancellation).OnPool();
+            return (result, votes);
+        }
+        catch
+        {
             Drop(call.End(), token.Record);
             throw;
+        }
+    }
+
+    /// <summary>Numbers a request, and describes it for a branch that continues.</summary>
+    public (int Number, string Header) BeginRequest()
+    {
+        var request = WithLedger(own => own.Begin());
+        return (request.Number, RequestHeader.Format(request));
+    }
+
+    /// <summary>Notes the open branches of a response. Returns false if one has missed an earlier call.</summary>
+    public bool Receive(BranchVote[] votes) =>
+        WithLedger(own => votes.All(vote => vote.Call is null || own.Receive(vote.Record, vote.Call)));
+
+    /// <inheritdoc cref="CallLedger.Fail"/>
+    public void Fail(int request)
+    {
+        lock (_lock)
+        {
+            _ledger.Fail(request);
+        }
+    }
+
+    /// <inheritdoc cref="CallLedger.NoteMisdirected"/>
+    public void NoteMisdirected()
+    {
+        lock (_lock)
+        {
+            _ledger.NoteMisdirected();
+        }
+    }
+
+    /// <summary>At the commit: returns the open branches with calls that count, and ends the others.</summary>
+    public (IReadOnlyList<CountedCalls> Open, bool HasMissed) CloseOpenBranches(string caller)
+    {
+        var (open, known, hasMissed) = WithLedger(own => (own.Counted, own.Known.ToList(), own.HasMissed));
+        foreach (var record in known.Except(open.Select(calls => calls.Record)))
+        {
+            _ = EndAsync(record, caller);
+        }
+
+        return (open, hasMissed);
+    }
+
+    /// <summary>Lets an open branch prepare, and counts its votes. Returns them; null if it has aborted.</summary>
+    public async Task<BranchVote[]?> PrepareAsync(CountedCalls calls, string caller, CancellationToken token)
+    {
+        if (await OwnerMessages.AskAsync(client, calls, token).OnPool() is not { } text)
+        {
+            return null;
+        }
+
+        var votes = BranchVote.Parse(text, caller);
+        if (votes[0].Record != calls.Record || votes.Any(vote => vote.Call is not null))
+        {
+            throw BranchVote.Malformed();
+        }
+
+        await VerifyAsync(votes[1..], caller, token).OnPool();
+        lock (_lock)
+        {
+            _counted.AddRange(_counted.Count + votes.Length <= BranchVote.MaxBranches
+                ? votes
+                : throw BranchVote.TooMany());
+        }
+
+        return votes;
+    }
+
+    /// <summary>Makes the branches of votes a part of the transaction.</summary>
+    public void Count(IReadOnlyList<BranchVote> votes, CallToken token)
+    {
+        lock (_lock)
+        {
+            if (_isClosed)
+            {
+                throw EndedWithoutCall(token);
+            }
+
+            var added = votes.Where(v => v.Call is null).ExceptBy(_counted.Select(v => v.Record), v => v.Record)
+                .ToList();
+            _counted.AddRange(_counted.Count + added.Count + _ledger.Known.Count <= BranchVote.MaxBranches
+                ? added
+                : throw BranchVote.TooMany());
+            foreach (var vote in votes.Where(v => v.Call is not null))
+            {
+                _ledger.Count(vote.Record, vote.Call!);
+            }
         }
     }
 
@@ -61,7 +171,10 @@ internal sealed class OutgoingCalls(GrainKeeperClient client)
         string[] records;
         lock (_lock)
         {
-            records = [.. votes.Select(v => v.Record).Except(_counted.Select(v => v.Record))];
+            // An open branch has other calls too. It undoes this one when a request or the commit reports it.
+            var areOpen = votes.ToLookup(v => v.Call is not null);
+            areOpen[true].Select(v => v.Request).Distinct().ToList().ForEach(_ledger.Fail);
+            records = [.. areOpen[false].Select(v => v.Record).Except(_counted.Select(v => v.Record))];
         }
 
         Array.ForEach(records, record => _ = EndAsync(record, caller));
@@ -70,9 +183,9 @@ internal sealed class OutgoingCalls(GrainKeeperClient client)
     /// <summary>Drops all votes, because the branch that has made the calls has aborted.</summary>
     public void DropAll(string caller)
     {
-        foreach (var vote in Close())
+        foreach (var record in Close().Select(vote => vote.Record).Union(WithLedger(own => own.Known.ToList())))
         {
-            _ = EndAsync(vote.Record, caller);
+            _ = EndAsync(record, caller);
         }
     }
 
@@ -132,21 +245,16 @@ internal sealed class OutgoingCalls(GrainKeeperClient client)
         }
     }
 
-    private void Count(IReadOnlyList<BranchVote> votes, CallToken token)
+    private T WithLedger<T>(Func<CallLedger, T> read)
     {
         lock (_lock)
         {
-            if (_isClosed)
-            {
-                throw new InvalidOperationException(
-                    $"transaction {token.Transaction} has ended without this call: await all calls before the commit");
-            }
-
-            var added = votes.ExceptBy(_counted.Select(v => v.Record), v => v.Record).ToList();
-            _counted.AddRange(
-                _counted.Count + added.Count <= BranchVote.MaxBranches ? added : throw BranchVote.TooMany());
+            return read(_ledger);
         }
     }
+
+    private static InvalidOperationException EndedWithoutCall(CallToken token) =>
+        new($"transaction {token.Transaction} has ended without this call: await all calls before the commit");
 
     private async Task EndAsync(string record, string caller)
     {
@@ -162,76 +270,6 @@ internal sealed class OutgoingCalls(GrainKeeperClient client)
         catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
         {
             // The branch ends with its caller's transaction, or after its timeout.
-        }
-    }
-}
-
-/// <summary>One call: the token for its requests, and the votes of their responses. Thread-safe.</summary>
-internal sealed class ServiceCall(OutgoingCalls calls, CallToken token)
-{
-    private readonly Lock _lock = new();
-    private readonly List<BranchVote> _votes = [];
-    private volatile bool _hasEnded;
-
-    public CallToken Token => token;
-
-    public bool HasEnded => _hasEnded;
-
-    /// <summary>Whether a request has failed temporarily, whatever exception the program has seen.</summary>
-    public bool HasFailedTemporarily { get; set; }
-
-    /// <summary>Whether a request has succeeded without a vote, so that its service may have committed alone.</summary>
-    public bool HasMissedVote { get; set; }
-
-    /// <summary>Adds the votes of a successful response, and returns them.</summary>
-    public BranchVote[] Accept(string text)
-    {
-        var votes = BranchVote.Parse(text, token.Record);
-        Add(votes);
-        return votes;
-    }
-
-    /// <summary>Adds votes, or drops them and throws.</summary>
-    public void Add(IReadOnlyList<BranchVote> votes)
-    {
-        lock (_lock)
-        {
-            if (!_hasEnded && _votes.Count + votes.Count <= BranchVote.MaxBranches)
-            {
-                _votes.AddRange(votes);
-                return;
-            }
-        }
-
-        calls.Drop(votes, token.Record);
-        throw _hasEnded
-            ? new InvalidOperationException("the response has arrived after its call: await all requests in the call")
-            : BranchVote.TooMany();
-    }
-
-    /// <summary>Removes the votes of a response that has failed later, unless the call has ended.</summary>
-    public void Withdraw(BranchVote[] votes)
-    {
-        lock (_lock)
-        {
-            if (_hasEnded)
-            {
-                return;
-            }
-
-            _votes.RemoveAll(votes.Contains);
-        }
-
-        calls.Drop(votes, token.Record);
-    }
-
-    /// <summary>Returns the votes, which no longer change.</summary>
-    public IReadOnlyList<BranchVote> End()
-    {
-        lock (_lock)
-        {
-            _hasEnded = true;
-            return _votes;
         }
     }
 }

@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Client.Transactions.Continuing;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -7,6 +8,7 @@ internal sealed class RunningBranches : IDisposable
 {
     private readonly Lock _lock = new();
     private readonly CancellationTokenSource _stopping = new();
+    private readonly Dictionary<(string, long), Dictionary<BranchAddress, ContinuedBranch>> _open = [];
     private TaskCompletionSource? _idle;
     private int _count;
     private int _drains;
@@ -25,6 +27,38 @@ internal sealed class RunningBranches : IDisposable
             lock (_lock)
             {
                 return _count == 0 ? Task.CompletedTask : (_idle ??= new()).Task;
+            }
+        }
+    }
+
+    /// <summary>Returns the branch that accepts the calls for an address, and creates it if there is none.</summary>
+    public (ContinuedBranch Branch, bool IsNew) Open(BranchAddress address, Func<ContinuedBranch> create)
+    {
+        lock (_lock)
+        {
+            var own = _open[CallerOf(address)] = _open.GetValueOrDefault(CallerOf(address)) ?? [];
+            return own.TryGetValue(address, out var known) ? (known, false) : (own[address] = create(), true);
+        }
+    }
+
+    /// <summary>Returns the branches that accept calls of the same caller.</summary>
+    public ContinuedBranch[] OpenFor(BranchAddress address)
+    {
+        lock (_lock)
+        {
+            return _open.GetValueOrDefault(CallerOf(address))?.Values.ToArray() ?? [];
+        }
+    }
+
+    /// <summary>Notes that a branch accepts no further calls. Another one may have replaced it.</summary>
+    public void Close(BranchAddress address, ContinuedBranch branch)
+    {
+        lock (_lock)
+        {
+            if (_open.TryGetValue(CallerOf(address), out var own) && own.GetValueOrDefault(address) == branch
+                && own.Remove(address) && own.Count == 0)
+            {
+                _open.Remove(CallerOf(address));
             }
         }
     }
@@ -62,4 +96,6 @@ internal sealed class RunningBranches : IDisposable
 
     /// <summary>Makes all branches abort, unless their callers have committed them.</summary>
     public void Dispose() => _ = ProgramContext.CancelAsync(_stopping);
+
+    private static (string, long) CallerOf(BranchAddress address) => (address.Transaction, address.Sender);
 }

@@ -1,6 +1,7 @@
 using System.Data;
 using System.Data.Common;
 using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Client.Transactions.Continuing;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -82,35 +83,35 @@ public static class ServiceTransactions
         ArgumentNullException.ThrowIfNull(database);
         ArgumentNullException.ThrowIfNull(work);
         options ??= new();
-        (TContext Context, EnlistedRun Run)? created = null;
-        var ended = new TaskCompletionSource();
-        return JoinAsync(transactions, token, options, WorkAsync, CleanUpAsync, cancellationToken);
+        BranchConnection? own = null;
+        return JoinAsync(transactions, token, options, (client, caller) => options.Continues
+            ? ContinueAsync(client, caller)
+            : new BranchRun(client, caller, options.ToSettings())
+            {
+                CleanUp = hasCommitted => (own?.EndAsync(hasCommitted)).OrCompleted(),
+            }.JoinAsync(WorkAsync, cancellationToken));
 
         async Task<T> WorkAsync(TransactionBuilder branch, CancellationToken end)
         {
-            var (context, run) = (created = await database.Create(end).OnPool()).Value;
-            branch.AcceptsConnections = true;
-            var enlistment = run.EnlistmentIn(branch, options.IsolationLevel) with { BranchEnd = ended.Task };
-            await run.EnlistAsync(enlistment, end).OnPool();
-            branch.AcceptsConnections = false;
+            var (context, run) = await database.Create(end).OnPool();
+            await (own = new(context, run)).EnlistAsync(branch, options.IsolationLevel, end).OnPool();
             Task<T> result = null!;
             await run.WorkAsync(() => result = work(branch, context, end), end).OnPool();
             return await result.OnPool();
         }
 
-        async Task CleanUpAsync(bool hasCommitted)
+        async Task<PreparedBranch<T>> ContinueAsync(TransactionClient client, CallToken caller)
         {
-            try
+            var (context, run) = await database.Create(cancellationToken).OnPool();
+            return await ContinuedBranch
+                .JoinAsync(client, caller, options, new(context, run), CallAsync, cancellationToken).OnPool();
+
+            async Task<T> CallAsync(TransactionBuilder branch, BranchConnection? open, CancellationToken end)
             {
-                if (created is var (context, run))
-                {
-                    await using var end = context.OnPool();
-                    await run.EndAsync(hasCommitted).OnPool();
-                }
-            }
-            finally
-            {
-                ended.SetResult();
+                Task<T> result = null!;
+                await run.ContinueAsync(open!.Run, () => result = work(branch, (TContext)open.Context, end), end)
+                    .OnPool();
+                return await result.OnPool();
             }
         }
     }
@@ -127,26 +128,28 @@ public static class ServiceTransactions
         CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(work);
-        return JoinAsync(transactions, token, options ?? new(), work, null, cancellationToken);
+        options ??= new();
+        return JoinAsync(transactions, token, options, (client, caller) => options.Continues
+            ? ContinuedBranch.JoinAsync(
+                client, caller, options, null, (branch, _, end) => work(branch, end), cancellationToken)
+            : new BranchRun(client, caller, options.ToSettings()).JoinAsync(work, cancellationToken));
     }
 
     private static Task<PreparedBranch<T>> JoinAsync<T>(
         ITransactions transactions,
         string? token,
         BranchOptions options,
-        Func<TransactionBuilder, CancellationToken, Task<T>> work,
-        Func<bool, Task>? cleanUp,
-        CancellationToken cancellationToken)
+        Func<TransactionClient, CallToken, Task<PreparedBranch<T>>> join)
     {
         ArgumentNullException.ThrowIfNull(transactions);
-        var settings = options.ToSettings();
+        options.ToSettings();
         if (transactions is not TransactionClient { Session: not null } client)
         {
             throw new InvalidOperationException("a branch needs a session: join with GrainKeeperClient.Transactions");
         }
 
         return CallToken.TryParse(token) is { } caller
-            ? new BranchRun(client, caller, settings) { CleanUp = cleanUp }.JoinAsync(work, cancellationToken)
+            ? join(client, caller)
             : Task.FromException<PreparedBranch<T>>(
                 new JoinFailedException(string.IsNullOrEmpty(token) ? JoinFailure.Missing : JoinFailure.Malformed));
     }
@@ -156,9 +159,13 @@ public static class ServiceTransactions
 /// <typeparam name="T">The result of the work.</typeparam>
 public sealed class PreparedBranch<T>
 {
-    private readonly BranchRun _run;
+    private readonly BranchRun? _run;
 
     internal PreparedBranch(BranchRun run, T result, string vote) => (_run, Result, Vote) = (run, result, vote);
+
+    /// <summary>Describes a call of an open branch, which stays open whatever happens to the response.</summary>
+    internal PreparedBranch(T result, string vote, Action? endTurn) =>
+        (Result, Vote, EndTurn) = (result, vote, endTurn);
 
     /// <summary>The result of the work.</summary>
     public T Result { get; }
@@ -167,13 +174,16 @@ public sealed class PreparedBranch<T>
     public string Vote { get; }
 
     /// <inheritdoc cref="BranchRun.Finishing"/>
-    internal Task Finishing => _run.Finishing;
+    internal Task Finishing => _run!.Finishing;
+
+    /// <summary>Lets an open branch run its next call; null if it may already. Call it once.</summary>
+    internal Action? EndTurn { get; }
 
     /// <summary>
     /// Begins to roll back, unless the caller has committed. Call it if the vote will not reach the caller: otherwise
     /// the rows stay locked until the caller's transaction ends. Thread-safe.
     /// </summary>
-    public void Abandon() => _run.Release();
+    public void Abandon() => _run?.Release();
 }
 
 /// <summary>The options of a called service's part in a transaction.</summary>
@@ -195,6 +205,15 @@ public sealed record BranchOptions
     /// <summary>The time from the request until the caller's commit, after which the branch aborts.</summary>
     /// <remarks>100 ms to 1 h; default 30 s.</remarks>
     public TimeSpan Timeout { get; init; } = TimeSpan.FromSeconds(30);
+
+    /// <summary>
+    /// Whether all calls of one caller share one database transaction, so that each sees the earlier ones. They must
+    /// arrive over HTTP, and at one instance. The first call sets the limits. Default false.
+    /// </summary>
+    public bool Continues { get; init; }
+
+    /// <summary>The request that joins; null unless its transport can continue a branch.</summary>
+    internal IncomingRequest? Request { get; init; }
 
     /// <summary>The <see cref="IsolationLevel"/> that the program has set, or null.</summary>
     internal IsolationLevel? ChosenIsolation { get; private init; }

@@ -62,6 +62,12 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// <summary>In a branch: the transaction of its caller. Otherwise null.</summary>
     internal CallToken? Caller { get; init; }
 
+    /// <summary>In a branch: whether later calls of its caller continue it.</summary>
+    internal bool Continues { get; init; }
+
+    /// <summary>Grows whenever the work calls grains. <see cref="Enlisting"/> guards its changes.</summary>
+    internal int GrainCalls { get; set; }
+
     /// <summary>In a branch: whether its own connection is being enlisted.</summary>
     internal bool AcceptsConnections { get; set; }
 
@@ -297,6 +303,9 @@ public sealed class TransactionBuilder : IAsyncDisposable
         return await calls.RunAsync(caller, send, token).OnPool();
     }
 
+    /// <summary>Creates the record of a branch that continues. See <see cref="OutgoingCalls.HoldAsync"/>.</summary>
+    internal void BeginHeldCalls() => Coordinate().BeginCall().HoldsAll = true;
+
     /// <summary>Prepares a branch, votes, and follows the caller's decision.</summary>
     /// <param name="vote">See <see cref="CallerDecider"/>.</param>
     internal Task<TransactionOutcome> CommitAsBranchAsync(Func<IReadOnlyList<BranchVote>, Task<bool>> vote)
@@ -329,7 +338,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
         if (Volatile.Read(ref _enlisted) is null)
         {
             var created = _client.Coordinate(Ticket, _settings, _required);
-            created.Caller = Caller;
+            (created.Caller, created.Continues) = (Caller, Continues);
             Interlocked.CompareExchange(ref _enlisted, created, null);
         }
 

@@ -61,6 +61,11 @@ internal sealed class EnlistedResources(EnlistedCommit commit)
             causes.FirstOrDefault(e => e is DbException) ?? causes.LastOrDefault());
     }
 
+    /// <summary>Returns why the wait for a vote has ended.</summary>
+    public string DescribeCancellation() => commit.Disposing.IsCancellationRequested
+        ? "the transaction was disposed of"
+        : $"it was not prepared within {commit.Timeout.TotalSeconds:0.###} s (TransactionSettings.Timeout)";
+
     /// <summary>Answers <see cref="CommitEffect.Commit"/>.</summary>
     public async Task<CommitInput> CommitAsync(string id, CommitEffect.Commit request, CancellationToken token)
     {
@@ -141,10 +146,7 @@ internal sealed class EnlistedResources(EnlistedCommit commit)
         }
         catch (OperationCanceledException)
         {
-            var reason = commit.Disposing.IsCancellationRequested
-                ? "the transaction was disposed of"
-                : $"it was not prepared within {commit.Timeout.TotalSeconds:0.###} s (TransactionSettings.Timeout)";
-            return ([], new TransactionNo(resource.Name, reason), null);
+            return ([], new TransactionNo(resource.Name, DescribeCancellation()), null);
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {

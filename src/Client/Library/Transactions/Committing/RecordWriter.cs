@@ -68,7 +68,12 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
             commit.ThrowIfDisposed();
             if (Creating is null)
             {
-                _record = Describe(_record) with { Transaction = transaction, Caller = commit.Caller?.Record };
+                _record = Describe(_record) with
+                {
+                    Transaction = transaction,
+                    Caller = commit.Caller?.Record,
+                    Continues = commit.Continues,
+                };
                 Trace = TransactionTrace.Start("Execute");
                 Creating = CreateAsync();
             }

@@ -1,0 +1,58 @@
+using System.Globalization;
+using GrainKeeper.Core.AtomicCommit.Programs;
+
+namespace GrainKeeper.Client.Transactions.Continuing;
+
+/// <summary>
+/// The text of a <see cref="CallRequest"/>: <c>SENDER;NUMBER;FAILED,…;KEY=RECORD,…</c>. Later versions may append fields.
+/// </summary>
+internal static class RequestHeader
+{
+    /// <summary>The number of hexadecimal digits of an <see cref="OpenCall.Key"/>.</summary>
+    public const int KeyLength = 12;
+
+    private const int MaxLength = 8_192;
+
+    public static string Format(CallRequest request) => string.Create(
+        CultureInfo.InvariantCulture,
+        $"{request.Sender:x};{request.Number};{string.Join(',', request.Failed)};"
+            + $"{string.Join(',', request.Open.Select(open => $"{open.Key}={open.Value}"))}");
+
+    /// <summary>Returns null if the text has another form.</summary>
+    public static CallRequest? TryParse(string? text)
+    {
+        if (text is not { Length: <= MaxLength } || text.Split(';') is not [var from, var own, var lost, var known, ..]
+            || !long.TryParse(from, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var sender)
+            || NumbersOf(own) is not [var number] || NumbersOf(lost) is not { Length: <= CallRequest.MaxFailed } failed)
+        {
+            return null;
+        }
+
+        var open = new Dictionary<string, string>(StringComparer.Ordinal);
+        return known.Split(',', StringSplitOptions.RemoveEmptyEntries).All(each => each.Split('=') is [var key, var id]
+            && IsKey(key) && CallToken.IsRecordName(id) && open.TryAdd(key, id))
+            ? new(sender, number, failed, open)
+            : null;
+    }
+
+    public static bool IsKey(string text) => text.Length == KeyLength && text.All(char.IsAsciiHexDigitLower);
+
+    /// <summary>Parses positive numbers between commas; null if the text has another form.</summary>
+    public static int[]? NumbersOf(string text)
+    {
+        var numbers = Array.ConvertAll(
+            text.Split(',', StringSplitOptions.RemoveEmptyEntries),
+            each => int.TryParse(each, NumberStyles.None, CultureInfo.InvariantCulture, out var number) ? number : 0);
+        return numbers.Contains(0) ? null : numbers;
+    }
+}
+
+/// <summary>What a transport knows about the request that joins a transaction.</summary>
+/// <param name="Header">The text of <see cref="RequestHeader"/>; null if the caller has sent none.</param>
+/// <param name="Service">The name of the program, alike in all its instances.</param>
+/// <param name="Identity">Is the same object for each join of one request.</param>
+internal sealed record IncomingRequest(string? Header, string Service, object Identity)
+{
+    /// <summary>Whether the work includes the response. Otherwise a lazy result may still use the connection.</summary>
+    public bool EndsWithWork { get; init; }
+}

@@ -1,0 +1,83 @@
+using GrainKeeper.Core.AtomicCommit.Programs;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>One call: the token for its requests, and the votes of their responses. Thread-safe.</summary>
+internal sealed class ServiceCall(OutgoingCalls calls, CallToken token)
+{
+    private readonly Lock _lock = new();
+    private readonly List<BranchVote> _votes = [];
+    private volatile bool _hasEnded;
+
+    public CallToken Token => token;
+
+    public OutgoingCalls Calls => calls;
+
+    public bool HasEnded => _hasEnded;
+
+    /// <summary>Whether a request has failed temporarily, whatever exception the program has seen.</summary>
+    public bool HasFailedTemporarily { get; set; }
+
+    /// <summary>Whether a request has succeeded without a vote, so that its service may have committed alone.</summary>
+    public bool HasMissedVote { get; set; }
+
+    /// <summary>Adds the votes of a successful response, and returns them.</summary>
+    /// <param name="text">The votes.</param>
+    /// <param name="request">The <see cref="CallRequest.Number"/>; 0 if the request had none.</param>
+    public BranchVote[] Accept(string text, int request = 0)
+    {
+        var votes = Array.ConvertAll(BranchVote.Parse(text, token.Record), vote => vote with { Request = request });
+        if (!calls.Receive(votes))
+        {
+            calls.Drop(votes, token.Record);
+            throw new JoinFailedException(JoinFailure.Misdirected);
+        }
+
+        Add(votes);
+        return votes;
+    }
+
+    /// <summary>Adds votes, or drops them and throws.</summary>
+    public void Add(IReadOnlyList<BranchVote> votes)
+    {
+        lock (_lock)
+        {
+            if (!_hasEnded && _votes.Concat(votes).DistinctBy(v => v.Record).Count() <= BranchVote.MaxBranches)
+            {
+                _votes.AddRange(votes);
+                return;
+            }
+        }
+
+        calls.Drop(votes, token.Record);
+        throw _hasEnded
+            ? new InvalidOperationException("the response has arrived after its call: await all requests in the call")
+            : BranchVote.TooMany();
+    }
+
+    /// <summary>Removes the votes of a response that has failed later, unless the call has ended.</summary>
+    public void Withdraw(BranchVote[] votes)
+    {
+        lock (_lock)
+        {
+            if (_hasEnded)
+            {
+                return;
+            }
+
+            _votes.RemoveAll(votes.Contains);
+        }
+
+        calls.Drop(votes, token.Record);
+    }
+
+    /// <summary>Returns the votes, which no longer change.</summary>
+    public IReadOnlyList<BranchVote> End()
+    {
+        lock (_lock)
+        {
+            _hasEnded = true;
+            return _votes;
+        }
+    }
+}

@@ -1,0 +1,394 @@
+using System.Data;
+using System.Data.Common;
+using System.Net;
+using Dapper;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Transactions;
+using GrainKeeper.Testing;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
+using Microsoft.EntityFrameworkCore;
+using Microsoft.Extensions.DependencyInjection;
+
+namespace GrainKeeper.Client.Tests.Transactions;
+
+/// <summary>Services with <see cref="BranchOptions.Continues"/>, over HTTP and real databases.</summary>
+[Collection(nameof(ShopDatabases))]
+[Trait("Tier", "Full")]
+public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServer server)
+    : IClassFixture<GrainKeeperTestServer>, IAsyncLifetime
+{
+    private const string Unchanged = JoiningService.Unchanged;
+    private static readonly BranchOptions Continues = new() { Continues = true, Timeout = TimeSpan.FromHours(1) };
+    private readonly List<JoiningService> _services = [];
+    private readonly TaskCompletionSource _entered = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private GrainKeeperClient _caller = null!;
+    private TransactionBuilder _order = null!;
+    private int _cart;
+
+    private JoiningService Stock => _services[0];
+
+    public async Task InitializeAsync()
+    {
+        _caller = await server.ConnectAsync();
+        _order = await _caller.Transactions.BeginAsync();
+    }
+
+    public async Task DisposeAsync()
+    {
+        await _order.DisposeAsync();
+        foreach (var service in _services)
+        {
+            await service.Keeper.Branches.Idle;
+            await service.DisposeAsync();
+        }
+
+        await _caller.DisposeAsync();
+    }
+
+    [Theory]
+    [InlineData(StoreKind.Postgres, "add")]
+    [InlineData(StoreKind.PooledPostgres, "add")]
+    [InlineData(StoreKind.PooledMySql, "add")]
+    [InlineData(StoreKind.Postgres, "sql")]
+    [InlineData(StoreKind.PooledMySql, "sql")]
+    [InlineData(StoreKind.Postgres, "factory")]
+    public async Task Later_calls_see_earlier_ones_but_not_those_that_have_failed(StoreKind kind, string way)
+    {
+        await StartAsync(kind);
+        Assert.Equal("409", await CallAsync($"{way}/first?status=409"));
+        Assert.Equal("200 a=1 old=1", await CallAsync($"{way}/a"));
+        Assert.Equal("409", await CallAsync($"{way}/a?status=409"));
+        Assert.Equal("500", await CallAsync($"{way}/b?status=500"));
+        await DropAsync($"{way}/a");
+        Assert.Equal("200 a=2 old=1", await CallAsync($"{way}/a"));
+        await DropAsync($"{way}/c");
+
+        await _order.CommitOrThrowAsync();
+
+        Assert.Equal("a=2 old=1", await Stock.ReadAsync(_cart));
+    }
+
+    [Theory]
+    [InlineData(StoreKind.PooledPostgres)]
+    [InlineData(StoreKind.PooledMySql)]
+    public async Task Concurrent_calls_share_one_branch_and_exceed_the_number_of_branches(StoreKind kind)
+    {
+        await StartAsync(kind);
+        var responses = await _order.CallAsync(
+            () => Task.WhenAll(Enumerable.Range(0, 80).Select(_ => SendAsync(Stock, "add/a"))));
+        Assert.Equal(80, responses.Distinct().Count());
+        var record = Assert.Single(await RecordsAsync(), r => r.Record.Caller is not null);
+        Assert.True(record.Record.Continues);
+
+        await _order.CommitOrThrowAsync();
+
+        Assert.Equal("a=80 old=1", await Stock.ReadAsync(_cart));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Open_branch_ends_with_its_caller(bool dies)
+    {
+        await StartAsync();
+        await CallAsync("add/a");
+
+        await (dies ? _caller.DisposeAsync() : _order.DisposeAsync());
+
+        Assert.Equal(Unchanged, await Stock.ReadAsync(_cart));
+    }
+
+    [Fact]
+    public async Task Transaction_aborts_if_a_call_that_counts_has_seen_one_that_does_not()
+    {
+        await StartAsync();
+        var seen = new TaskCompletionSource();
+        var dropped = DropAsync("add/a", () =>
+        {
+            _entered.SetResult();
+            return seen.Task;
+        });
+        await _entered.Task;
+        Assert.Equal("200 a=1 b=1 old=1", await CallAsync("add/b"));
+        seen.SetResult();
+        await dropped;
+        var refusal = await Assert.ThrowsAsync<HttpRequestException>(() => CallAsync("add/c"));
+
+        var error = await Assert.ThrowsAsync<CommitAbortedException>(() => _order.CommitOrThrowAsync());
+
+        Assert.Equal((HttpStatusCode.Conflict, true, true), (refusal.StatusCode, refusal.IsTransient, error.IsTransient));
+        Assert.Equal(Unchanged, await Stock.ReadAsync(_cart));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Repeated_request_has_one_effect_and_counts_only_with_its_last_response(bool takesLast)
+    {
+        await StartAsync(retry: () => new Repeater(takesLast));
+        Assert.Equal("200 a=1 old=1", await CallAsync("add/a"));
+
+        Assert.Equal(takesLast, await _order.CommitAsync() is TransactionOutcome.Committed);
+
+        Assert.Equal(takesLast ? "a=1 old=1" : Unchanged, await Stock.ReadAsync(_cart));
+    }
+
+    [Fact]
+    public async Task Call_that_still_runs_at_the_commit_is_undone()
+    {
+        await StartAsync();
+        await CallAsync("add/a");
+        var late = CallAsync("hang");
+        await _entered.Task;
+
+        await _order.CommitOrThrowAsync();
+
+        await Assert.ThrowsAsync<HttpRequestException>(() => late);
+        Assert.Equal("a=1 old=1", await Stock.ReadAsync(_cart));
+    }
+
+    [Fact]
+    public async Task Call_at_another_instance_fails_with_421_and_its_transaction_cannot_commit()
+    {
+        await StartAsync();
+        var other = await StartAsync();
+        await CallAsync("add/a");
+
+        var refusal = await Assert.ThrowsAsync<HttpRequestException>(() => CallAsync("add/b", other));
+        await other.Keeper.Branches.Idle;
+        var error = await Assert.ThrowsAsync<CommitAbortedException>(() => _order.CommitOrThrowAsync());
+
+        Assert.Equal((HttpStatusCode.MisdirectedRequest, true), (refusal.StatusCode, refusal.IsTransient));
+        Assert.Contains("hash $http_grainkeeper_transaction consistent", refusal.Message);
+        Assert.Equal((true, true), (error.IsTransient, error.Message.Contains("load balancer")));
+        Assert.Equal(Unchanged, await Stock.ReadAsync(_cart));
+    }
+
+    [Fact]
+    public async Task First_calls_at_two_instances_cannot_commit()
+    {
+        await StartAsync();
+        var other = await StartAsync();
+        var slow = CallAsync("wait");
+        await Eventually.Is(async () => (await RecordsAsync()).Count == 2, "the first branch");
+        await CallAsync("add/b", other);
+        _entered.SetResult();
+
+        var refusal = await Assert.ThrowsAsync<JoinFailedException>(() => slow);
+
+        Assert.Equal(JoinFailure.Misdirected, refusal.Reason);
+        Assert.IsType<TransactionOutcome.Aborted>(await _order.CommitAsync());
+        Assert.Equal((Unchanged, Unchanged), (await Stock.ReadAsync(_cart), await other.ReadAsync(_cart)));
+    }
+
+    [Fact]
+    public async Task Caller_that_cannot_ask_for_the_prepare_is_refused_before_any_effect()
+    {
+        await StartAsync();
+        using var plain = new HttpClient(new SocketsHttpHandler { UseProxy = false });
+        var token = await _order.RunCallAsync(call => Task.FromResult(call.Token.ToString()), default);
+        plain.DefaultRequestHeaders.Add("GrainKeeper-Transaction", token);
+
+        using var response = await plain.PostAsync($"{Stock.Http.BaseAddress}hang?cart={_cart}", null);
+
+        Assert.Equal(
+            (HttpStatusCode.BadRequest, "Malformed", false),
+            (response.StatusCode, response.Headers.GetValues("GrainKeeper-Failure").Single(), _entered.Task.IsCompleted));
+        Assert.Contains("upgrade the caller's packages", await response.Content.ReadAsStringAsync());
+        Assert.Single(await RecordsAsync());
+    }
+
+    [Theory]
+    [InlineData("relay")]
+    [InlineData("plain-relay")]
+    public async Task Calls_through_another_service_are_its_own_and_count_only_with_its_call(string relay)
+    {
+        await StartAsync();
+        await CallAsync("add/own");
+        Assert.Equal("409", await CallAsync($"{relay}/x?status=409"));
+        Assert.Equal("200 a=2 old=1", await CallAsync($"{relay}/a"));
+        await DropAsync($"{relay}/b");
+
+        await _order.CommitOrThrowAsync();
+
+        Assert.Equal("a=2 old=1 own=1", await Stock.ReadAsync(_cart));
+    }
+
+    [Theory]
+    [InlineData("serializable", "set the same IsolationLevel")]
+    [InlineData("sql/b", "joined the same database in another way")]
+    public async Task Call_that_cannot_share_the_transaction_is_refused(string path, string remedy)
+    {
+        await StartAsync();
+        await CallAsync("add/a");
+
+        Assert.Contains(remedy, await _order.CallAsync(() => SendAsync(Stock, path, hasErrors: true)));
+
+        await _order.CommitOrThrowAsync();
+        Assert.Equal("a=1 old=1", await Stock.ReadAsync(_cart));
+    }
+
+    [Fact]
+    public async Task Request_that_joins_twice_is_refused_instead_of_waiting_for_itself()
+    {
+        await StartAsync();
+        Assert.Contains("in one join", await _order.CallAsync(() => SendAsync(Stock, "twice", hasErrors: true)));
+        await CallAsync("sql/b");
+
+        await _order.CommitOrThrowAsync();
+
+        Assert.Equal("b=1 old=1", await Stock.ReadAsync(_cart));
+    }
+
+    [Fact]
+    public async Task Error_that_a_call_has_caught_in_PostgreSQL_aborts_the_transaction()
+    {
+        await StartAsync();
+        await CallAsync("add/a");
+        await CallAsync("swallow");
+        await Assert.ThrowsAsync<HttpRequestException>(() => CallAsync("add/b"));
+
+        Assert.IsType<TransactionOutcome.Aborted>(await _order.CommitAsync());
+
+        Assert.Equal(Unchanged, await Stock.ReadAsync(_cart));
+    }
+
+    private static async Task<string> AddAsync(Cart cart, string item, int? status, CartStore? store = null)
+    {
+        var lines = (store ??= cart.Store).Set<CartLine>().Where(l => l.Cart == cart.Id).OrderBy(l => l.Item);
+        var line = await lines.SingleOrDefaultAsync(l => l.Item == item)
+            ?? store.Add(new CartLine { Cart = cart.Id, Item = item }).Entity;
+        line.N++;
+        await store.SaveChangesAsync();
+        return status == 500
+            ? throw new OverflowException()
+            : string.Join(' ', (await lines.ToListAsync()).Select(l => $"{l.Item}={l.N}"));
+    }
+
+    private static async Task<IResult> AddAsync(DbConnection connection, int cart, string item, int? status)
+    {
+        if (await connection.ExecuteAsync($"UPDATE line SET n = n + 1 WHERE cart = {cart} AND item = '{item}'") == 0)
+        {
+            await connection.ExecuteAsync($"INSERT INTO line VALUES ({cart}, '{item}', 1)");
+        }
+
+        var lines = await connection.QueryAsync<string>(
+            $"SELECT concat(item, '=', n) FROM line WHERE cart = {cart} ORDER BY item");
+        return status == 500 ? throw new OverflowException() : Results.Text(string.Join(' ', lines), statusCode: status);
+    }
+
+    private async Task<JoiningService> StartAsync(
+        StoreKind kind = StoreKind.Postgres, Func<DelegatingHandler>? retry = null)
+    {
+        var service = new JoiningService(shop, server.ConnectString, kind);
+        _services.Add(service);
+        var database = kind == StoreKind.PooledMySql ? (DbDataSource)shop.MySql.Stock : shop.Stock;
+        await service.StartAsync(Map, builder =>
+        {
+            builder.Services.AddSingleton<IDbContextFactory<CartStore>>(new Factory(service));
+            _ = retry is null ? null : builder.Services.AddHttpClient("own").AddHttpMessageHandler(retry);
+        });
+        _cart = _cart == 0 ? await service.CreateCartAsync() : _cart;
+        return service;
+
+        void Map(WebApplication app)
+        {
+            app.Use(ReportErrorsAsync);
+            var group = app.MapGroup(string.Empty);
+            group.JoinTransaction<CartStore>(Continues);
+            group.MapPost("add/{item}", async (Cart cart, string item, int? status) =>
+                Results.Text(await AddAsync(cart, item, status), statusCode: status));
+            group.MapPost("wait", () => _entered.Task);
+            group.MapPost("hang", async (Cart cart, CancellationToken token) =>
+            {
+                await cart.SaveAsync("late");
+                _entered.SetResult();
+                await Task.Delay(Timeout.Infinite, token);
+            });
+            group.MapPost("swallow", (Cart cart) =>
+                Record.ExceptionAsync(() => cart.Store.Database.ExecuteSqlAsync($"SELECT 1 / 0")).ContinueWith(
+                    _ => 0, TaskScheduler.Default));
+            group.MapPost("relay/{item}", RelayAsync);
+            app.MapPost("plain-relay/{item}", RelayAsync).JoinTransaction<CartStore>();
+            app.MapPost("serializable", () => 0)
+                .JoinTransaction<CartStore>(Continues with { IsolationLevel = IsolationLevel.Serializable });
+            app.MapPost("sql/{item}", (HttpContext http, int cart, string item, int? status) =>
+                http.JoinTransactionAsync(database, (_, own, _) => AddAsync(own, cart, item, status), Continues));
+            app.MapPost("twice", async (HttpContext http, int cart) =>
+            {
+                await http.JoinTransactionAsync(database, (_, own, _) => AddAsync(own, cart, "a", null), Continues);
+                await http.JoinTransactionAsync(database, (_, own, _) => AddAsync(own, cart, "a", null), Continues);
+            });
+            app.MapPost("factory/{item}", (HttpContext http, Cart cart, string item, int? status) =>
+                http.JoinTransactionAsync(
+                    http.RequestServices.GetRequiredService<IDbContextFactory<CartStore>>().AsBranchDatabase(),
+                    async (_, store, _) => Results.Text(await AddAsync(cart, item, status, store), statusCode: status),
+                    Continues));
+        }
+
+        async Task<IResult> RelayAsync(string item, int? status)
+        {
+            await SendAsync(service, $"add/{item}");
+            return Results.Text((await SendAsync(service, $"add/{item}"))[4..], statusCode: status);
+        }
+
+        static async Task ReportErrorsAsync(HttpContext http, RequestDelegate next)
+        {
+            try
+            {
+                await next(http);
+            }
+            catch (Exception e) when (!http.Response.HasStarted)
+            {
+                http.Response.StatusCode = 500;
+                await http.Response.WriteAsync(e.Message);
+            }
+        }
+    }
+
+    private Task<string> CallAsync(string path, JoiningService? instance = null) =>
+        _order.CallAsync(() => SendAsync(instance ?? Stock, path));
+
+    /// <summary>Makes a call that succeeds at the service, and then fails at the caller.</summary>
+    private Task<IOException> DropAsync(string path, Func<Task>? before = null) =>
+        Assert.ThrowsAsync<IOException>(() => _order.CallAsync(async () =>
+        {
+            Assert.StartsWith("200", await SendAsync(Stock, path));
+            await (before?.Invoke() ?? Task.CompletedTask);
+            throw new IOException();
+        }));
+
+    private async Task<string> SendAsync(JoiningService instance, string path, bool hasErrors = false)
+    {
+        using var response = await instance.Http.PostAsync($"{path}{(path.Contains('?') ? '&' : '?')}cart={_cart}", null);
+        var body = response.IsSuccessStatusCode || hasErrors ? await response.Content.ReadAsStringAsync() : null;
+        return $"{(int)response.StatusCode} {body}".Trim();
+    }
+
+    private async Task<List<EnlistedTransaction>> RecordsAsync() => await _caller.EnlistedTransactions
+        .ListAsync(ReadConsistency.Linearizable).Where(r => r.Record.Transaction == _order.Id).ToListAsync();
+
+    private sealed class Factory(JoiningService service) : IDbContextFactory<CartStore>
+    {
+        public CartStore CreateDbContext()
+        {
+            var options = new DbContextOptionsBuilder<CartStore>();
+            service.Configure(options);
+            return new(options.Options);
+        }
+    }
+
+    /// <summary>Sends each request twice, like a retry after a lost response, or like hedging.</summary>
+    private sealed class Repeater(bool takesLast) : DelegatingHandler
+    {
+        protected override async Task<HttpResponseMessage> SendAsync(
+            HttpRequestMessage request, CancellationToken cancellationToken)
+        {
+            var first = await base.SendAsync(request, cancellationToken);
+            var last = await base.SendAsync(request, cancellationToken);
+            (takesLast ? first : last).Dispose();
+            return takesLast ? last : first;
+        }
+    }
+}
