@@ -57,8 +57,8 @@ public sealed class BranchHeaderTests
     public void Request_and_open_vote_keep_their_form()
     {
         const string Request = $"ff;3;1,2;0123456789ab={Id}", Vote = $"{Id}~2~0123456789ab";
-        Assert.Equal(Request, RequestHeader.Format(RequestHeader.TryParse(Request + ";later")!));
-        Assert.Equal("1;1;;", RequestHeader.Format(RequestHeader.TryParse("1;1;;")!));
+        Assert.Equal(Request, CallHeader.Format(CallHeader.TryParse(Request + ";later")!));
+        Assert.Equal("1;1;;", CallHeader.Format(CallHeader.TryParse("1;1;;")!));
         var vote = Assert.Single(BranchVote.Parse(Vote, Id));
         Assert.Equal((new OpenCall("0123456789ab", 2), Vote), (vote.Call, vote.ToString()));
     }
@@ -74,7 +74,7 @@ public sealed class BranchHeaderTests
     [InlineData($"1;1;;0123456789aB={Id}")]
     [InlineData("1;1;;0123456789ab=../owner")]
     [InlineData($"1;1;;0123456789ab={Id},0123456789ab={Id}")]
-    public void Malformed_request_is_refused(string? text) => Assert.Null(RequestHeader.TryParse(text));
+    public void Malformed_request_is_refused(string? text) => Assert.Null(CallHeader.TryParse(text));
 
     [Theory]
     [InlineData($"{Id}~0~0123456789ab")]

@@ -117,7 +117,8 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
 
         var error = await Assert.ThrowsAsync<CommitAbortedException>(() => _order.CommitOrThrowAsync());
 
-        Assert.Equal((HttpStatusCode.Conflict, true, true), (refusal.StatusCode, refusal.IsTransient, error.IsTransient));
+        Assert.Equal(HttpStatusCode.Conflict, refusal.StatusCode);
+        Assert.Equal((true, true), (refusal.IsTransient, error.IsTransient));
         Assert.Equal(Unchanged, await Stock.ReadAsync(_cart));
     }
 
@@ -192,9 +193,8 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
 
         using var response = await plain.PostAsync($"{Stock.Http.BaseAddress}hang?cart={_cart}", null);
 
-        Assert.Equal(
-            (HttpStatusCode.BadRequest, "Malformed", false),
-            (response.StatusCode, response.Headers.GetValues("GrainKeeper-Failure").Single(), _entered.Task.IsCompleted));
+        Assert.Equal((HttpStatusCode.BadRequest, false), (response.StatusCode, _entered.Task.IsCompleted));
+        Assert.Equal(["Malformed"], response.Headers.GetValues("GrainKeeper-Failure"));
         Assert.Contains("upgrade the caller's packages", await response.Content.ReadAsStringAsync());
         Assert.Single(await RecordsAsync());
     }
@@ -213,6 +213,21 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
         await _order.CommitOrThrowAsync();
 
         Assert.Equal("a=2 old=1 own=1", await Stock.ReadAsync(_cart));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Many_votes_are_packed_only_for_a_caller_that_can_read_them(bool canRead)
+    {
+        var proxy = new Proxy(passesRequest: canRead);
+        await StartAsync(retry: () => proxy);
+        Assert.Equal("200", await CallAsync("fan-out"));
+
+        await _order.CommitOrThrowAsync();
+
+        Assert.Equal(canRead, proxy.Votes is ['b', 'r', ':', ..] and { Length: < 2_000 });
+        Assert.Equal(32, _order.Enlisted!.Calls!.Close().Count);
     }
 
     [Theory]
@@ -275,7 +290,9 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
 
         var lines = await connection.QueryAsync<string>(
             $"SELECT concat(item, '=', n) FROM line WHERE cart = {cart} ORDER BY item");
-        return status == 500 ? throw new OverflowException() : Results.Text(string.Join(' ', lines), statusCode: status);
+        return status == 500
+            ? throw new OverflowException()
+            : Results.Text(string.Join(' ', lines), statusCode: status);
     }
 
     private async Task<JoiningService> StartAsync(
@@ -311,6 +328,10 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
                     _ => 0, TaskScheduler.Default));
             group.MapPost("relay/{item}", RelayAsync);
             app.MapPost("plain-relay/{item}", RelayAsync).JoinTransaction<CartStore>();
+            app.MapPost("empty", Task (HttpContext http) => http.JoinTransactionAsync((_, _) => Task.CompletedTask));
+            app.MapPost("fan-out", () =>
+                Task.WhenAll(Enumerable.Range(0, 31).Select(Task (_) => SendAsync(service, "empty"))))
+                .JoinTransaction<CartStore>();
             app.MapPost("serializable", () => 0)
                 .JoinTransaction<CartStore>(Continues with { IsolationLevel = IsolationLevel.Serializable });
             app.MapPost("sql/{item}", (HttpContext http, int cart, string item, int? status) =>
@@ -361,7 +382,8 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
 
     private async Task<string> SendAsync(JoiningService instance, string path, bool hasErrors = false)
     {
-        using var response = await instance.Http.PostAsync($"{path}{(path.Contains('?') ? '&' : '?')}cart={_cart}", null);
+        var url = $"{path}{(path.Contains('?') ? '&' : '?')}cart={_cart}";
+        using var response = await instance.Http.PostAsync(url, null);
         var body = response.IsSuccessStatusCode || hasErrors ? await response.Content.ReadAsStringAsync() : null;
         return $"{(int)response.StatusCode} {body}".Trim();
     }
@@ -376,6 +398,21 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
             var options = new DbContextOptionsBuilder<CartStore>();
             service.Configure(options);
             return new(options.Options);
+        }
+    }
+
+    /// <summary>Notes the votes of the last response. Without the header, a request is like one of 0.9.0.</summary>
+    private sealed class Proxy(bool passesRequest) : DelegatingHandler
+    {
+        public string Votes { get; private set; } = string.Empty;
+
+        protected override async Task<HttpResponseMessage> SendAsync(
+            HttpRequestMessage request, CancellationToken cancellationToken)
+        {
+            _ = passesRequest || request.Headers.Remove("GrainKeeper-Request");
+            var response = await base.SendAsync(request, cancellationToken);
+            Votes = response.Headers.GetValues("GrainKeeper-Vote").Single();
+            return response;
         }
     }
 

@@ -235,6 +235,40 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
         await AssertBalancesAsync(0, balance + 1);
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Continued_calls_see_earlier_grains_and_abort_all_if_one_with_grains_fails(bool failsWithGrains)
+    {
+        await using (var caller = await _bank.Keeper.Transactions.BeginAsync())
+        {
+            Assert.Equal(1, await ContinueAsync(caller, () => _bob.Add(1)));
+            Assert.Equal(3, await ContinueAsync(caller, () => _bob.Add(2)));
+            await Assert.ThrowsAsync<OverflowException>(() => ContinueAsync(caller, async () =>
+                throw new OverflowException($"{(failsWithGrains ? await _alice.Add(4) : 0)}")));
+
+            Assert.Equal(failsWithGrains, await caller.CommitAsync() is TransactionOutcome.Aborted);
+        }
+
+        await AssertBalancesAsync(0, failsWithGrains ? 0 : 3);
+    }
+
+    /// <summary>Does what the handler and the endpoint do over HTTP.</summary>
+    private Task<int> ContinueAsync(TransactionBuilder caller, Func<Task<int>> work) => caller.RunCallAsync(
+        async call =>
+        {
+            var (number, header) = call.Calls.BeginRequest();
+            var options = new BranchOptions
+            {
+                Continues = true,
+                Request = new(header, "bank", new object()) { EndsWithWork = true },
+            };
+            var branch = await _bank.Keeper.Transactions.JoinAsync(call.Token.ToString(), (_, _) => work(), options);
+            call.Accept(branch.Vote, number);
+            return branch.Result;
+        },
+        default);
+
     private async Task RunAsync(bool commits, Func<TransactionBuilder, Task> work)
     {
         await using var caller = await _bank.Keeper.Transactions.BeginAsync();

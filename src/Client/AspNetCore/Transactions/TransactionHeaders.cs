@@ -7,7 +7,7 @@ internal static class TransactionHeaders
     public const string Token = "GrainKeeper-Transaction";
 
     /// <summary>
-    /// In a request: a <see cref="Continuing.RequestHeader"/>. Its caller also reads <see cref="PackedVotes"/>.
+    /// In a request: a <see cref="Continuing.CallHeader"/>. Its caller also reads <see cref="PackedVotes"/>.
     /// </summary>
     public const string Request = "GrainKeeper-Request";
 

@@ -86,7 +86,7 @@ internal sealed record BranchVote(string Record, byte[] Committed)
         }
 
         return text.Length <= MaxLength && text.Split('~') is [var open, var call, var key]
-            && CallToken.IsRecordName(open) && RequestHeader.NumbersOf(call) is [var number] && RequestHeader.IsKey(key)
+            && CallToken.IsRecordName(open) && CallHeader.NumbersOf(call) is [var number] && CallHeader.IsKey(key)
             ? new(open, []) { Call = new OpenCall(key, number) }
             : throw Malformed();
     }

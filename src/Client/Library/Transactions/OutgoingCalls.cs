@@ -71,7 +71,7 @@ internal sealed class OutgoingCalls(GrainKeeperClient client)
     public (int Number, string Header) BeginRequest()
     {
         var request = WithLedger(own => own.Begin());
-        return (request.Number, RequestHeader.Format(request));
+        return (request.Number, CallHeader.Format(request));
     }
 
     /// <summary>Notes the open branches of a response. Returns false if one has missed an earlier call.</summary>

@@ -62,8 +62,9 @@ internal static class TxShowCommand
     /// <summary>Returns the lines on unfinished databases, and on the caller or the branches.</summary>
     private static IEnumerable<string> Details(Findings found)
     {
+        var kind = found.History?.IsOpenBranch == true ? "an open branch" : "a branch";
         IEnumerable<string> caller = found.History?.Caller is { } id
-            ? [$"it is {(found.History.IsOpenBranch ? "an open" : "a")} branch of {EnlistedTransactionReader.Plain(id)}"]
+            ? [$"it is {kind} of {EnlistedTransactionReader.Plain(id)}"]
             : [];
         var branches = found.Branches.SelectMany((branch, i) => Locks(branch, branch.Outcome).Concat(Xids(branch))
             .Select(line => "  " + line)

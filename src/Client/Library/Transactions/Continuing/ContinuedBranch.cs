@@ -63,7 +63,7 @@ internal sealed class ContinuedBranch : IDisposable
         try
         {
             var (client, incoming) = (transactions.Session!, options.Request);
-            var request = RequestHeader.TryParse(incoming?.Header)
+            var request = CallHeader.TryParse(incoming?.Header)
                 ?? throw new JoinFailedException(JoinFailure.CannotContinue);
             var address = new BranchAddress(caller.Record, request.Sender, spare?.Source);
             var (open, isNew) = client.Branches.Open(address, () => new(client, address, options, spare));
@@ -164,7 +164,7 @@ internal sealed class ContinuedBranch : IDisposable
 
         // Instances may reach their database under different names.
         var name = $"{service}\n{branch.Enlisted.Resources.FirstOrDefault()?.DatabaseId}";
-        _key = Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(name)))[..RequestHeader.KeyLength];
+        _key = Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(name)))[..CallHeader.KeyLength];
         if (_client.Branches.OpenFor(_address).Any(other => other != this && other._key == _key))
         {
             throw new InvalidOperationException(

@@ -21,8 +21,9 @@ internal static class OwnerMessages
             : null;
 
     /// <summary>Waits for the caller's commit. Returns the calls that count; null if the branch must abort.</summary>
-    public static async Task<int[]?> WaitForRequestAsync(GrainKeeperClient client, string id, CancellationToken token) =>
-        await ReadAsync(client, id, Prepare, token).OnPool() is { } text ? RequestHeader.NumbersOf(text) : null;
+    public static async Task<int[]?> WaitForRequestAsync(
+        GrainKeeperClient client, string id, CancellationToken token) =>
+        await ReadAsync(client, id, Prepare, token).OnPool() is { } text ? CallHeader.NumbersOf(text) : null;
 
     /// <summary>Sends the votes of a prepared branch, unless it has aborted.</summary>
     public static Task AnswerAsync(GrainKeeperClient client, string id, string votes) =>

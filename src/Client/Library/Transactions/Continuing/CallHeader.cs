@@ -4,9 +4,10 @@ using GrainKeeper.Core.AtomicCommit.Programs;
 namespace GrainKeeper.Client.Transactions.Continuing;
 
 /// <summary>
-/// The text of a <see cref="CallRequest"/>: <c>SENDER;NUMBER;FAILED,…;KEY=RECORD,…</c>. Later versions may append fields.
+/// The text of a <see cref="CallRequest"/>: <c>SENDER;NUMBER;FAILED,…;KEY=RECORD,…</c>.
+/// Later versions may append fields.
 /// </summary>
-internal static class RequestHeader
+internal static class CallHeader
 {
     /// <summary>The number of hexadecimal digits of an <see cref="OpenCall.Key"/>.</summary>
     public const int KeyLength = 12;
@@ -48,7 +49,7 @@ internal static class RequestHeader
 }
 
 /// <summary>What a transport knows about the request that joins a transaction.</summary>
-/// <param name="Header">The text of <see cref="RequestHeader"/>; null if the caller has sent none.</param>
+/// <param name="Header">The text of <see cref="CallHeader"/>; null if the caller has sent none.</param>
 /// <param name="Service">The name of the program, alike in all its instances.</param>
 /// <param name="Identity">Is the same object for each join of one request.</param>
 internal sealed record IncomingRequest(string? Header, string Service, object Identity)
