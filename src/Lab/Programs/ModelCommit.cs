@@ -24,6 +24,7 @@ internal sealed class ModelCommit
     private readonly ModelSession _session;
     private readonly TransactionPlan _plan;
     private readonly ModelCalls _calls;
+    private readonly ModelOpenCalls _openCalls;
     private readonly HashSet<ModelPart> _broken = [];
     private EnlistedTransactionRecord _record;
     private Func<DecidingWrite, Pending<CommitInput>>? _decide;
@@ -36,6 +37,7 @@ internal sealed class ModelCommit
         (_program, _session, Transaction, _plan) = (program, session, transaction, plan);
         Store = new ModelStore(program, session);
         _calls = new ModelCalls(program, Store, transaction);
+        _openCalls = new ModelOpenCalls(program, Store, transaction);
         _record = new()
         {
             Program = program.Name,
@@ -51,6 +53,9 @@ internal sealed class ModelCommit
     public ProgramCommitState State => _core.State;
 
     public Decision? Outcome => _core.Outcome;
+
+    /// <summary>After the work has begun: whether its record is stored.</summary>
+    public Pending<bool> Recording => _writing!;
 
     private string Id => Transaction.Id;
 
@@ -71,6 +76,11 @@ internal sealed class ModelCommit
         }
 
         _writing = WriteRecordAsync();
+        if (_plan.Calls is [{ Other: not null }, ..])
+        {
+            return await _writing && await ContinueAsync();
+        }
+
         foreach (var call in _plan.Calls)
         {
             if (!await _writing || !(await _calls.RunAsync(call) || await _calls.RunAsync(call)))
@@ -89,7 +99,11 @@ internal sealed class ModelCommit
     {
         _decide = decide;
         var participants = _plan.Databases.Select(d => new CommitParticipant(d.Name, d is ModelGrains));
-        return RunAsync(new CommitInput.Commit(decider, [.. participants], _calls.Counted));
+        return RunAsync(new CommitInput.Commit(decider, [.. participants], _calls.Counted)
+        {
+            Open = _openCalls.Ledger.Counted,
+            HasMissedCall = _openCalls.Ledger.HasMissed,
+        });
     }
 
     public Pending<Decision?> RetryAsync() => RunAsync(new CommitInput.Retry());
@@ -109,6 +123,24 @@ internal sealed class ModelCommit
         return [.. results];
     }
 
+    // The program goes on after a call has failed twice, so that only the protocol prevents a wrong commit.
+    private async Pending<bool> ContinueAsync()
+    {
+        List<Pending<bool>> calls = [];
+        foreach (var call in _plan.Calls)
+        {
+            calls.Add(CallAsync(call));
+            _ = (calls.Count < _plan.Calls.Count && World.Environment.Has(CallFault.Overlap, _program))
+                || await calls[^1];
+        }
+
+        await AllAsync(calls);
+        return true;
+
+        async Pending<bool> CallAsync(PlannedCall call) =>
+            await _openCalls.RunAsync(call) || await _openCalls.RunAsync(call);
+    }
+
     private async Pending<Decision?> RunAsync(CommitInput? input)
     {
         while (input is not null)
@@ -116,7 +148,7 @@ internal sealed class ModelCommit
             input = Step(input) switch
             {
                 CommitEffect.Record => await StoreAsync(),
-                CommitEffect.Prepare prepare => await PrepareAsync(prepare.Id),
+                CommitEffect.Prepare prepare => await PrepareAsync(prepare),
                 CommitEffect.Decide decide => await _decide!(decide.Write),
                 CommitEffect.Resolve resolve => await ResolveAsync(resolve.MayBeLocked),
                 _ => null,
@@ -234,10 +266,18 @@ internal sealed class ModelCommit
         return isStored ? new CommitInput.Recorded(Id, _record, _created!.Value.Epoch) : new CommitInput.Refused();
     }
 
-    private async Pending<CommitInput> PrepareAsync(string id) =>
-        (await AllAsync(Parts.Select(p => UseAsync(p, p.Database.Prepare(p, id))))).All(reply => reply.Value)
+    private async Pending<CommitInput> PrepareAsync(CommitEffect.Prepare request)
+    {
+        var asking = AllAsync(request.Open.Select(_openCalls.PrepareAsync));
+        var replies = await AllAsync(Parts.Select(p => UseAsync(p, p.Database.Prepare(p, request.Id))));
+        CommittedRecord[] votes = [.. (await asking).SelectMany(each => each)];
+        return replies.All(reply => reply.Value)
             ? new CommitInput.Prepared([.. Parts.Select(p => new[] { p.Name })], false, _session.Epoch)
+            {
+                Votes = votes,
+            }
             : new CommitInput.Refused();
+    }
 
     // As OwnerDeletion.
     private async Pending<CommitInput> ResolveAsync(bool mayBeLocked)

@@ -8,6 +8,7 @@ namespace GrainKeeper.Lab.Programs;
 internal sealed class ModelProgram(ProgramWorld world, string name) : ModelProcess(world, name)
 {
     private readonly List<ModelCommit> _commits = [];
+    private readonly Dictionary<ModelTransaction, ModelOpenBranch> _open = [];
     private ModelSession? _session;
 
     /// <summary>Its newest transaction or branch since its start, or null.</summary>
@@ -38,8 +39,12 @@ internal sealed class ModelProgram(ProgramWorld world, string name) : ModelProce
     /// <param name="caller">The transaction that the request names.</param>
     /// <param name="work">The branch's work.</param>
     /// <param name="answer">Sends the votes, or a failure.</param>
+    /// <param name="serve">Runs the calls of an open branch. It also receives the end of the caller.</param>
     public async Pending<bool> JoinAsync(
-        ModelTransaction caller, TransactionPlan work, Action<Reply<IReadOnlyList<CommittedRecord>>, string> answer)
+        ModelTransaction caller,
+        TransactionPlan work,
+        Action<Reply<IReadOnlyList<CommittedRecord>>, string> answer,
+        Func<ModelCommit, Pending<bool>, Pending<bool>>? serve = null)
     {
         var (tree, deadline) = (World.Tree, World.Loop.Now + ModelCommit.Timeout);
         if (await CallAsync(tree.Read([caller.Id]), OpenSession()) is not (true, [{ Owner: not null }]))
@@ -51,7 +56,8 @@ internal sealed class ModelProgram(ProgramWorld world, string name) : ModelProce
         var number = World.Transactions.Count(t => t.Caller == caller) + 1;
         var commit = Begin(new ModelTransaction($"{caller.Id}.{number}", caller), work);
         var (hasVoted, released) = (false, tree.WatchOwnerAsync(caller.Id));
-        _ = await commit.WorkAsync() && await commit.CommitAsync(Decider.Caller, VoteAsync) == Decision.Commit;
+        _ = await commit.WorkAsync() && (serve is null || await serve(commit, released))
+            && await commit.CommitAsync(Decider.Caller, VoteAsync) == Decision.Commit;
         await commit.DisposeAsync();
         if (!hasVoted)
         {
@@ -81,6 +87,17 @@ internal sealed class ModelProgram(ProgramWorld world, string name) : ModelProce
         }
     }
 
+    /// <summary>Returns the branch that takes the calls of a transaction, and opens it if there is none.</summary>
+    public ModelOpenBranch OpenBranchOf(ModelTransaction caller, TransactionPlan work)
+    {
+        if (_open.GetValueOrDefault(caller) is not { IsClosed: false } branch)
+        {
+            (branch = _open[caller] = new ModelOpenBranch(this, caller)).Open(work);
+        }
+
+        return branch;
+    }
+
     protected override void OnStopped(bool isCrash)
     {
         if (_session is { } session)
@@ -97,6 +114,7 @@ internal sealed class ModelProgram(ProgramWorld world, string name) : ModelProce
             }
 
             _commits.Clear();
+            _open.Clear();
             _session = null;
         }
     }
@@ -118,7 +136,7 @@ internal sealed class ModelProgram(ProgramWorld world, string name) : ModelProce
 internal sealed class ModelCalls(ModelProgram program, ModelStore store, ModelTransaction transaction)
 {
     // Long enough for a request of the service to fail.
-    private const long Timeout = ModelProcess.RequestTimeout + (2 * EventLoop.Second);
+    public const long Timeout = ModelProcess.RequestTimeout + (2 * EventLoop.Second);
 
     /// <summary>The votes that count.</summary>
     public List<CommittedRecord> Counted { get; } = [];

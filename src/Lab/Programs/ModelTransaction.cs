@@ -10,7 +10,11 @@ internal sealed record TransactionPlan(
     IReadOnlyList<ModelDatabase> Databases, IReadOnlyList<PlannedCall> Calls, bool RequiresLock = false);
 
 /// <summary>A call to a service, and the work of its branch.</summary>
-internal sealed record PlannedCall(ModelProgram Service, TransactionPlan Work);
+internal sealed record PlannedCall(ModelProgram Service, TransactionPlan Work)
+{
+    /// <summary>For a service that continues its branch: its second instance. Otherwise null.</summary>
+    public ModelProgram? Other { get; init; }
+}
 
 /// <summary>What has really happened to a transaction or branch. No process may base a decision on it.</summary>
 /// <param name="id">The name of its record.</param>
@@ -34,6 +38,12 @@ internal sealed class ModelTransaction(string id, ModelTransaction? caller)
     /// <summary>Whether it must commit with its root. False for the branch of a call that has not succeeded.</summary>
     public bool Counts { get; set; } = caller is null;
 
+    /// <summary>The changes of its calls to open branches that have succeeded.</summary>
+    public List<ModelRow> CountedRows { get; } = [];
+
+    /// <summary>Whether it has received the response of a call that has not seen an earlier one.</summary>
+    public bool HasMissedRow { get; set; }
+
     /// <summary>Whether a deciding write has ever been applied to its record.</summary>
     public bool IsDecided { get; set; }
 
@@ -56,6 +66,9 @@ internal sealed class ModelPart(ModelTransaction transaction, ModelDatabase data
     public string Name { get; } = $"{transaction.Id}/{transaction.Parts.Count + 1}";
 
     public PartState State { get; set; }
+
+    /// <summary>In an open branch: the changes of its calls.</summary>
+    public List<ModelRow> Rows { get; } = [];
 
     public bool HoldsLocks => State is PartState.Open or PartState.Prepared;
 

@@ -85,6 +85,22 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
         return true;
     }
 
+    /// <summary>Returns the data of an owner when that has a type; null when the node is deleted.</summary>
+    public async Pending<T?> WatchMessageAsync<T>(string id)
+        where T : class
+    {
+        while (Find(id) is { Owner: not null, Message: not T })
+        {
+            await World.NextChange;
+        }
+
+        return Find(id) is { Owner: not null, Message: T message } ? message : null;
+    }
+
+    /// <summary>Replaces the data of an owner.</summary>
+    public Request<bool> WriteOwner(string label, string id, object message) =>
+        Change(label, () => Find(id) is { Owner: not null } node && Store(node with { Message = message }));
+
     /// <summary>Creates a record with its owner, or a record in doubt without one. Answers with the zxid.</summary>
     public Request<Zxid?> Create(string id, EnlistedTransactionRecord record, ModelSession? owner) => new(
         this,
@@ -241,6 +257,9 @@ internal sealed class ModelSession(Epoch epoch)
 internal sealed record RecordNode(
     string Id, EnlistedTransactionRecord Record, Zxid Created, ModelSession? Owner, int Version)
 {
+    /// <summary>The data of the owner, or null.</summary>
+    public object? Message { get; init; }
+
     public RecordNode With(EnlistedTransactionRecord record) => this with { Record = record, Version = Version + 1 };
 
     public string Describe() => Owner is not null ? "has its owner" : $"no owner, {Record.Decision ?? "no decision"}";

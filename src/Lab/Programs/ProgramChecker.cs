@@ -22,9 +22,18 @@ internal sealed class ProgramChecker(ProgramWorld world)
     private const string Operator = "only the operator decides a doubt";
     private const string Reported = "the reported outcome is true";
     private const string Atomic = "atomicity";
+    private const string Counted = "a branch commits exactly the calls that count";
+    private const string Seen = "a call sees exactly the earlier calls that count";
 
     public void OnPreparing(ModelPart part, string id) => Require(
         id == part.Transaction.Id && part.Transaction.Named.Contains(part.Database.Name), Named, part, "is prepared");
+
+    /// <summary>A call runs. It must not see a request that is known to have failed, or its own earlier run.</summary>
+    public void OnCalled(ModelRow row, CallRequest request) => Require(
+        !row.Seen.Any(seen => seen.Request == request.Number || request.Failed.Contains(seen.Request)),
+        Seen,
+        row,
+        "sees one that has failed");
 
     public void OnVoting(ModelTransaction branch) =>
         branch.Parts.ForEach(p => Require(p.PreparedAt is not null, Voted, p, "is not prepared"));
@@ -120,6 +129,14 @@ internal sealed class ProgramChecker(ProgramWorld world)
             var commits = part.Transaction.Counts && (hasCommitted || (isDecided && part.LostBy is null));
             var property = commits ? part.LostBy ?? Atomic : Atomic;
             Require(part.State == PartState.Committed == commits, property, part, $"ends as {part.State}");
+        }
+
+        var rows = parts.Where(p => p.State == PartState.Committed).SelectMany(p => p.Rows).ToList();
+        foreach (var caller in world.Transactions.Where(t => t is { Caller: null, IsDecided: true }))
+        {
+            rows.ForEach(row => Require(caller.CountedRows.Contains(row), Counted, row, "is kept"));
+            caller.CountedRows.ForEach(row => Require(rows.Contains(row), Counted, row, "is dropped"));
+            Require(!caller.HasMissedRow && rows.DistinctBy(r => r.Branch).Count() <= 1, Seen, caller.Id, "misses one");
         }
     }
 

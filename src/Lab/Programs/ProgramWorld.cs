@@ -91,6 +91,9 @@ internal interface IProgramEnvironment
     /// <summary>Whether a database refuses to prepare.</summary>
     bool Refuses(ModelDatabase database);
 
+    /// <summary>Whether a call to an open branch differs from the normal one.</summary>
+    bool Has(CallFault fault, ModelProcess process) => false;
+
     void Note(ModelProcess process, NoteKind kind, string text);
 
     void ShowState(ModelProcess process, string state, string detail, StateMood mood);
@@ -105,4 +108,8 @@ internal interface IProgramEnvironment
 /// <param name="Label">Its text in a trace.</param>
 /// <param name="IsAnswer">Whether it answers a request.</param>
 /// <param name="IsRead">Whether that request changes nothing.</param>
-internal sealed record ModelMessage(ModelProcess From, ModelProcess To, string Label, bool IsAnswer, bool IsRead);
+internal sealed record ModelMessage(ModelProcess From, ModelProcess To, string Label, bool IsAnswer, bool IsRead)
+{
+    /// <summary>Whether a proxy or a hedging client may deliver it twice.</summary>
+    public bool IsRepeatable { get; init; }
+}

@@ -32,6 +32,9 @@ internal sealed class ProgramRun : IProgramEnvironment
 
     public EventLoop Loop { get; } = new();
 
+    /// <summary>The deviations that this world never offers.</summary>
+    private Deviations Omitted { get; init; }
+
     public long MaxTransit => LateRequest + EventLoop.Second;
 
     /// <summary>A program commits in two databases and in grains, under a lock.</summary>
@@ -49,6 +52,19 @@ internal sealed class ProgramRun : IProgramEnvironment
         run.Run(new TransactionPlan([databases[0]], [new PlannedCall(programs[1], new([databases[1]], []))]));
     }
 
+    /// <summary>A program makes two calls to a service with two instances, which continues its branch.</summary>
+    public static void OfCart(Schedule schedule, Action<string>? listener)
+    {
+        // After its vote, the branch is like that of the world Service.
+        var run = new ProgramRun(schedule, listener, ["shop", "stock", "stock2"], ["orders", "items"], null)
+        {
+            Omitted = Deviations.Restore | Deviations.Promotion | Deviations.Rollback | Deviations.Hibernation,
+        };
+        var (programs, databases) = (run._world.Programs, run._world.Databases);
+        var call = new PlannedCall(programs[1], new([databases[1]], [])) { Other = programs[2] };
+        run.Run(new TransactionPlan([databases[0]], [call, call]));
+    }
+
     /// <summary>Whether docs/use/guarantees.md names the violation.</summary>
     public static bool IsKnown(string property, Deviations taken) =>
         property is ProgramChecker.LostPart or ProgramChecker.LostGrains && taken.HasFlag(Deviations.Restore);
@@ -57,12 +73,18 @@ internal sealed class ProgramRun : IProgramEnvironment
     {
         // A fault of a server can only be noticed by a request. The loss of a read equals that of its answer.
         _ = !message.IsAnswer && _world.IsBusy && Fails(message.To);
+        var offered = Deviations.Loss | Deviations.Delay | (message.IsRepeatable ? Deviations.Repetition : 0);
         var deviation = message.To.Running && (message.IsAnswer || !message.IsRead) && Matters(message)
-            ? Choose(Deviations.Loss | Deviations.Delay, message.From, message.Label)
+            ? Choose(offered, message.From, message.Label)
             : Deviations.None;
         if (deviation == Deviations.None)
         {
             Arrive();
+        }
+        else if (deviation == Deviations.Repetition)
+        {
+            Arrive();
+            Loop.After(5 * EventLoop.Millisecond, Arrive);
         }
         else if (deviation == Deviations.Delay)
         {
@@ -107,6 +129,8 @@ internal sealed class ProgramRun : IProgramEnvironment
     }
 
     public bool Refuses(ModelDatabase database) => Takes(Deviations.Refusal, database, "PREPARE");
+
+    public bool Has(CallFault fault, ModelProcess process) => Takes(Deviations.Call, process, $"a call: {fault}");
 
     public void Note(ModelProcess process, NoteKind kind, string text) => _trace.Write(process.Name, $"{text}");
 
@@ -182,7 +206,7 @@ internal sealed class ProgramRun : IProgramEnvironment
         {
             // Nothing can detect a silent rollback to a copy that has the record.
             var offered = Deviations.Promotion | (lost == tree.Writes && lost > 0 ? Deviations.Rollback : 0);
-            if (_schedule.Choose(offered) is not Deviations.None and var deviation)
+            if (_schedule.Choose(offered & ~Omitted) is not Deviations.None and var deviation)
             {
                 _trace.Write(tree.Name, $"DEVIATION {deviation} without the last {lost} writes");
                 tree.Lose(lost, isRecorded: deviation == Deviations.Promotion);
@@ -208,7 +232,7 @@ internal sealed class ProgramRun : IProgramEnvironment
     {
         for (var backup = 0; database.Backups > 1 && backup < database.Backups; backup++)
         {
-            if (_schedule.Choose(Deviations.Restore) != Deviations.None)
+            if (_schedule.Choose(Deviations.Restore & ~Omitted) != Deviations.None)
             {
                 _trace.Write(database.Name, $"DEVIATION Restore of a backup after {backup} preparations");
                 database.Restore(backup);
@@ -230,7 +254,7 @@ internal sealed class ProgramRun : IProgramEnvironment
 
     private Deviations Choose(Deviations offered, ModelProcess process, string at)
     {
-        var deviation = _schedule.Choose(offered);
+        var deviation = _schedule.Choose(offered & ~Omitted);
         if (deviation != Deviations.None)
         {
             _trace.Write(process.Name, $"DEVIATION {deviation} at {at}");

@@ -51,6 +51,9 @@ public enum Deviations
 
     /// <summary>All servers return to a copy from before the transaction, and record no loss.</summary>
     Rollback = 16384,
+
+    /// <summary>A call to an open branch fails, uses grains, overlaps the next, or reaches another instance.</summary>
+    Call = 32768,
 }
 
 /// <summary>A deviation at the nth point of a run that offers any.</summary>
