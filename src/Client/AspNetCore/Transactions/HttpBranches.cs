@@ -14,7 +14,7 @@ public static class HttpBranches
     /// <summary>
     /// Runs work on a new connection as a branch of the caller's transaction, prepares it, and adds its vote to the
     /// response. The work commits only if the caller receives a response with a status 2xx, and commits. The branch
-    /// keeps its connection until then, also after the request.
+    /// keeps its connection for reads until the response has ended.
     /// </summary>
     /// <remarks>
     /// If the work returns a result with another status, it is rolled back. A missing or wrong header is answered with
@@ -102,12 +102,15 @@ public static class HttpBranches
             ?? throw new InvalidOperationException("JoinTransactionAsync needs a client: call AddGrainKeeperClient");
         RequireNotStarted(http.Response);
         PreparedBranch<T> branch;
+        var responded = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         try
         {
             var token = http.Request.Headers[TransactionHeaders.Token];
-            options = options is { Continues: true, Request: null }
-                ? options with { Request = RequestOf(http) }
-                : options;
+            options = (options ?? new()) with
+            {
+                Request = options is { Continues: true, Request: null } ? RequestOf(http) : options?.Request,
+                Unused = options?.Unused ?? responded.Task,
+            };
             branch = await join((client.Unwrap() ?? client).Transactions, token, options).ConfigureAwait(false);
         }
         catch (Refusal<T> refusal)
@@ -134,6 +137,7 @@ public static class HttpBranches
             }
 
             RequireNotStarted(http.Response);
+            http.Response.OnCompleted(() => Task.FromResult(responded.TrySetResult()));
             AddVote(http, branch.Vote, branch.Abandon);
             return branch.Result;
         }

@@ -1,14 +1,18 @@
 using System.Data;
+using System.Data.Common;
 using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Client.Transactions.Detaching;
 
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>The connection that a branch has created, and the object through which its work uses it.</summary>
 /// <param name="context">That object: the connection, or a context of EF Core.</param>
 /// <param name="run">Enlists it.</param>
-internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run)
+/// <param name="unused">See <see cref="BranchOptions.Unused"/>.</param>
+internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run, Task? unused)
 {
     private readonly TaskCompletionSource _ended = new();
+    private Lease? _lease;
     private int _isEnding;
 
     public IAsyncDisposable Context => context;
@@ -30,6 +34,41 @@ internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run
         };
         await run.EnlistAsync(enlistment, token).OnPool();
         branch.AcceptsConnections = false;
+
+        // A connection that was open may belong to the program.
+        if (unused is not null && enlistment.OwnsSession
+            && branch.Enlisted!.Resources is [IDetachableResource resource] && resource.FindSource() is { } source)
+        {
+            var pools = branch.Session!.Branches.Finishers;
+            _lease = new(resource, source, pools, pools.Rent(source));
+
+            // Later requests may take the last places of the server.
+            _ = _lease.Pool.OpenAsync(source);
+        }
+    }
+
+    /// <summary>
+    /// Returns the connection of a prepared branch to its pool, as soon as the request no longer uses it, and another
+    /// session is ready to finish the branch. The branch must not begin to finish until this ends. Never throws.
+    /// </summary>
+    /// <param name="decided">Ends the wait for these conditions.</param>
+    public async Task ReturnAsync(Task decided)
+    {
+        if (_lease is not { } lease || await Task.WhenAny(decided, unused!).OnPool() == decided)
+        {
+            return;
+        }
+
+        var opening = lease.Pool.OpenAsync(lease.Source);
+        if (await Task.WhenAny(decided, opening).OnPool() == decided || !await opening.OnPool()
+            || !await lease.Resource.TryDetachAsync(lease.Pool).OnPool())
+        {
+            return;
+        }
+
+        // A context stays until the outcome, so its pool passes it to nobody, and its connection refuses to open.
+        await run.EndAsync(hasCommitted: true).EndedOnPool();
+        await (context is DbConnection ? context.DisposeAsync().AsTask() : run.Connection.CloseAsync()).EndedOnPool();
     }
 
     /// <summary>Runs a statement of the branch itself, between the calls of its work.</summary>
@@ -57,6 +96,10 @@ internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run
         finally
         {
             _ended.SetResult();
+            _lease?.Pools.Return(_lease.Source);
         }
     }
+
+    private sealed record Lease(
+        IDetachableResource Resource, IFinishingSource Source, FinishingPools Pools, FinishingPool Pool);
 }

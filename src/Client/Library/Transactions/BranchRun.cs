@@ -30,6 +30,9 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
     /// <summary>Runs after the outcome, or after a failure. Its argument is whether the branch has committed.</summary>
     public Func<bool, Task>? CleanUp { get; init; }
 
+    /// <summary>See <see cref="BranchConnection.ReturnAsync"/>. It runs after the vote.</summary>
+    public Func<Task, Task>? ReturnConnection { get; init; }
+
     /// <inheritdoc cref="TransactionBuilder.Continues"/>
     public bool Continues { get; init; }
 
@@ -100,10 +103,12 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
                 limit.Token.ThrowIfCancellationRequested();
             }
 
-            ended.Outcome = await branch.CommitAsBranchAsync(votes =>
+            ended.Outcome = await branch.CommitAsBranchAsync(async votes =>
             {
                 prepared.SetResult(new(this, result, string.Join(',', votes)));
-                return WaitForDecisionAsync(votes[0].Record, end.Token);
+                var deciding = WaitForDecisionAsync(votes[0].Record, end.Token);
+                await (ReturnConnection?.Invoke(deciding)).OrCompleted().OnPool();
+                return await deciding.OnPool();
             }).OnPool();
         }
         catch (Exception e)

@@ -1,5 +1,6 @@
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Transactions.Continuing;
+using GrainKeeper.Client.Transactions.Detaching;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -12,6 +13,9 @@ internal sealed class RunningBranches : IDisposable
     private TaskCompletionSource? _idle;
     private int _count;
     private int _drains;
+
+    /// <summary>The sessions for branches that have returned their connections.</summary>
+    public FinishingPools Finishers { get; } = new();
 
     /// <summary>Whether a host waits for the branches. Its web server may still accept requests.</summary>
     public bool IsDraining => Volatile.Read(ref _drains) > 0;
@@ -95,7 +99,11 @@ internal sealed class RunningBranches : IDisposable
     }
 
     /// <summary>Makes all branches abort, unless their callers have committed them.</summary>
-    public void Dispose() => _ = ProgramContext.CancelAsync(_stopping);
+    public void Dispose()
+    {
+        _ = ProgramContext.CancelAsync(_stopping);
+        Finishers.Dispose();
+    }
 
     private static (string, long) CallerOf(BranchAddress address) => (address.Transaction, address.Sender);
 }

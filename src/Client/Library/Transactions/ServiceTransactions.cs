@@ -89,12 +89,13 @@ public static class ServiceTransactions
             : new BranchRun(client, caller, options.ToSettings())
             {
                 CleanUp = hasCommitted => (own?.EndAsync(hasCommitted)).OrCompleted(),
+                ReturnConnection = decided => own!.ReturnAsync(decided),
             }.JoinAsync(WorkAsync, cancellationToken));
 
         async Task<T> WorkAsync(TransactionBuilder branch, CancellationToken end)
         {
             var (context, run) = await database.Create(end).OnPool();
-            await (own = new(context, run)).EnlistAsync(branch, options.IsolationLevel, end).OnPool();
+            await (own = new(context, run, options.Unused)).EnlistAsync(branch, options.IsolationLevel, end).OnPool();
             Task<T> result = null!;
             await run.WorkAsync(() => result = work(branch, context, end), end).OnPool();
             return await result.OnPool();
@@ -103,8 +104,11 @@ public static class ServiceTransactions
         async Task<PreparedBranch<T>> ContinueAsync(TransactionClient client, CallToken caller)
         {
             var (context, run) = await database.Create(cancellationToken).OnPool();
-            return await ContinuedBranch
-                .JoinAsync(client, caller, options, new(context, run), CallAsync, cancellationToken).OnPool();
+
+            // The branch prepares only after the turn of its last call.
+            var spare = new BranchConnection(context, run, unused: Task.CompletedTask);
+            return await ContinuedBranch.JoinAsync(client, caller, options, spare, CallAsync, cancellationToken)
+                .OnPool();
 
             async Task<T> CallAsync(TransactionBuilder branch, BranchConnection? open, CancellationToken end)
             {
@@ -214,6 +218,12 @@ public sealed record BranchOptions
 
     /// <summary>The request that joins; null unless its transport can continue a branch.</summary>
     internal IncomingRequest? Request { get; init; }
+
+    /// <summary>
+    /// Completes when the request can no longer read on the connection, as for a lazy result. A prepared branch then
+    /// returns the connection to its pool. Null if the transport does not tell, so that the branch keeps it.
+    /// </summary>
+    internal Task? Unused { get; init; }
 
     /// <summary>The <see cref="IsolationLevel"/> that the program has set, or null.</summary>
     internal IsolationLevel? ChosenIsolation { get; private init; }

@@ -28,6 +28,9 @@ internal sealed class MySqlRecoverableDatabase(MySqlConnection original) : IReco
 
     public string Name { get; } = XaDatabase.NameOf(new(original.ConnectionString), original.Database);
 
+    /// <summary>The only database in which it may work; null for the one that its connection reaches.</summary>
+    public string? RequiredId { get; init; }
+
     public Task<PreparedTransactions> ListAsync(string prefix, CancellationToken cancellationToken) => UseAsync(
         async (connection, database, token) =>
         {
@@ -187,7 +190,9 @@ internal sealed class MySqlRecoverableDatabase(MySqlConnection original) : IReco
             // Read the database each time, because a failover can make its server a replica.
             limit.CancelAfter(Limit);
             var database = await XaDatabase.ReadAsync(_connection, limit.Token).ConfigureAwait(false);
-            return await use(_connection, database, limit.Token).ConfigureAwait(false);
+            return (RequiredId ?? database.Id) == database.Id
+                ? await use(_connection, database, limit.Token).ConfigureAwait(false)
+                : throw new InvalidOperationException("a new connection reaches another database");
         }
         catch (Exception e)
         {

@@ -1,6 +1,8 @@
 using System.Data;
+using System.Data.Common;
 using System.Transactions;
 using GrainKeeper.Client.Recipes;
+using GrainKeeper.Client.Transactions.Detaching;
 using MySqlConnector;
 
 namespace GrainKeeper.Client.Transactions;
@@ -11,7 +13,7 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="database">Its database.</param>
 internal sealed class MySqlResource(
     MySqlConnection connection, MySqlConnectionStringBuilder settings, XaDatabase database)
-    : IClaimableResource, IEndableResource
+    : IClaimableResource, IEndableResource, IDetachableResource
 {
     private static readonly TimeSpan Limit = TimeSpan.FromSeconds(15);
 
@@ -22,6 +24,10 @@ internal sealed class MySqlResource(
     private string _restoreLimits = string.Empty;
     private bool _isReadOnly;
     private volatile bool _hasSession;
+    private MySqlFinishingSource? _source;
+
+    // Null unless the branch has returned its connection.
+    private FinishingPool? _pool;
 
     // The session may hold a prepared branch, or may have failed between the statements that prepare it.
     private volatile bool _isAttached;
@@ -126,15 +132,32 @@ internal sealed class MySqlResource(
         return _marker;
     }
 
+    public IFinishingSource? FindSource() =>
+        _source = database.DetachesOnPrepare ? new MySqlFinishingSource(_template, database, settings.UserID) : null;
+
+    public async Task<bool> TryDetachAsync(FinishingPool pool)
+    {
+        // A read-only branch is not prepared, so it would lose its locks.
+        if (_isReadOnly)
+        {
+            return false;
+        }
+
+        _pool = pool;
+        await LeaveSessionAsync().ConfigureAwait(false);
+        return true;
+    }
+
     public async Task CommitAsync(string branch, CancellationToken cancellationToken)
     {
         var commit = $"XA COMMIT {Xid}{(_isReadOnly ? " ONE PHASE" : string.Empty)}; {Unlock}";
-        if (await TryInSessionAsync(() => ExecuteAsync(commit, cancellationToken)).ConfigureAwait(false) || _isReadOnly)
+        if (await TryInSessionAsync(() => ExecuteAsync(commit, cancellationToken)).ConfigureAwait(false) || _isReadOnly
+            || await TryInPoolAsync($"XA COMMIT {Xid}", cancellationToken).ConfigureAwait(false))
         {
             return;
         }
 
-        var separate = new MySqlRecoverableDatabase(_template);
+        var separate = new MySqlRecoverableDatabase(_template) { RequiredId = database.Id };
         await using var end = separate.ConfigureAwait(false);
         await separate.CommitAsync(branch, cancellationToken).ConfigureAwait(false);
         if (await separate.VerifyAsync([_marker!], cancellationToken).ConfigureAwait(false) is { } contradiction)
@@ -160,9 +183,11 @@ internal sealed class MySqlResource(
     public async Task RollbackAsync(string? branch, CancellationToken cancellationToken)
     {
         if (!await TryInSessionAsync(() => RollbackInSessionAsync(s => ExecuteAsync(s, cancellationToken)))
-            .ConfigureAwait(false) && _marker is not null)
+            .ConfigureAwait(false) && _marker is not null
+            && !await TryInPoolAsync($"XA ROLLBACK {Xid}{database.FlushRollbacks()}", cancellationToken)
+                .ConfigureAwait(false))
         {
-            var separate = new MySqlRecoverableDatabase(_template);
+            var separate = new MySqlRecoverableDatabase(_template) { RequiredId = database.Id };
             await using var end = separate.ConfigureAwait(false);
             await separate.RollbackAsync(_branch!, cancellationToken).ConfigureAwait(false);
             await separate.FlushRollbacksAsync(cancellationToken).ConfigureAwait(false);
@@ -212,13 +237,40 @@ internal sealed class MySqlResource(
         }
         finally
         {
-            if (_hasSession && Local is not null)
-            {
-                _hasSession = false;
-                await Local.DisposeAsync().AsTask().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            }
+            await LeaveSessionAsync().ConfigureAwait(false);
+        }
+    }
 
-            Release();
+    private async Task LeaveSessionAsync()
+    {
+        if (_hasSession && Local is not null)
+        {
+            _hasSession = false;
+            await Local.DisposeAsync().AsTask().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+
+        Release();
+    }
+
+    /// <summary>Finishes a branch that has returned its connection. Returns false if that is not certain.</summary>
+    private async Task<bool> TryInPoolAsync(string statements, CancellationToken token)
+    {
+        try
+        {
+            return _pool is not null && await _pool.TryUseAsync(_source!, RunAsync, token).ConfigureAwait(false);
+        }
+        catch (MySqlException)
+        {
+            // A worker may have been faster.
+            return false;
+        }
+
+        async Task RunAsync(DbConnection session)
+        {
+            // The session's shorter limit could interrupt the wait for a semi-synchronous replica.
+            using var command = new MySqlCommand(statements, (MySqlConnection)session);
+            command.CommandTimeout = (int)settings.DefaultCommandTimeout;
+            await command.ExecuteNonQueryAsync(token).ConfigureAwait(false);
         }
     }
 

@@ -100,6 +100,22 @@ internal sealed class XaDatabase
             ?? throw new InvalidOperationException("grainkeeper_identity is empty: end the connection's transaction");
     }
 
+    /// <summary>Reads the database of a connection. Returns null if its tables are missing.</summary>
+    public static async Task<XaDatabase?> TryReadAsync(MySqlConnection connection, CancellationToken token)
+    {
+        try
+        {
+            var row = (await XaCommands.QueryAsync(connection, Query, token).ConfigureAwait(false))[0];
+            PrimaryConnection.RequireWritable(row[3]);
+            var seconds = long.Parse(row[4]!, CultureInfo.InvariantCulture);
+            return row[0] is { } identity ? new(identity, row[1]!, row[2]!, seconds, row[5] == "1", row[6]!) : null;
+        }
+        catch (MySqlException e) when (e.ErrorCode == MySqlErrorCode.NoSuchTable)
+        {
+            return null;
+        }
+    }
+
     /// <summary>Returns the xid of a branch, as the XA statements take it.</summary>
     public string XidOf(string branch) => $"'{branch}','{_qualifier}'";
 
@@ -203,19 +219,4 @@ internal sealed class XaDatabase
     // Any user can prepare a branch or write a record, and these texts become parts of statements.
     private static bool IsPlain(string text) =>
         text.Length <= MaxNameLength && text.All(c => char.IsAsciiHexDigit(c) || c is '-' or '/');
-
-    private static async Task<XaDatabase?> TryReadAsync(MySqlConnection connection, CancellationToken token)
-    {
-        try
-        {
-            var row = (await XaCommands.QueryAsync(connection, Query, token).ConfigureAwait(false))[0];
-            PrimaryConnection.RequireWritable(row[3]);
-            var seconds = long.Parse(row[4]!, CultureInfo.InvariantCulture);
-            return row[0] is { } identity ? new(identity, row[1]!, row[2]!, seconds, row[5] == "1", row[6]!) : null;
-        }
-        catch (MySqlException e) when (e.ErrorCode == MySqlErrorCode.NoSuchTable)
-        {
-            return null;
-        }
-    }
 }

@@ -3,12 +3,13 @@ using System.Diagnostics;
 using System.Globalization;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
+using GrainKeeper.Client.Transactions.Detaching;
 using Npgsql;
 
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>A PostgreSQL connection in a transaction.</summary>
-internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEndableResource
+internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEndableResource, IDetachableResource
 {
     private const string Mark = "grainkeeper.transaction";
 
@@ -44,6 +45,10 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
     private bool _mayBePrepared;
     private bool _isRefused;
     private bool _wasClosed;
+    private NpgsqlFinishingSource? _source;
+
+    // Null unless the branch has returned its connection.
+    private FinishingPool? _pool;
 
     private NpgsqlResource(NpgsqlConnection connection, NpgsqlTransaction transaction, string databaseId, string server, string begun)
     {
@@ -201,6 +206,16 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
             : _xid;
     }
 
+    // In a pooler, other sessions would queue behind the requests that wait for the branch's rows.
+    public IFinishingSource? FindSource() =>
+        _source = _isBehindPooler ? null : new NpgsqlFinishingSource(CloneConnection(), DatabaseId, Server);
+
+    public Task<bool> TryDetachAsync(FinishingPool pool)
+    {
+        (_pool, _wasClosed) = (pool, true);
+        return Task.FromResult(true);
+    }
+
     public async Task CommitAsync(string branch, CancellationToken cancellationToken)
     {
         if (!IsSameSession)
@@ -222,6 +237,12 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
     public async Task RollbackAsync(string? branch, CancellationToken cancellationToken)
     {
         Release();
+        if (_pool is not null)
+        {
+            await FinishSeparatelyAsync(RollBackAsync, followsFailover: false, cancellationToken).ConfigureAwait(false);
+            return;
+        }
+
         if (!IsSameSession)
         {
             // When its session ends, PostgreSQL rolls back a transaction that was not prepared.
@@ -248,13 +269,9 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
                 .ConfigureAwait(false);
         }
 
-        await PreparedTransactionCommands.RollbackAsync(_connection, branch, cancellationToken, isHeld)
-            .ConfigureAwait(false);
-        if (_hasStandby && !_isRefused)
-        {
-            await PreparedTransactionCommands.ConfirmRollbackAsync(_connection, cancellationToken)
-                .ConfigureAwait(false);
-        }
+        await RollBackOnAsync(_connection, branch, isHeld, cancellationToken).ConfigureAwait(false);
+
+        Task RollBackAsync(NpgsqlConnection own) => RollBackOnAsync(own, branch!, isHeld: false, cancellationToken);
     }
 
     public async Task YieldAsync()
@@ -320,28 +337,50 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
         }
     }
 
-    private async Task CommitSeparatelyAsync(string branch, CancellationToken token)
+    private async Task RollBackOnAsync(NpgsqlConnection connection, string branch, bool isHeld, CancellationToken token)
     {
-        using var original = (NpgsqlConnection)((ICloneable)_connection).Clone();
-        var separate = new SeparateConnections(original, ScopeSettings.Of(original).OfObservers);
+        await PreparedTransactionCommands.RollbackAsync(connection, branch, token, isHeld).ConfigureAwait(false);
+        if (_hasStandby && !_isRefused)
+        {
+            await PreparedTransactionCommands.ConfirmRollbackAsync(connection, token).ConfigureAwait(false);
+        }
+    }
+
+    private NpgsqlConnection CloneConnection() =>
+        (NpgsqlConnection)((ICloneable)(_source?.Original ?? _connection)).Clone();
+
+    private Task CommitSeparatelyAsync(string branch, CancellationToken token) =>
+        FinishSeparatelyAsync(own => CommitOnAsync(own, branch, token), followsFailover: true, token);
+
+    private async Task FinishSeparatelyAsync(
+        Func<NpgsqlConnection, Task> finish, bool followsFailover, CancellationToken token)
+    {
         for (var attempt = 1; ; attempt++)
         {
             try
             {
-                await separate.UseAsync(IdentifyAndCommitAsync, token).ConfigureAwait(false);
+                if (_pool is null
+                    || !await _pool.TryUseAsync(_source!, own => finish((NpgsqlConnection)own), token)
+                        .ConfigureAwait(false))
+                {
+                    using var original = CloneConnection();
+                    await new SeparateConnections(original, ScopeSettings.Of(original).OfObservers)
+                        .UseAsync(IdentifyAndFinishAsync, token).ConfigureAwait(false);
+                }
+
                 return;
             }
             catch (PostgresException e)
                 when (e.SqlState == PostgresErrorCodes.ObjectNotInPrerequisiteState && attempt < MaxAttempts)
             {
-                // The old session or a worker is still committing it.
+                // The old session or a worker is still finishing it.
                 await Task.Delay(Pause, token).ConfigureAwait(false);
             }
         }
 
-        async Task<bool> IdentifyAndCommitAsync(NpgsqlConnection connection)
+        async Task<bool> IdentifyAndFinishAsync(NpgsqlConnection connection)
         {
-            var (id, _, hasStandby) = await PreparedTransactionCommands
+            var (id, server, hasStandby) = await PreparedTransactionCommands
                 .IdentifyAsync(connection, $"({PreparedTransactionCommands.HasStandby})::text", token)
                 .ConfigureAwait(false);
             if (id != DatabaseId)
@@ -349,8 +388,13 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
                 throw new InvalidOperationException("the connection was lost, and a new one reaches another database");
             }
 
+            if (server != Server && !followsFailover)
+            {
+                throw new InvalidOperationException("the server has restarted or failed over since the prepare");
+            }
+
             _hasStandby = bool.Parse(hasStandby);
-            await CommitOnAsync(connection, branch, token).ConfigureAwait(false);
+            await finish(connection).ConfigureAwait(false);
             return true;
         }
     }

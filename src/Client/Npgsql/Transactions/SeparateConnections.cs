@@ -88,7 +88,12 @@ internal sealed class SeparateConnections(NpgsqlConnection original, string sett
     }
 
     /// <summary>Opens a connection. It does not take part in a <see cref="TransactionScope"/>.</summary>
-    public async Task<NpgsqlConnection> OpenAsync(CancellationToken cancellationToken)
+    public async Task<NpgsqlConnection> OpenAsync(CancellationToken cancellationToken) =>
+        await TryOpenAsync(cancellationToken).ConfigureAwait(false)
+        ?? await OpenOriginalAsync(cancellationToken).ConfigureAwait(false);
+
+    /// <summary>Like <see cref="OpenAsync(CancellationToken)"/>, but returns null if the server refuses it.</summary>
+    public async Task<NpgsqlConnection?> TryOpenAsync(CancellationToken cancellationToken)
     {
         _templates.TryGetValue(Settings, out var template);
         while (true)
@@ -101,7 +106,7 @@ internal sealed class SeparateConnections(NpgsqlConnection original, string sett
 
             if (template.IsRefused)
             {
-                return await OpenOriginalAsync(cancellationToken).ConfigureAwait(false);
+                return null;
             }
 
             try

@@ -103,6 +103,7 @@ internal sealed class ContinuedBranch : IDisposable
             {
                 Continues = true,
                 CleanUp = _connection is null ? null : _connection.EndAsync,
+                ReturnConnection = _connection is null ? null : _connection.ReturnAsync,
             };
             prepared = await run.JoinAsync((branch, token) => ServeAsync(branch, service, first, token), default)
                 .OnPool();
