@@ -72,6 +72,26 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
     [Theory]
     [InlineData(StoreKind.PooledPostgres)]
     [InlineData(StoreKind.PooledMySql)]
+    public async Task Call_continues_with_a_pooled_context_whose_connection_has_been_open(StoreKind kind)
+    {
+        await StartAsync(kind);
+        Assert.Equal("200 a=1 old=1", await CallAsync("add/a"));
+        using (var first = Stock.App.Services.CreateScope())
+        using (var second = Stock.App.Services.CreateScope())
+        {
+            await first.ServiceProvider.GetRequiredService<CartStore>().Set<CartLine>().AnyAsync();
+            await second.ServiceProvider.GetRequiredService<CartStore>().Set<CartLine>().AnyAsync();
+        }
+
+        Assert.Equal("200 a=2 old=1", await CallAsync("add/a"));
+
+        await _order.CommitOrThrowAsync();
+        Assert.Equal("a=2 old=1", await Stock.ReadAsync(_cart));
+    }
+
+    [Theory]
+    [InlineData(StoreKind.PooledPostgres)]
+    [InlineData(StoreKind.PooledMySql)]
     public async Task Concurrent_calls_share_one_branch_and_exceed_the_number_of_branches(StoreKind kind)
     {
         await StartAsync(kind);

@@ -21,7 +21,7 @@ internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run
 
     /// <summary>Is equal for connections of which one can stand in for the other. Read it before they open.</summary>
     public (Type Run, Type Context, string Settings) Source =>
-        (run.GetType(), context.GetType(), run.Connection.ConnectionString);
+        (run.GetType(), context.GetType(), DriverEnlistment.SettingsOf(run.Connection));
 
     /// <summary>Opens the connection, and begins its transaction.</summary>
     public async Task EnlistAsync(TransactionBuilder branch, IsolationLevel isolation, CancellationToken token)

@@ -14,6 +14,7 @@ internal sealed record DriverEnlistment(
 {
     private const string Namespace = "GrainKeeper.Client.Transactions";
     private const string Method = "EnlistForRunAsync";
+    private const string Describe = "SettingsForRun";
     private const BindingFlags Internal = BindingFlags.Static | BindingFlags.NonPublic;
 
     internal delegate Task<DbTransaction?> Enlist(DriverEnlistment request, CancellationToken token);
@@ -30,13 +31,18 @@ internal sealed record DriverEnlistment(
     /// <summary>Whether the program's own COMMIT should fail. MySQL always refuses it.</summary>
     public bool RefusesCommit { get; init; }
 
-    private static Enlist? Postgres => field ??=
-        Type.GetType($"{Namespace}.NpgsqlTransactionExtensions, GrainKeeper.Client.Npgsql")
-            ?.GetMethod(Method, Internal)?.CreateDelegate<Enlist>();
+    private static Driver? Postgres => field ??=
+        Driver.Of(Type.GetType($"{Namespace}.NpgsqlTransactionExtensions, GrainKeeper.Client.Npgsql"));
 
-    private static Enlist? MySql => field ??=
-        Type.GetType($"{Namespace}.MySqlTransactionExtensions, GrainKeeper.Client.MySqlConnector")
-            ?.GetMethod(Method, Internal)?.CreateDelegate<Enlist>();
+    private static Driver? MySql => field ??=
+        Driver.Of(Type.GetType($"{Namespace}.MySqlTransactionExtensions, GrainKeeper.Client.MySqlConnector"));
+
+    /// <summary>
+    /// Returns the settings of a connection, without its password. Unlike its connection string, they do not depend on
+    /// whether it has been open, as that of a pooled context may have been.
+    /// </summary>
+    public static string SettingsOf(DbConnection connection) =>
+        DriverOf(connection)?.SettingsOf(connection) ?? connection.ConnectionString;
 
     /// <summary>Returns why a connection cannot be enlisted, or null.</summary>
     public static string? FindObstacle(DbConnection connection) => DriverOf(connection) is null
@@ -45,8 +51,18 @@ internal sealed record DriverEnlistment(
         : null;
 
     public Task<DbTransaction?> RunAsync(CancellationToken token) =>
-        DriverOf(Connection)?.Invoke(this, token) ?? throw new NotSupportedException(FindObstacle(Connection));
+        DriverOf(Connection)?.Enlist(this, token) ?? throw new NotSupportedException(FindObstacle(Connection));
 
-    private static Enlist? DriverOf(DbConnection connection) =>
+    private static Driver? DriverOf(DbConnection connection) =>
         connection.GetType().Namespace switch { "Npgsql" => Postgres, "MySqlConnector" => MySql, _ => null };
+
+    private sealed record Driver(Enlist Enlist, Func<DbConnection, string> SettingsOf)
+    {
+        public static Driver? Of(Type? type) => type?.GetMethod(Method, Internal) is { } enlist
+            ? new(
+                enlist.CreateDelegate<Enlist>(),
+                type.GetMethod(Describe, Internal)?.CreateDelegate<Func<DbConnection, string>>()
+                    ?? (connection => connection.ConnectionString))
+            : null;
+    }
 }

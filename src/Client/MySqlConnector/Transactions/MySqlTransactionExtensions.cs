@@ -89,6 +89,14 @@ public static class MySqlTransactionExtensions
         return await BeginAsync(request, token).ConfigureAwait(false);
     }
 
+    /// <summary>See <see cref="DriverEnlistment.SettingsOf"/>, which finds it by its name.</summary>
+    internal static string SettingsForRun(DbConnection connection)
+    {
+        var settings = new MySqlConnectionStringBuilder(connection.ConnectionString);
+        settings.Remove(nameof(settings.Password));
+        return settings.ConnectionString;
+    }
+
     private static async Task<MySqlTransaction?> BeginAsync(
         DriverEnlistment request, CancellationToken cancellationToken)
     {

@@ -38,6 +38,13 @@ public static class NpgsqlTransactionExtensions
     internal static async Task<DbTransaction?> EnlistForRunAsync(DriverEnlistment request, CancellationToken token) =>
         await BeginAsync(request, token).ConfigureAwait(false);
 
+    /// <summary>See <see cref="DriverEnlistment.SettingsOf"/>, which finds it by its name.</summary>
+    internal static string SettingsForRun(DbConnection connection)
+    {
+        var text = PrimaryTarget.FindSettings((NpgsqlConnection)connection)?.ConnectionString;
+        return new NpgsqlConnectionStringBuilder(text ?? connection.ConnectionString) { Password = null }.ToString();
+    }
+
     private static async Task<NpgsqlTransaction> BeginAsync(
         DriverEnlistment request, CancellationToken cancellationToken)
     {

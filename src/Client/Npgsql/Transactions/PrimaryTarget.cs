@@ -17,16 +17,20 @@ internal static class PrimaryTarget
     /// Returns <c>read-write</c> if the program's connection has that target, which also skips a former primary that
     /// was made read-only. Otherwise returns <c>primary</c>, because only a primary has prepared transactions.
     /// </summary>
-    public static string Of(NpgsqlConnection connection)
+    public static string Of(NpgsqlConnection connection) =>
+        FindSettings(connection)?.TargetSessionAttributes == ReadWrite ? ReadWrite : Primary;
+
+    /// <summary>Returns the settings that Npgsql uses; null if this version does not reveal them.</summary>
+    public static NpgsqlConnectionStringBuilder? FindSettings(NpgsqlConnection connection)
     {
         try
         {
-            return !_lacksSettings && SettingsOf(connection).TargetSessionAttributes == ReadWrite ? ReadWrite : Primary;
+            return _lacksSettings ? null : SettingsOf(connection);
         }
         catch (MissingMethodException)
         {
             _lacksSettings = true;
-            return Primary;
+            return null;
         }
     }
 
