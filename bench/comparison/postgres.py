@@ -26,7 +26,7 @@ class Postgres:
                 shutil.chown(self._directory, 'postgres')
             self._run('initdb', '-D', self._directory, '--no-sync', '--auth=trust', '--username=bench')
             options = (f'-p {self._port} -k {self._directory} -c listen_addresses=127.0.0.1 '
-                       '-c max_connections=300 -c max_prepared_transactions=300')
+                       '-c max_connections=300 -c max_prepared_transactions=600')
             self._run('pg_ctl', '-D', self._directory, '-l', f'{self._directory}/log', '-o', options, '-w', 'start')
         except BaseException:
             self.__exit__()

@@ -10,7 +10,7 @@ from .block import Block, Recorder
 from .ensemble import Ensemble
 from .postgres import Postgres
 from .process import StepFailed, run
-from .ratios import CLUSTER, DATABASES, GRAINS, RATIOS, SERVICES, TREES
+from .ratios import CARTS, CLUSTER, DATABASES, GRAINS, RATIOS, SERVICES, TREES
 from .rows import OURS, ROWS
 from .summary import is_met, median
 
@@ -58,7 +58,7 @@ class RatiosBlock(Block):
 
     def measure(self, setting, results, wanted):
         recorders = [Recorder(results, setting, OURS, number, wanted) for number in range(setting.rounds_of(5))]
-        for group in (TREES, DATABASES, GRAINS, CLUSTER, SERVICES):
+        for group in (TREES, DATABASES, GRAINS, CLUSTER, SERVICES, CARTS):
             ratios = [r for r in RATIOS.values() if r.note == group and recorders[-1].needs(r.name)]
             try:
                 if ratios and isinstance(results, TurnResults):
@@ -91,6 +91,9 @@ class RatiosBlock(Block):
         if group == CLUSTER:
             # These silos compile their code in the same process as the callers, which takes longer.
             warmup *= 2
+        if group == CARTS:
+            # Only orders that begin and end in the measured time count, and one of 128 takes about a second.
+            warmup, seconds = warmup / 2, setting.scale(20, 5)
         with servers_of(setting, group) as (ensemble, postgres):
             found, command = run_loads(setting, ensemble, loads, len(recorders), seconds, warmup, postgres)
         for number, recorder in enumerate(recorders):

@@ -14,9 +14,11 @@ namespace GrainKeeper.Benchmarks.Ratios;
 /// <summary>
 /// Three web services, each a process with its own database. Clients send orders to the first, which changes a row in
 /// each database: by calls in a transaction, on its own three connections, or by calls with local commits.
+/// A cart calls only the second service, once for each of its lines.
 /// </summary>
 internal sealed class CheckoutServices(ConnectString servers, string postgres) : IAsyncDisposable
 {
+    private const int Lines = 3;
     private static readonly string[] Databases = ["gk_orders", "gk_stock", "gk_payment"];
     private readonly HttpClient _http = new(new SocketsHttpHandler { UseProxy = false });
     private readonly List<Process> _processes = [];
@@ -38,13 +40,13 @@ internal sealed class CheckoutServices(ConnectString servers, string postgres) :
         var http = app.Services.GetRequiredService<IHttpClientFactory>().CreateClient("called");
         app.MapPost("/branch/{row}", (HttpContext request, int row) =>
             request.JoinTransactionAsync(own, (_, connection, _) => ChangeAsync(connection, row)));
-        app.MapPost("/services/{row}", (int row) => OrderAsync(row, transaction =>
+        app.MapPost("/services/{row}", (int row) => OrderAsync(own, row, transaction =>
             Task.WhenAll(called.Select(url => transaction.CallAsync(() => PostAsync(http, $"{url}/branch/{row}"))))));
         app.MapPost("/enlisted/{row}", async (int row) =>
         {
             await using var stock = sources[Databases[1]].CreateConnection();
             await using var payment = sources[Databases[2]].CreateConnection();
-            await OrderAsync(row, async transaction =>
+            await OrderAsync(own, row, async transaction =>
             {
                 await transaction.EnlistAsync(stock);
                 await transaction.EnlistAsync(payment);
@@ -59,14 +61,30 @@ internal sealed class CheckoutServices(ConnectString servers, string postgres) :
             await Task.WhenAll(called.Select(url => PostAsync(http, $"{url}/unsafe/{row}")));
             await transaction.CommitAsync();
         });
+        await using var defaultPool = NpgsqlDataSource.Create($"{postgres};Database={database}");
+        MapCarts("carts", new BranchOptions());
+        MapCarts("continued-carts", new BranchOptions { Continues = true });
         await app.StartAsync();
         Console.WriteLine(app.Urls.Single());
         await Console.In.ReadToEndAsync();
         await app.StopAsync();
 
-        async Task OrderAsync(int row, Func<TransactionBuilder, Task> others)
+        void MapCarts(string kind, BranchOptions options)
         {
-            await using var connection = own.CreateConnection();
+            app.MapPost($"/{kind}/line/{{row}}", (HttpContext request, int row) =>
+                request.JoinTransactionAsync(defaultPool, (_, connection, _) => ChangeAsync(connection, row), options));
+            app.MapPost($"/{kind}/{{row}}", (int row) => OrderAsync(defaultPool, row, async transaction =>
+            {
+                foreach (var line in Enumerable.Range(Lines * row, Lines))
+                {
+                    await transaction.CallAsync(() => PostAsync(http, $"{called[0]}/{kind}/line/{line}"));
+                }
+            }));
+        }
+
+        async Task OrderAsync(NpgsqlDataSource source, int row, Func<TransactionBuilder, Task> others)
+        {
+            await using var connection = source.CreateConnection();
             await using var transaction = await keeper.Transactions.BeginAsync();
             await transaction.EnlistAsync(connection);
             await ChangeAsync(connection, row);
@@ -81,8 +99,8 @@ internal sealed class CheckoutServices(ConnectString servers, string postgres) :
             Databases[0], await StartAsync(Databases[1]), await StartAsync(Databases[2]));
 
         // A service commits a moment after its caller, so the client's next order takes another row.
-        var sent = 0;
-        return (client, _) => PostAsync(_http, $"{_orders}/{kind}/{Interlocked.Increment(ref sent) % 1_000}");
+        var (sent, rows) = (0, kind is "carts" or "continued-carts" ? 1_000 / Lines : 1_000);
+        return (client, _) => PostAsync(_http, $"{_orders}/{kind}/{Interlocked.Increment(ref sent) % rows}");
     }
 
     public async ValueTask DisposeAsync()

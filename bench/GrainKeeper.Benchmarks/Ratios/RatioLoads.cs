@@ -17,7 +17,7 @@ namespace GrainKeeper.Benchmarks.Ratios;
 internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsyncDisposable
 {
     public const string Kinds = "set, 2pc, 3pc, paxos; with --postgres bare, own, scope, local, guarded, outbox, dual, "
-        + "hot-outbox, services, enlisted, unsafe; "
+        + "hot-outbox, services, enlisted, unsafe, carts, continued-carts; "
         + "on servers that were started with 'serve' new-grains, old-grains, orleans, eight-grains, eight-orleans, "
         + "hot-grains, hot-orleans";
 
@@ -48,7 +48,7 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
             await StartClusterAsync(new(servers, postgres, isAtomic: kind == "outbox"), clients, token),
         "hot-outbox" when postgres is not null =>
             await StartClusterAsync(new(servers, postgres, isAtomic: true) { IsHot = true }, clients, token),
-        "services" or "enlisted" or "unsafe" when postgres is not null =>
+        "services" or "enlisted" or "unsafe" or "carts" or "continued-carts" when postgres is not null =>
             await (_checkout ??= new(servers, postgres)).CreateAsync(kind),
         "new-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.NewPrefix, clients),
         "old-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.OldPrefix, clients),
