@@ -164,7 +164,7 @@ internal sealed class ContinuedBranch : IDisposable
         (_branch, _record) = (branch, (await branch.Enlisted!.GetReferenceAsync(limit.Token).OnPool()).Id);
 
         // Instances may reach their database under different names.
-        var name = $"{service}\n{branch.Enlisted.Resources.FirstOrDefault()?.DatabaseId}";
+        var name = $"{service}\n{(branch.Enlisted.Resources is [var own, ..] ? own.DatabaseId : null)}";
         _key = Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(name)))[..CallHeader.KeyLength];
         if (_client.Branches.OpenFor(_address).Any(other => other != this && other._key == _key))
         {
