@@ -268,6 +268,32 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         Assert.StartsWith($"200 {level}", (await service.PostAsync("/", true)).Response, StringComparison.Ordinal);
     }
 
+    [Theory]
+    [InlineData(StoreKind.PooledPostgres)]
+    [InlineData(StoreKind.PooledMySql)]
+    public async Task Branch_commits_without_a_worker_after_its_request_has_disposed_of_the_connection(StoreKind kind)
+    {
+        await using var service = Create(kind);
+        var disposal = new Disposal();
+        await service.StartAsync(
+            app => app.MapPost("/", (Cart cart, DbConnection own) =>
+                own.ExecuteAsync($"INSERT INTO line VALUES ({cart.Id}, 'a', 1)")).JoinTransaction<CartStore>(),
+            builder => builder.Services.AddScoped(_ => disposal).AddScoped(services =>
+            {
+                // A scope disposes of its services in reverse order.
+                services.GetRequiredService<Disposal>();
+                return services.GetRequiredService<CartStore>().Database.GetDbConnection();
+            }));
+        var cart = await service.CreateCartAsync();
+        await using var transaction = await service.Keeper.Transactions.BeginAsync();
+        await transaction.CallAsync(() => service.Http.PostAsync($"/?cart={cart}", null));
+        await disposal.Task;
+
+        await transaction.CommitOrThrowAsync();
+
+        Assert.Equal((A, 0), (await service.ReadAsync(cart), await shop.CountPreparedAsync()));
+    }
+
     [Fact]
     public async Task Context_of_the_branch_cannot_run_another_transaction()
     {
@@ -454,6 +480,12 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     private JoiningService Create(StoreKind kind = StoreKind.Postgres) => new(shop, server.ConnectString, kind);
+
+    private sealed class Disposal()
+        : TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously), IDisposable
+    {
+        public void Dispose() => TrySetResult();
+    }
 
     private sealed class Envelope : IExceptionFilter
     {

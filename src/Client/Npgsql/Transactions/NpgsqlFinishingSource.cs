@@ -15,8 +15,6 @@ internal sealed class NpgsqlFinishingSource(NpgsqlConnection original, string da
     private const string ApplicationName = "grainkeeper-finishing";
     private const string Multiplexing = nameof(Multiplexing);
 
-    public NpgsqlConnection Original => original;
-
     public (string Database, string? Server, string? User) Key { get; } = (database, server, original.UserName);
 
     public async Task<DbConnection?> OpenAsync(CancellationToken token)

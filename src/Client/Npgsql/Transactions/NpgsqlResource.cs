@@ -47,6 +47,9 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
     private bool _wasClosed;
     private NpgsqlFinishingSource? _source;
 
+    // In a branch: a closed clone of the connection, because the services of its request may dispose of that.
+    private NpgsqlConnection? _template;
+
     // Null unless the branch has returned its connection.
     private FinishingPool? _pool;
 
@@ -207,8 +210,11 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
     }
 
     // In a pooler, other sessions would queue behind the requests that wait for the branch's rows.
-    public IFinishingSource? FindSource() =>
-        _source = _isBehindPooler ? null : new NpgsqlFinishingSource(CloneConnection(), DatabaseId, Server);
+    public IFinishingSource? FindSource()
+    {
+        _template = CloneConnection();
+        return _source = _isBehindPooler ? null : new NpgsqlFinishingSource(_template, DatabaseId, Server);
+    }
 
     public Task<bool> TryDetachAsync(FinishingPool pool)
     {
@@ -346,8 +352,7 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
         }
     }
 
-    private NpgsqlConnection CloneConnection() =>
-        (NpgsqlConnection)((ICloneable)(_source?.Original ?? _connection)).Clone();
+    private NpgsqlConnection CloneConnection() => (NpgsqlConnection)((ICloneable)(_template ?? _connection)).Clone();
 
     private Task CommitSeparatelyAsync(string branch, CancellationToken token) =>
         FinishSeparatelyAsync(own => CommitOnAsync(own, branch, token), followsFailover: true, token);

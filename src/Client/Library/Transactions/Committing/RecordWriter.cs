@@ -190,7 +190,8 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
                 }
             }
 
-            return new(new CommitInput.Recorded(id, _record, Created.Epoch));
+            var stored = _record with { Databases = [.. _record.Databases.Take(_storedDatabases)] };
+            return new(new CommitInput.Recorded(id, stored, Created.Epoch));
         }
         catch (Exception e) when (e is GrainKeeperException or FormatException or ObjectDisposedException)
         {
