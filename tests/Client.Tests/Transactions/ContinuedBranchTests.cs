@@ -8,6 +8,7 @@ using GrainKeeper.Testing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.Diagnostics;
 using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Client.Tests.Transactions;
@@ -52,7 +53,6 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
     [InlineData(StoreKind.PooledMySql, "add")]
     [InlineData(StoreKind.Postgres, "sql")]
     [InlineData(StoreKind.PooledMySql, "sql")]
-    [InlineData(StoreKind.Postgres, "factory")]
     public async Task Later_calls_see_earlier_ones_but_not_those_that_have_failed(StoreKind kind, string way)
     {
         await StartAsync(kind);
@@ -253,6 +253,7 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
     [Theory]
     [InlineData("serializable", "set the same IsolationLevel")]
     [InlineData("sql/b", "joined the same database in another way")]
+    [InlineData("factory", "use JoinTransaction<CartStore>")]
     public async Task Call_that_cannot_share_the_transaction_is_refused(string path, string remedy)
     {
         await StartAsync();
@@ -277,28 +278,84 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Fact]
-    public async Task Error_that_a_call_has_caught_in_PostgreSQL_aborts_the_transaction()
+    public async Task Error_that_a_call_has_caught_in_PostgreSQL_fails_only_that_call()
     {
         await StartAsync();
         await CallAsync("add/a");
-        await CallAsync("swallow");
-        await Assert.ThrowsAsync<HttpRequestException>(() => CallAsync("add/b"));
+        Assert.Equal(("500", "200 a=1 b=1 old=1"), (await CallAsync("swallow"), await CallAsync("add/b")));
 
+        await _order.CommitOrThrowAsync();
+
+        Assert.Equal("a=1 b=1 old=1", await Stock.ReadAsync(_cart));
+    }
+
+    [Fact]
+    public async Task Endpoint_without_Continues_refuses_a_call_that_would_miss_an_open_branch()
+    {
+        await StartAsync();
+        await CallAsync("add/a");
+
+        var refusal = await Assert.ThrowsAsync<HttpRequestException>(() => CallAsync("separate"));
+
+        Assert.Equal((false, true), (refusal.IsTransient, refusal.Message.Contains("set it on all endpoints")));
+    }
+
+    [Fact]
+    public async Task Interceptors_set_the_connection_up_for_each_call()
+    {
+        await StartAsync(hasTenants: true);
+        Assert.Equal(("200 a", "200 b"), (await CallAsync("tenant?tenant=a"), await CallAsync("tenant?tenant=b")));
+    }
+
+    [Theory]
+    [InlineData("ROLLBACK")]
+    [InlineData("ROLLBACK AND CHAIN")]
+    public async Task Call_that_ends_the_transaction_fails_for_good(string sql)
+    {
+        await StartAsync();
+        await CallAsync("sql/a");
+
+        var response = await _order.CallAsync(() => SendAsync(Stock, $"run?sql={sql}", hasErrors: true));
+
+        Assert.StartsWith("500 the call has ended the transaction", response);
         Assert.IsType<TransactionOutcome.Aborted>(await _order.CommitAsync());
-
         Assert.Equal(Unchanged, await Stock.ReadAsync(_cart));
     }
 
-    private static async Task<string> AddAsync(Cart cart, string item, int? status, CartStore? store = null)
+    [Fact]
+    public async Task Caller_learns_why_a_branch_can_never_prepare()
     {
-        var lines = (store ??= cart.Store).Set<CartLine>().Where(l => l.Cart == cart.Id).OrderBy(l => l.Item);
-        var line = await lines.SingleOrDefaultAsync(l => l.Item == item)
-            ?? store.Add(new CartLine { Cart = cart.Id, Item = item }).Entity;
-        line.N++;
-        await store.SaveChangesAsync();
+        await StartAsync();
+        await CallAsync("sql/a");
+        await CallAsync("run?sql=NOTIFY lines");
+
+        var error = await Assert.ThrowsAsync<CommitAbortedException>(() => _order.CommitOrThrowAsync());
+
+        Assert.Equal((false, true), (error.IsTransient, error.Message.Contains("NOTIFY")));
+        Assert.Equal(Unchanged, await Stock.ReadAsync(_cart));
+        await Eventually.Is(async () => await RecordsAsync() is [], "the deletion of both records");
+    }
+
+    [Fact]
+    public async Task Request_that_goes_on_after_its_response_does_not_delay_the_commit()
+    {
+        await StartAsync();
+        await CallAsync("linger");
+
+        var outcome = await _order.CommitAsync();
+
+        _entered.SetResult();
+        Assert.IsType<TransactionOutcome.Committed>(outcome);
+        Assert.Equal("a=1 old=1", await Stock.ReadAsync(_cart));
+    }
+
+    private static async Task<string> AddAsync(Cart cart, string item, int? status)
+    {
+        (await cart.Lines.SingleOrDefaultAsync(l => l.Item == item) ?? cart.Add(item, 0)).N++;
+        await cart.Store.SaveChangesAsync();
         return status == 500
             ? throw new OverflowException()
-            : string.Join(' ', (await lines.ToListAsync()).Select(l => $"{l.Item}={l.N}"));
+            : string.Join(' ', (await cart.Lines.ToListAsync()).Select(l => $"{l.Item}={l.N}"));
     }
 
     private static async Task<IResult> AddAsync(DbConnection connection, int cart, string item, int? status)
@@ -316,14 +373,14 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     private async Task<JoiningService> StartAsync(
-        StoreKind kind = StoreKind.Postgres, Func<DelegatingHandler>? retry = null)
+        StoreKind kind = StoreKind.Postgres, Func<DelegatingHandler>? retry = null, bool hasTenants = false)
     {
         var service = new JoiningService(shop, server.ConnectString, kind);
         _services.Add(service);
         var database = kind == StoreKind.PooledMySql ? (DbDataSource)shop.MySql.Stock : shop.Stock;
         await service.StartAsync(Map, builder =>
         {
-            builder.Services.AddSingleton<IDbContextFactory<CartStore>>(new Factory(service));
+            builder.Services.ConfigureDbContext<CartStore>(o => _ = hasTenants ? o.AddInterceptors(new Tenant()) : o);
             _ = retry is null ? null : builder.Services.AddHttpClient("own").AddHttpMessageHandler(retry);
         });
         _cart = _cart == 0 ? await service.CreateCartAsync() : _cart;
@@ -347,7 +404,19 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
                 Record.ExceptionAsync(() => cart.Store.Database.ExecuteSqlAsync($"SELECT 1 / 0")).ContinueWith(
                     _ => 0, TaskScheduler.Default));
             group.MapPost("relay/{item}", RelayAsync);
-            app.MapPost("plain-relay/{item}", RelayAsync).JoinTransaction<CartStore>();
+            app.MapPost("plain-relay/{item}", (HttpContext http, string item, int? status) =>
+                http.JoinTransactionAsync((branch, end) => branch.CallAsync(() => RelayAsync(item, status), end)));
+            app.MapPost("separate", () => 0).JoinTransaction<CartStore>();
+            group.MapPost("tenant", (CartStore store) =>
+                store.Database.SqlQuery<string>($"SELECT current_setting('shop.tenant') AS \"Value\"").SingleAsync());
+            app.MapPost("run", (HttpContext http, string sql) =>
+                http.JoinTransactionAsync(database, (_, own, _) => own.ExecuteAsync(sql), Continues));
+            app.MapPost("linger", async (HttpContext http, int cart) =>
+            {
+                await http.JoinTransactionAsync(database, (_, own, _) => AddAsync(own, cart, "a", null), Continues);
+                await http.Response.CompleteAsync();
+                await _entered.Task;
+            });
             app.MapPost("empty", Task (HttpContext http) => http.JoinTransactionAsync((_, _) => Task.CompletedTask));
             app.MapPost("fan-out", () =>
                 Task.WhenAll(Enumerable.Range(0, 31).Select(Task (_) => SendAsync(service, "empty"))))
@@ -361,11 +430,8 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
                 await http.JoinTransactionAsync(database, (_, own, _) => AddAsync(own, cart, "a", null), Continues);
                 await http.JoinTransactionAsync(database, (_, own, _) => AddAsync(own, cart, "a", null), Continues);
             });
-            app.MapPost("factory/{item}", (HttpContext http, Cart cart, string item, int? status) =>
-                http.JoinTransactionAsync(
-                    http.RequestServices.GetRequiredService<IDbContextFactory<CartStore>>().AsBranchDatabase(),
-                    async (_, store, _) => Results.Text(await AddAsync(cart, item, status, store), statusCode: status),
-                    Continues));
+            app.MapPost("factory", Task (HttpContext http) => http.JoinTransactionAsync(
+                new NoFactory().AsBranchDatabase(), (_, _, _) => Task.CompletedTask, Continues));
         }
 
         async Task<IResult> RelayAsync(string item, int? status)
@@ -411,14 +477,19 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
     private async Task<List<EnlistedTransaction>> RecordsAsync() => await _caller.EnlistedTransactions
         .ListAsync(ReadConsistency.Linearizable).Where(r => r.Record.Transaction == _order.Id).ToListAsync();
 
-    private sealed class Factory(JoiningService service) : IDbContextFactory<CartStore>
+    private sealed class NoFactory : IDbContextFactory<CartStore>
     {
-        public CartStore CreateDbContext()
-        {
-            var options = new DbContextOptionsBuilder<CartStore>();
-            service.Configure(options);
-            return new(options.Options);
-        }
+        public CartStore CreateDbContext() => throw new InvalidOperationException("the refusal needs no context");
+    }
+
+    /// <summary>Sets up a connection for the tenant of its request, as for row-level security.</summary>
+    private sealed class Tenant : DbConnectionInterceptor
+    {
+        public override Task ConnectionOpenedAsync(
+            DbConnection connection, ConnectionEndEventData eventData, CancellationToken cancellationToken = default) =>
+            connection.ExecuteAsync(
+                "SELECT set_config('shop.tenant', @name, false)",
+                new { name = $"{new HttpContextAccessor().HttpContext?.Request.Query["tenant"]}" });
     }
 
     /// <summary>Notes the votes of the last response. Without the header, a request is like one of 0.9.0.</summary>

@@ -23,8 +23,8 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
     // How long a test watches that something does not happen, in ms.
     private const int Patience = 500;
     private readonly string _user = "u" + Guid.NewGuid().ToString("N")[..16];
-    private readonly JoiningService _service = new(shop, server.ConnectString, StoreKind.Postgres);
     private readonly List<int> _rows = [];
+    private JoiningService _service = null!;
     private GrainKeeperClient _caller = null!;
     private TransactionBuilder _order = null!;
     private DbDataSource _source = null!;
@@ -39,6 +39,7 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
 
     public async Task InitializeAsync()
     {
+        _service = Create();
         _caller = await server.ConnectAsync();
         _order = await _caller.Transactions.BeginAsync();
     }
@@ -240,15 +241,34 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
         await Eventually.Is(async () => await CountSessionsAsync() == 1, "the end of the finishing sessions");
     }
 
+    [Fact]
+    public async Task Branch_that_has_set_a_role_keeps_its_session_because_only_that_role_may_finish_it()
+    {
+        await StartAsync(isMySql: false);
+        await RunAsync($"CREATE ROLE {_user}_own; GRANT {_user}_own TO {_user}; GRANT ALL ON taken TO {_user}_own");
+        await CallAsync("role");
+        await Eventually.Is(async () => await CountSessionsAsync() == 2, "the finishing session");
+        await Task.Delay(Patience);
+
+        await _order.CommitOrThrowAsync();
+
+        await RequireFinishedAsync(hasCommitted: true);
+    }
+
+    private JoiningService Create() => new(shop, server.ConnectString, StoreKind.Postgres);
+
     private static TheoryData<bool, string, bool> Combine()
     {
         TheoryData<bool, string, bool> all = [];
         foreach (var way in new[] { "attribute", "source", "factory" })
         {
             all.Add(false, way, false);
-            all.Add(false, way, true);
             all.Add(true, way, false);
-            all.Add(true, way, true);
+            if (way != "factory")
+            {
+                all.Add(false, way, true);
+                all.Add(true, way, true);
+            }
         }
 
         return all;
@@ -302,6 +322,8 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
                 http.JoinTransactionAsync(_source, (_, at, _) => InsertAsync(at, row), options));
             app.MapPost("/factory", (HttpContext http, int row) => http.JoinTransactionAsync(
                 _contexts.AsBranchDatabase(), (_, at, _) => InsertAsync(at.Database.GetDbConnection(), row), options));
+            app.MapPost("/role", (HttpContext http, int row) => http.JoinTransactionAsync(
+                _source, (_, at, _) => at.ExecuteAsync($"SET ROLE {_user}_own; INSERT INTO taken VALUES ({row})")));
             app.MapPost("/lazy", (HttpContext http, int row) =>
                 http.JoinTransactionAsync(_source, async (_, at, _) => ReadAsync(at, await InsertAsync(at, row))));
         }

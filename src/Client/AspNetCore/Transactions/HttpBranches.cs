@@ -108,7 +108,7 @@ public static class HttpBranches
             var token = http.Request.Headers[TransactionHeaders.Token];
             options = (options ?? new()) with
             {
-                Request = options is { Continues: true, Request: null } ? RequestOf(http) : options?.Request,
+                Request = options?.Request ?? RequestOf(http),
                 Unused = options?.Unused ?? responded.Task,
             };
             branch = await join((client.Unwrap() ?? client).Transactions, token, options).ConfigureAwait(false);

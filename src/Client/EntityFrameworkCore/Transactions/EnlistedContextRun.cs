@@ -40,14 +40,6 @@ internal sealed class EnlistedContextRun(DbContext context, EnlistedWorkOptions 
             await context.SaveChangesAsync(token).ConfigureAwait(false);
         });
 
-    // Each call begins like one with a context of its own. An earlier call may have been undone.
-    internal override Task ContinueAsync(EnlistedRun open, Func<Task> work, CancellationToken token)
-    {
-        var first = (EnlistedContextRun)open;
-        first.Reset();
-        return first.WorkAsync(work, token);
-    }
-
     internal override async Task EndAsync(bool hasCommitted)
     {
         context.SavedChanges -= AcceptChanges;
@@ -65,12 +57,6 @@ internal sealed class EnlistedContextRun(DbContext context, EnlistedWorkOptions 
         {
             await context.Database.CloseConnectionAsync().ConfigureAwait(false);
         }
-    }
-
-    private void Reset()
-    {
-        context.SavedChanges -= AcceptChanges;
-        context.ChangeTracker.Clear();
     }
 
     // The last save would repeat changes that the work has saved without accepting them.

@@ -73,11 +73,11 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
     public Task OpenAsync(DbConnection connection, CancellationToken token) =>
         BorrowAsync(connection, () => context.Database.OpenConnectionAsync(token));
 
-    public async Task RunAsync(DbConnection connection, DbTransaction local, Func<Task> work)
+    public async Task RunAsync(DbConnection connection, DbTransaction local, bool needsSetup, Func<Task> work)
     {
         try
         {
-            await BorrowAsync(connection, () => RunInScopeAsync(local, work)).ConfigureAwait(false);
+            await BorrowAsync(connection, () => RunInScopeAsync(local, needsSetup, work)).ConfigureAwait(false);
         }
         catch
         {
@@ -128,13 +128,21 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
                 && (method.Name.Contains("TransactionStart", StringComparison.Ordinal)
                     || method.Name.Contains("TransactionCommit", StringComparison.Ordinal))));
 
-    private async Task RunInScopeAsync(DbTransaction local, Func<Task> work)
+    private async Task RunInScopeAsync(DbTransaction local, bool needsSetup, Func<Task> work)
     {
         var branch = await context.Database.UseTransactionAsync(local).ConfigureAwait(false);
         BranchTransactionManager.Of(context)!.Scope = _scope = new SavepointScope(branch!, local.IsolationLevel);
         context.SaveChangesFailed += NoteFailure;
         try
         {
+            if (needsSetup)
+            {
+                // An interceptor may set the tenant or the role of this request.
+                await context.GetService<IRelationalConnectionDiagnosticsLogger>().ConnectionOpenedAsync(
+                    context.GetService<IRelationalConnection>(), DateTimeOffset.UtcNow, TimeSpan.Zero)
+                    .ConfigureAwait(false);
+            }
+
             await work().ConfigureAwait(false);
             await _scope.EndAsync().ConfigureAwait(false);
         }

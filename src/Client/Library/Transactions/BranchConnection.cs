@@ -11,6 +11,7 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="unused">See <see cref="BranchOptions.Unused"/>.</param>
 internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run, Task? unused)
 {
+    private static readonly TimeSpan BusyPause = TimeSpan.FromMilliseconds(20);
     private readonly TaskCompletionSource _ended = new();
     private Lease? _lease;
     private int _isEnding;
@@ -19,9 +20,8 @@ internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run
 
     public EnlistedRun Run => run;
 
-    /// <summary>Is equal for connections of which one can stand in for the other. Read it before they open.</summary>
-    public (Type Run, Type Context, string Settings) Source =>
-        (run.GetType(), context.GetType(), DriverEnlistment.SettingsOf(run.Connection));
+    /// <summary>Is equal for connections of which one can stand in for the other.</summary>
+    public (Type Run, string Settings) Source => (run.GetType(), DriverEnlistment.SettingsOf(run.Connection));
 
     /// <summary>Opens the connection, and begins its transaction.</summary>
     public async Task EnlistAsync(TransactionBuilder branch, IsolationLevel isolation, CancellationToken token)
@@ -57,6 +57,14 @@ internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run
         if (_lease is not { } lease || await Task.WhenAny(decided, unused!).OnPool() == decided)
         {
             return;
+        }
+
+        while (lease.Pool.IsBusy)
+        {
+            if (await Task.WhenAny(decided, Task.Delay(BusyPause)).OnPool() == decided)
+            {
+                return;
+            }
         }
 
         var opening = lease.Pool.OpenAsync(lease.Source);

@@ -246,7 +246,7 @@ internal sealed class EnlistedCommit : IAsyncDisposable
                 return true;
             case CommitEffect.RemoveRecord:
                 Required.DeleteBarriers(Client);
-                Record.Change((store, id, token) => store.RemoveAsync(id, token));
+                Record.Change((store, id, token) => store.RemoveAsync(id, token), after: Record.Reported);
                 return true;
             default:
                 return false;

@@ -32,12 +32,18 @@ internal interface IInjectedContext
     Task OpenAsync(DbConnection connection, CancellationToken token);
 
     /// <summary>Runs work while the context uses an open connection and its transaction. Both stay open.</summary>
-    Task RunAsync(DbConnection connection, DbTransaction local, Func<Task> work);
+    /// <param name="connection">The connection.</param>
+    /// <param name="local">Its transaction.</param>
+    /// <param name="needsSetup">Whether another context has set it up, so that the interceptors must run again.</param>
+    /// <param name="work">The work.</param>
+    Task RunAsync(DbConnection connection, DbTransaction local, bool needsSetup, Func<Task> work);
 }
 
 /// <summary>Enlists a new connection in a branch, and lends it to the context of the request.</summary>
 internal sealed class LendingRun(IInjectedContext context) : EnlistedRun(context.CreateConnection(), new())
 {
+    private bool _wasLent;
+
     /// <summary>Returns the database of a context. The work of its branch receives the connection.</summary>
     public static BranchDatabase<DbConnection> DatabaseOf(IInjectedContext context) => new(_ =>
     {
@@ -54,6 +60,9 @@ internal sealed class LendingRun(IInjectedContext context) : EnlistedRun(context
 
     internal override Task WorkAsync(Func<Task> work, CancellationToken token) => ContinueAsync(this, work, token);
 
-    internal override Task ContinueAsync(EnlistedRun open, Func<Task> work, CancellationToken token) =>
-        context.RunAsync(open.Connection, open.Local!, work);
+    internal override Task ContinueAsync(EnlistedRun open, Func<Task> work, CancellationToken token)
+    {
+        var needsSetup = Interlocked.Exchange(ref ((LendingRun)open)._wasLent, true) || open != this;
+        return context.RunAsync(open.Connection, open.Local!, needsSetup, work);
+    }
 }

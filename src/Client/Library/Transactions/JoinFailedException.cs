@@ -21,7 +21,7 @@ public sealed class JoinFailedException : GrainKeeperException
     private static ErrorCode CodeOf(JoinFailure reason) => reason switch
     {
         JoinFailure.Missing or JoinFailure.Malformed or JoinFailure.Foreign or JoinFailure.CannotContinue
-            or JoinFailure.TooManyCalls => ErrorCode.BadArguments,
+            or JoinFailure.TooManyCalls or JoinFailure.Separate => ErrorCode.BadArguments,
         JoinFailure.Denied => ErrorCode.NoAuth,
         _ => ErrorCode.OperationTimeout,
     };
@@ -53,6 +53,8 @@ public sealed class JoinFailedException : GrainKeeperException
             + "BranchOptions.Timeout has passed, or a failed call cannot be undone: begin another transaction",
         JoinFailure.CannotContinue => "the service has set Continues, but its caller cannot ask a branch to prepare: "
             + "upgrade the caller's packages, call over HTTP, and let proxies pass the header GrainKeeper-Request",
+        JoinFailure.Separate => "this call would not see an earlier one, whose endpoint has set Continues: set it on "
+            + "all endpoints of the service",
         JoinFailure.TooManyCalls => $"a branch keeps at most {OpenBranch.MaxCalls} calls: do more work in one call",
         _ => "the service has failed temporarily, as its log shows: try again",
     };
@@ -73,4 +75,5 @@ internal enum JoinFailure
     Closed,
     CannotContinue,
     TooManyCalls,
+    Separate,
 }

@@ -109,9 +109,17 @@ internal sealed class OutgoingCalls(GrainKeeperClient client)
     }
 
     /// <summary>Lets an open branch prepare, and counts its votes. Returns them; null if it has aborted.</summary>
+    /// <exception cref="InvalidOperationException">It has aborted for a reason that will not pass.</exception>
     public async Task<BranchVote[]?> PrepareAsync(CountedCalls calls, string caller, CancellationToken token)
     {
-        if (await OwnerMessages.AskAsync(client, calls, token).OnPool() is not { } text)
+        var (text, reason) = await OwnerMessages.AskAsync(client, calls, token).OnPool();
+        if (reason is not null)
+        {
+            _ = EndAsync(calls.Record, caller);
+            throw new InvalidOperationException($"the service could not prepare: {reason}");
+        }
+
+        if (text is null)
         {
             return null;
         }

@@ -96,6 +96,7 @@ public static class ServiceTransactions
         {
             var (context, run) = await database.Create(end).OnPool();
             await (own = new(context, run, options.Unused)).EnlistAsync(branch, options.IsolationLevel, end).OnPool();
+            options.Request?.RequireNoOpenBranch(branch);
             Task<T> result = null!;
             await run.WorkAsync(() => result = work(branch, context, end), end).OnPool();
             return await result.OnPool();
@@ -103,9 +104,11 @@ public static class ServiceTransactions
 
         async Task<PreparedBranch<T>> ContinueAsync(TransactionClient client, CallToken caller)
         {
-            var (context, run) = await database.Create(cancellationToken).OnPool();
-
-            // The branch prepares only after the turn of its last call.
+            // Calls would share the first one's context, with its tenant, its settings and its scoped services.
+            var (context, run) = typeof(TContext) == typeof(DbConnection)
+                ? await database.Create(cancellationToken).OnPool()
+                : throw new NotSupportedException(
+                    $"a factory of contexts cannot continue a branch: use JoinTransaction<{typeof(TContext).Name}>");
             var spare = new BranchConnection(context, run, unused: Task.CompletedTask);
             return await ContinuedBranch.JoinAsync(client, caller, options, spare, CallAsync, cancellationToken)
                 .OnPool();
@@ -136,7 +139,13 @@ public static class ServiceTransactions
         return JoinAsync(transactions, token, options, (client, caller) => options.Continues
             ? ContinuedBranch.JoinAsync(
                 client, caller, options, null, (branch, _, end) => work(branch, end), cancellationToken)
-            : new BranchRun(client, caller, options.ToSettings()).JoinAsync(work, cancellationToken));
+            : new BranchRun(client, caller, options.ToSettings()).JoinAsync(WorkAsync, cancellationToken));
+
+        Task<T> WorkAsync(TransactionBuilder branch, CancellationToken end)
+        {
+            options.Request?.RequireNoOpenBranch(branch);
+            return work(branch, end);
+        }
     }
 
     private static Task<PreparedBranch<T>> JoinAsync<T>(

@@ -11,6 +11,9 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed class NpgsqlFinishingSource(NpgsqlConnection original, string database, string? server)
     : IFinishingSource
 {
+    /// <summary>Only the role that has prepared may finish, so neither session may have set another one.</summary>
+    public const string IsLogin = "current_user = session_user";
+
     // Shows the sessions in pg_stat_activity.
     private const string ApplicationName = "grainkeeper-finishing";
     private const string Multiplexing = nameof(Multiplexing);
@@ -36,9 +39,9 @@ internal sealed class NpgsqlFinishingSource(NpgsqlConnection original, string da
         var isSame = false;
         try
         {
-            var found = await PreparedTransactionCommands.IdentifyAsync(own, "''", token).ConfigureAwait(false);
-            isSame = (found.DatabaseId, found.Server) == (database, server)
-                && !PreparedTransactionCommands.IsBehindPooler(own);
+            var found = await PreparedTransactionCommands.IdentifyAsync(own, $"({IsLogin})::text", token)
+                .ConfigureAwait(false);
+            isSame = found == (database, server, "true") && !PreparedTransactionCommands.IsBehindPooler(own);
             return isSame ? own : null;
         }
         finally

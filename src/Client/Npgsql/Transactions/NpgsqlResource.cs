@@ -24,7 +24,8 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
     private static readonly string _beforePrepare =
         $"SELECT pg_current_xact_id()::text, {PreparedTransactionCommands.TransactionStart}, "
-        + $"{PreparedTransactionCommands.HasStandby}, {PreparedTransactionCommands.DurableSettings(isLocal: true)}";
+        + $"{PreparedTransactionCommands.HasStandby}, {NpgsqlFinishingSource.IsLogin}, "
+        + PreparedTransactionCommands.DurableSettings(isLocal: true);
 
     // The subquery is slow, and runs only without the mark.
     private const string ReadMark = $"coalesce(nullif(current_setting('{Mark}', true), ''), "
@@ -42,6 +43,7 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
     private volatile bool _holdsPlace;
     private string? _xid;
     private bool _hasStandby = true;
+    private bool _isOfLogin;
     private bool _mayBePrepared;
     private bool _isRefused;
     private bool _wasClosed;
@@ -179,7 +181,7 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
                 _connection,
                 _isBehindPooler || IsBranch ? [.. prepare, ReadOnlyFence.Begin] : prepare,
                 cancellationToken).ConfigureAwait(false))[0][0];
-            (_xid, _hasStandby) = ((string)row[0], (bool)row[2]);
+            (_xid, _hasStandby, _isOfLogin) = ((string)row[0], (bool)row[2], (bool)row[3]);
             isEnlisted = IsEnlisted((string)row[1], row[^1]);
             MayHaveCommitted = !isEnlisted;
         }
@@ -218,8 +220,12 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
 
     public Task<bool> TryDetachAsync(FinishingPool pool)
     {
-        (_pool, _wasClosed) = (pool, true);
-        return Task.FromResult(true);
+        if (_isOfLogin)
+        {
+            (_pool, _wasClosed) = (pool, true);
+        }
+
+        return Task.FromResult(_isOfLogin);
     }
 
     public async Task CommitAsync(string branch, CancellationToken cancellationToken)

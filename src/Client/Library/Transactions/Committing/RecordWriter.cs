@@ -36,6 +36,9 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
     /// <summary>Ends when no write of <see cref="StoreAsync"/> is on its way.</summary>
     public Task Storing => _storing ?? Task.CompletedTask;
 
+    /// <summary>In an open branch: keeps the record of an abort until its caller has read the reason.</summary>
+    public Task? Reported { get; set; }
+
     private EnlistedTransactionStore Store => commit.Client.EnlistedTransactions;
 
     /// <summary>Begins to add a database to the record. It may name one that never gets a connection.</summary>
@@ -112,13 +115,14 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
     }
 
     /// <summary>Begins a change of the record, if it has one. Waits first if that is still being created.</summary>
-    public void Change(EnlistedTransactionCleaner.RecordChange change)
+    public void Change(EnlistedTransactionCleaner.RecordChange change, Task? after = null)
     {
         _ = ChangeAsync();
 
         async Task ChangeAsync()
         {
-            await (Creating ?? Task.CompletedTask).EndedOnPool();
+            await Creating.OrCompleted().EndedOnPool();
+            await after.OrCompleted().OnPool();
             await (Id is { } id ? commit.Client.TransactionCleaner.RunAsync(id, change) : Task.CompletedTask).OnPool();
         }
     }

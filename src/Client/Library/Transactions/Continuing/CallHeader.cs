@@ -1,4 +1,6 @@
 using System.Globalization;
+using System.Security.Cryptography;
+using System.Text;
 using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions.Continuing;
@@ -56,4 +58,22 @@ internal sealed record IncomingRequest(string? Header, string Service, object Id
 {
     /// <summary>Whether the work includes the response. Otherwise a lazy result may still use the connection.</summary>
     public bool EndsWithWork { get; init; }
+
+    /// <summary>Returns the <see cref="OpenCall.Key"/> of a branch that has enlisted its connection, if any.</summary>
+    public static string KeyOf(string service, TransactionBuilder branch)
+    {
+        // Instances may reach their database under different names.
+        var name = $"{service}\n{(branch.Enlisted?.Resources is [var first, ..] ? first.DatabaseId : null)}";
+        return Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(name)))[..CallHeader.KeyLength];
+    }
+
+    /// <summary>Refuses a branch that does not continue, if it would miss an earlier call that does.</summary>
+    public void RequireNoOpenBranch(TransactionBuilder branch)
+    {
+        if (Header?.Contains('=', StringComparison.Ordinal) == true
+            && CallHeader.TryParse(Header)?.Open.ContainsKey(KeyOf(Service, branch)) == true)
+        {
+            throw new JoinFailedException(JoinFailure.Separate);
+        }
+    }
 }

@@ -1,7 +1,7 @@
+using System.Data.Common;
 using System.Diagnostics;
-using System.Security.Cryptography;
-using System.Text;
 using System.Threading.Channels;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Core.AtomicCommit.Programs;
 using Microsoft.Extensions.Logging;
@@ -14,6 +14,8 @@ namespace GrainKeeper.Client.Transactions.Continuing;
 /// </summary>
 internal sealed class ContinuedBranch : IDisposable
 {
+    private const string Probe = "grainkeeper_probe";
+
     // A caller cancels a hedged request within this time after the response to its twin.
     private static readonly TimeSpan Grace = TimeSpan.FromMilliseconds(250);
 
@@ -22,6 +24,7 @@ internal sealed class ContinuedBranch : IDisposable
     private readonly BranchOptions _options;
     private readonly BranchConnection? _connection;
     private readonly TaskCompletionSource _begun = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly TaskCompletionSource _reported = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly CancellationTokenSource _closing = new();
     private readonly CancellationToken _closed;
 
@@ -34,6 +37,13 @@ internal sealed class ContinuedBranch : IDisposable
     private long _lastEnded;
     private volatile object? _holder;
     private volatile string? _key;
+
+    // The call that has the turn only for the rest of its response, or 0.
+    private volatile int _responding;
+
+    // Ends when the branch has the turn for ever.
+    private Task _taken = Task.CompletedTask;
+    private bool _hasEndedEarly;
 
     private ContinuedBranch(
         GrainKeeperClient client, BranchAddress address, BranchOptions options, BranchConnection? connection) =>
@@ -103,7 +113,7 @@ internal sealed class ContinuedBranch : IDisposable
             {
                 Continues = true,
                 CleanUp = _connection is null ? null : _connection.EndAsync,
-                ReturnConnection = _connection is null ? null : _connection.ReturnAsync,
+                ReturnConnection = _connection is null ? null : ReturnConnectionAsync,
             };
             prepared = await run.JoinAsync((branch, token) => ServeAsync(branch, service, first, token), default)
                 .OnPool();
@@ -119,8 +129,23 @@ internal sealed class ContinuedBranch : IDisposable
                 _client.Logger?.LogWarning(
                     "An open branch of transaction {Id} has aborted: {Reason}", caller.Transaction, e.Message);
             }
+
+            if (prepared is null && _core is { State: OpenBranchState.Closed } && IsFinal(e))
+            {
+                await OwnerMessages.RefuseAsync(_client, _record, e.Message).EndedOnPool();
+            }
         }
+        finally
+        {
+            _reported.SetResult();
+        }
+
+        static bool IsFinal(Exception e) => e is not OperationCanceledException && !EnlistedRun.CanPass(e);
     }
+
+    private async Task ReturnConnectionAsync(Task decided) =>
+        await (await Task.WhenAny(_taken, decided).OnPool() == _taken ? _connection!.ReturnAsync(decided) : decided)
+            .OnPool();
 
     /// <summary>Lets calls run until the caller commits, and keeps those that count.</summary>
     private async Task<bool> ServeAsync(
@@ -142,7 +167,11 @@ internal sealed class ContinuedBranch : IDisposable
             // The turn is never returned, so no call uses the connection after this.
             _client.Branches.Close(_address, this);
             await ProgramContext.CancelAsync(_closing).EndedOnPool();
-            await _turn.Writer.WriteAsync(true, CancellationToken.None).OnPool();
+            _taken = _turn.Writer.WriteAsync(true, CancellationToken.None).AsTask();
+
+            // After the response to a call that counts, its request may go on. Its later writes fail, as in any branch.
+            var isKept = counted is [.., var last] && last == _responding;
+            await (isKept ? Task.CompletedTask : _taken).OnPool();
             if (counted is null)
             {
                 await StepAsync(new OpenBranchInput.Broken()).OnPool();
@@ -163,9 +192,15 @@ internal sealed class ContinuedBranch : IDisposable
         branch.BeginHeldCalls();
         (_branch, _record) = (branch, (await branch.Enlisted!.GetReferenceAsync(limit.Token).OnPool()).Id);
 
-        // Instances may reach their database under different names.
-        var name = $"{service}\n{(branch.Enlisted.Resources is [var own, ..] ? own.DatabaseId : null)}";
-        _key = Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(name)))[..CallHeader.KeyLength];
+        branch.Enlisted.Record.Reported = _reported.Task;
+        if (_connection?.Source != _address.Source)
+        {
+            throw new InvalidOperationException(
+                "the connection's settings have changed while it opened, so a later call could need another database: "
+                + "with Continues, choose the connection string in the context's options");
+        }
+
+        _key = IncomingRequest.KeyOf(service, branch);
         if (_client.Branches.OpenFor(_address).Any(other => other != this && other._key == _key))
         {
             throw new InvalidOperationException(
@@ -198,6 +233,7 @@ internal sealed class ContinuedBranch : IDisposable
                 ?? throw new JoinFailedException(JoinFailure.Closed);
             var result = await CallAsync(call, work, limit.Token).OnPool();
             keepsTurn = !incoming.EndsWithWork;
+            _responding = keepsTurn ? call.Number : 0;
             return new(result, new BranchVote(_record, []) { Call = call }.ToString(), keepsTurn ? EndTurn : null);
         }
         finally
@@ -227,7 +263,7 @@ internal sealed class ContinuedBranch : IDisposable
 
     private void EndTurn()
     {
-        (_holder, _lastEnded) = (null, Stopwatch.GetTimestamp());
+        (_holder, _responding, _lastEnded) = (null, 0, Stopwatch.GetTimestamp());
         _turn.Reader.TryRead(out _);
     }
 
@@ -250,14 +286,30 @@ internal sealed class ContinuedBranch : IDisposable
             // A resource of the program may have changed in any call.
             var isReversible = _branch.GrainCalls == grainCalls
                 && _branch.Enlisted!.Resources.Skip(_connection is null ? 0 : 1).All(r => r is IOrderingResource);
-            await StepAsync(new OpenBranchInput.Ended(hasSucceeded, isReversible)).OnPool();
+            await EndCallAsync(new OpenBranchInput.Ended(hasSucceeded, isReversible)).OnPool();
         }
 
         async Task<T> WorkAsync(ServiceCall own)
         {
             _branch.Flow.Enter();
             using var ambient = AmbientWork.Enter(_branch);
-            return await work(_branch, _connection, token).OnPool();
+            var result = await work(_branch, _connection, token).OnPool();
+
+            // This fails if the work has ended the transaction, or in PostgreSQL if it has caught an error.
+            await (_connection?.ExecuteAsync($"RELEASE SAVEPOINT {Probe}")).OrCompleted().OnPool();
+            return result;
+        }
+    }
+
+    /// <exception cref="GrainKeeperException">The work has ended the transaction, so nobody may repeat it.</exception>
+    private async Task EndCallAsync(OpenBranchInput.Ended ended)
+    {
+        await StepAsync(ended).OnPool();
+        if (_hasEndedEarly || _branch.Enlisted!.MayHaveCommittedPart)
+        {
+            const string Message = "the call has ended the transaction of its connection, so its rows, and those of "
+                + "earlier calls, may be committed: leave the commit and the rollback to the caller";
+            throw new GrainKeeperException(ErrorCode.RuntimeInconsistency, Message, null) { IsNotApplied = false };
         }
     }
 
@@ -277,7 +329,8 @@ internal sealed class ContinuedBranch : IDisposable
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
-            // MySQL has no savepoints after a deadlock, and PostgreSQL creates none after an error that was caught.
+            // MySQL has no savepoints after a deadlock. PostgreSQL lacks them only after a COMMIT or ROLLBACK.
+            _hasEndedEarly |= e is DbException { SqlState: "3B001" or "25P01" };
             _client.Logger?.LogInformation(
                 "An open branch of transaction {Id} cannot continue: {Reason}", _branch.Id, e.Message);
             return await StepAsync(new OpenBranchInput.Broken()).OnPool();
@@ -297,7 +350,8 @@ internal sealed class ContinuedBranch : IDisposable
         switch (effect)
         {
             case OpenBranchEffect.Run run:
-                await (_connection?.ExecuteAsync($"SAVEPOINT {SavepointOf(run.Call.Number)}")).OrCompleted().OnPool();
+                var savepoints = $"SAVEPOINT {SavepointOf(run.Call.Number)}; SAVEPOINT {Probe}";
+                await (_connection?.ExecuteAsync(savepoints)).OrCompleted().OnPool();
                 break;
             case OpenBranchEffect.Undo undo:
                 DropVotes(undo.Number);
@@ -331,4 +385,4 @@ internal sealed class ContinuedBranch : IDisposable
 /// <param name="Transaction">The record of the outermost caller.</param>
 /// <param name="Sender">See <see cref="CallRequest.Sender"/>.</param>
 /// <param name="Source">See <see cref="BranchConnection.Source"/>; null without a database.</param>
-internal readonly record struct BranchAddress(string Transaction, long Sender, (Type, Type, string)? Source);
+internal readonly record struct BranchAddress(string Transaction, long Sender, (Type, string)? Source);

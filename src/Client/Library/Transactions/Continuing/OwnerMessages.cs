@@ -7,34 +7,63 @@ namespace GrainKeeper.Client.Transactions.Continuing;
 
 /// <summary>
 /// The phase in which an open branch prepares. Its caller writes <c>prepare CALL,…</c> to the branch's owner node, and
-/// the branch answers there with <c>vote VOTES</c>. A branch that cannot prepare aborts, which deletes that node.
+/// the branch answers there with <c>vote VOTES</c>. If it cannot prepare, it answers <c>no REASON</c> if a
+/// repetition would fail too, and otherwise only aborts, which deletes that node.
 /// </summary>
 internal static class OwnerMessages
 {
     private const string Prepare = "prepare ";
     private const string Vote = "vote ";
+    private const string No = "no ";
+    private const int MaxReason = 1_000;
 
-    /// <summary>Asks a branch to prepare. Returns the text of its votes; null if it has aborted.</summary>
-    public static async Task<string?> AskAsync(GrainKeeperClient client, CountedCalls calls, CancellationToken token) =>
-        await TryWriteAsync(client, calls.Record, Prepare + string.Join(',', calls.Numbers), token).OnPool()
-            ? await ReadAsync(client, calls.Record, Vote, token).OnPool()
+    // How long a branch that has rolled back keeps its record for the reason.
+    private static readonly TimeSpan ReasonLifetime = TimeSpan.FromSeconds(5);
+
+    /// <summary>Asks a branch to prepare. Returns the text of its votes, or its reason, or neither.</summary>
+    public static async Task<(string? Votes, string? Reason)> AskAsync(
+        GrainKeeperClient client, CountedCalls calls, CancellationToken token)
+    {
+        var request = Prepare + string.Join(',', calls.Numbers);
+        var answer = await TryWriteAsync(client, calls.Record, request, token).OnPool()
+            ? await ReadAsync(client, calls.Record, [Vote, No], token).OnPool()
             : null;
+        return (RestOf(answer, Vote), RestOf(answer, No) is { } reason ? Printable(reason) : null);
+    }
 
     /// <summary>Waits for the caller's commit. Returns the calls that count; null if the branch must abort.</summary>
     public static async Task<int[]?> WaitForRequestAsync(
         GrainKeeperClient client, string id, CancellationToken token) =>
-        await ReadAsync(client, id, Prepare, token).OnPool() is { } text ? CallHeader.NumbersOf(text) : null;
+        RestOf(await ReadAsync(client, id, [Prepare], token).OnPool(), Prepare) is { } text
+            ? CallHeader.NumbersOf(text)
+            : null;
+
+    /// <summary>Tells the caller why the branch cannot prepare, and waits until that has deleted the owner.</summary>
+    public static async Task RefuseAsync(GrainKeeperClient client, string id, string reason)
+    {
+        using var limit = new CancellationTokenSource(ReasonLifetime);
+        if (await TryWriteAsync(client, id, No + Printable(reason), limit.Token).OnPool())
+        {
+            await ReadAsync(client, id, [], limit.Token).OnPool();
+        }
+    }
 
     /// <summary>Sends the votes of a prepared branch, unless it has aborted.</summary>
     public static Task AnswerAsync(GrainKeeperClient client, string id, string votes) =>
         TryWriteAsync(client, id, Vote + votes, CancellationToken.None);
+
+    private static string? RestOf(string? text, string prefix) =>
+        text?.StartsWith(prefix, StringComparison.Ordinal) == true ? text[prefix.Length..] : null;
+
+    private static string Printable(string reason) =>
+        string.Concat(reason.Take(MaxReason).Select(c => char.IsControl(c) ? ' ' : c));
 
     private static async Task<bool> TryWriteAsync(
         GrainKeeperClient client, string id, string text, CancellationToken token)
     {
         try
         {
-            await client.SetDataAsync(EnlistedTransactionStore.OwnerOf(id), Encoding.ASCII.GetBytes(text), -1, token)
+            await client.SetDataAsync(EnlistedTransactionStore.OwnerOf(id), Encoding.UTF8.GetBytes(text), -1, token)
                 .OnPool();
             return true;
         }
@@ -44,8 +73,9 @@ internal static class OwnerMessages
         }
     }
 
-    /// <summary>Returns the rest of the owner's data when that has a prefix; null when the node is deleted.</summary>
-    private static Task<string?> ReadAsync(GrainKeeperClient client, string id, string prefix, CancellationToken token)
+    /// <summary>Returns the owner's data when that has one of some prefixes; null when the node is deleted.</summary>
+    private static Task<string?> ReadAsync(
+        GrainKeeperClient client, string id, string[] prefixes, CancellationToken token)
     {
         var path = EnlistedTransactionStore.OwnerOf(id);
         return RecipeCall.RunAsync(client, null, path, FollowAsync, token);
@@ -54,10 +84,10 @@ internal static class OwnerMessages
         {
             while (await call.GetAsync(path, watch: true).ConfigureAwait(true) is { } node)
             {
-                var text = Encoding.ASCII.GetString(node.Data.Span);
-                if (text.StartsWith(prefix, StringComparison.Ordinal))
+                var text = Encoding.UTF8.GetString(node.Data.Span);
+                if (prefixes.Any(prefix => RestOf(text, prefix) is not null))
                 {
-                    return text[prefix.Length..];
+                    return text;
                 }
 
                 await call.ChangedAsync().ConfigureAwait(true);

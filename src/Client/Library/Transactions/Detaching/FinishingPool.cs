@@ -25,6 +25,7 @@ internal sealed class FinishingPool : IDisposable
     private Task<Opening> _opening = Task.FromResult(Opening.Done);
     private long _failedAt;
     private int _sessions;
+    private int _users;
 
     private enum Opening
     {
@@ -32,6 +33,9 @@ internal sealed class FinishingPool : IDisposable
         Full,
         Failed,
     }
+
+    /// <summary>Whether branches wait for a session. Others then finish sooner in their own.</summary>
+    public bool IsBusy => Volatile.Read(ref _users) > Size;
 
     private bool IsEmpty => Volatile.Read(ref _sessions) == 0;
 
@@ -42,6 +46,29 @@ internal sealed class FinishingPool : IDisposable
     /// <summary>Runs statements, and repeats them if their session was lost. Waits while the server is full.</summary>
     /// <returns>False if the server cannot be reached in this way.</returns>
     public async Task<bool> TryUseAsync(IFinishingSource source, Func<DbConnection, Task> use, CancellationToken token)
+    {
+        Interlocked.Increment(ref _users);
+        try
+        {
+            return await UseAsync(source, use, token).OnPool();
+        }
+        finally
+        {
+            Interlocked.Decrement(ref _users);
+        }
+    }
+
+    /// <summary>Closes the sessions, also one that is still opening.</summary>
+    public void Dispose()
+    {
+        _idle.Writer.TryComplete();
+        while (_idle.Reader.TryRead(out var session))
+        {
+            Close(session);
+        }
+    }
+
+    private async Task<bool> UseAsync(IFinishingSource source, Func<DbConnection, Task> use, CancellationToken token)
     {
         for (var losses = 0; losses <= Size && await TakeAsync(source, token).OnPool() is { } session; losses++)
         {
@@ -61,16 +88,6 @@ internal sealed class FinishingPool : IDisposable
         }
 
         return false;
-    }
-
-    /// <summary>Closes the sessions, also one that is still opening.</summary>
-    public void Dispose()
-    {
-        _idle.Writer.TryComplete();
-        while (_idle.Reader.TryRead(out var session))
-        {
-            Close(session);
-        }
     }
 
     private async Task<DbConnection?> TakeAsync(IFinishingSource source, CancellationToken token)
