@@ -14,7 +14,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 /// <summary>Ordinary actions, which know nothing of their caller's transaction.</summary>
 [ApiController]
 [Route("[action]")]
-[JoinTransaction<CartStore>]
+[JoinTransaction<CartStore>(IsolationLevel = IsolationLevel.ReadCommitted)]
 internal sealed class CartController(Cart cart) : ControllerBase
 {
     private DatabaseFacade Database => cart.Store.Database;

@@ -173,7 +173,7 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Theory]
-    [InlineData("nothing", "200 added")]
+    [InlineData("nothing", "200 [added]")]
     [InlineData("saves", "500")]
     [InlineData("saves, and ignores the error", "500")]
     public async Task Response_with_unsaved_changes_counts_only_if_no_middleware_wants_them(string later, string status)
@@ -183,7 +183,12 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         {
             app.Use(async (http, next) =>
             {
+                // It wraps the body, and does not restore the stream.
+                await using var own = new MemoryStream();
+                (var outer, http.Response.Body) = (http.Response.Body, own);
                 await next();
+                http.Response.ContentLength = null;
+                await outer.WriteAsync((byte[])[(byte)'[', .. own.ToArray(), (byte)']']);
                 var store = http.RequestServices.GetRequiredService<CartStore>();
                 var saving = later == "nothing" ? Task.CompletedTask : store.SaveChangesAsync();
                 await (later == "saves" ? saving : Record.ExceptionAsync(() => saving));
@@ -204,6 +209,7 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     [Theory]
     [InlineData("inner")]
     [InlineData("Throw")]
+    [InlineData("Throw?second")]
     public async Task Endpoint_that_throws_has_no_effect_although_a_handler_answers_200(string path)
     {
         await using var service = Create(StoreKind.PooledPostgres);
@@ -211,7 +217,8 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
             app =>
             {
                 app.Use((_, next) => Record.ExceptionAsync(next));
-                app.MapControllers();
+                var controllers = app.MapControllers();
+                _ = path == "Throw?second" ? controllers.JoinTransaction<ReturnedConnectionTests.Shelf>() : null;
                 app.MapPost("/inner", async (HttpContext http, Cart cart) =>
                 {
                     await http.JoinTransactionAsync(
@@ -219,12 +226,13 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
                     throw new OverflowException();
                 }).JoinTransaction<CartStore>();
             },
-            builder => builder.Services.Configure<MvcOptions>(o => o.Filters.Add(new Envelope())));
+            builder => builder.Services.Configure<MvcOptions>(o => o.Filters.Add(new Envelope()))
+                .AddDbContext<ReturnedConnectionTests.Shelf>(service.Configure));
         var cart = await service.CreateCartAsync();
         await using (var transaction = await service.Keeper.Transactions.BeginAsync())
         {
             var error = await Assert.ThrowsAsync<InvalidOperationException>(
-                () => transaction.CallAsync(() => service.Http.PostAsync($"/{path}?cart={cart}", null)));
+                () => transaction.CallAsync(() => service.Http.PostAsync($"/{path.Split('?')[0]}?cart={cart}", null)));
             Assert.Contains("without a vote", error.Message, StringComparison.Ordinal);
             await transaction.CommitOrThrowAsync();
         }
@@ -253,19 +261,19 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Theory]
-    [InlineData(StoreKind.PooledPostgres, "ReadCommitted")]
-    [InlineData(StoreKind.PooledMySql, "RepeatableRead")]
-    public async Task Own_transaction_keeps_the_default_level_of_its_driver(StoreKind kind, string level)
+    [InlineData(StoreKind.PooledPostgres, "200 ReadCommitted")]
+    [InlineData(StoreKind.PooledMySql, "500 the endpoint begins a transaction with the isolation level RepeatableRead")]
+    public async Task Own_transaction_does_not_fall_below_the_default_level_of_its_driver(StoreKind kind, string start)
     {
         await using var service = Create(kind);
-        await service.StartAsync(app => app.MapPost("/", (CartStore store) =>
+        await service.StartAsync(app => Handle(app, 500).MapPost("/", (CartStore store) =>
             store.Database.CreateExecutionStrategy().Execute(() =>
             {
                 using var own = store.Database.BeginTransaction();
                 return $"{own.GetDbTransaction().IsolationLevel}";
             })).JoinTransaction<CartStore>());
 
-        Assert.StartsWith($"200 {level}", (await service.PostAsync("/", true)).Response, StringComparison.Ordinal);
+        Assert.StartsWith(start, (await service.PostAsync("/", true)).Response, StringComparison.Ordinal);
     }
 
     [Theory]

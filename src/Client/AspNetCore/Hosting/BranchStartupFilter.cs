@@ -2,10 +2,13 @@ using GrainKeeper.Client.Transactions;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Mvc;
+using Microsoft.AspNetCore.Mvc.Filters;
 using Microsoft.AspNetCore.Routing;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
 using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Options;
 
 namespace GrainKeeper.Client.Hosting;
 
@@ -29,20 +32,15 @@ internal sealed class BranchStartupFilter : IStartupFilter
     {
         services.TryAddEnumerable(ServiceDescriptor.Singleton<IStartupFilter, BranchStartupFilter>());
         services.TryAddEnumerable(ServiceDescriptor.Singleton<MatcherPolicy, JoinAttributePolicy>());
+        services.TryAddEnumerable(ServiceDescriptor.Singleton<IConfigureOptions<MvcOptions>, ExceptionObserver>());
     }
 
     private static async Task RunAsync(HttpContext http, RequestDelegate inner)
     {
-        var late = http.Request.Headers.ContainsKey(TransactionHeaders.Token) ? new LateResponse() : null;
-        if (late is not null)
-        {
-            http.Features.Set(late);
-        }
-
         try
         {
-            await inner(http).ConfigureAwait(false);
-            await (late?.SendAsync(http.Response) ?? Task.CompletedTask).ConfigureAwait(false);
+            var hasTransaction = http.Request.Headers.ContainsKey(TransactionHeaders.Token);
+            await (hasTransaction ? LateResponse.RunAsync(http, inner) : inner(http)).ConfigureAwait(false);
         }
         catch (BadHttpRequestException e) when (BranchRefusals.IsRefusal(e)
             && (!http.Response.HasStarted || http.Response.Headers.ContainsKey(TransactionHeaders.Failure)))
@@ -55,5 +53,16 @@ internal sealed class BranchStartupFilter : IStartupFilter
                 await BranchRefusals.AnswerAsync(http, new(JoinFailure.Temporary)).ConfigureAwait(false);
             }
         }
+    }
+
+    /// <summary>Sees an exception of MVC before the program's filters of exceptions, which may answer 200.</summary>
+    private sealed class ExceptionObserver : IConfigureOptions<MvcOptions>, IExceptionFilter, IOrderedFilter
+    {
+        public int Order => int.MaxValue;
+
+        public void Configure(MvcOptions options) => options.Filters.Add(this);
+
+        public void OnException(ExceptionContext context) =>
+            context.HttpContext.Features.Get<EndpointBranch>()?.Note(context.Exception);
     }
 }

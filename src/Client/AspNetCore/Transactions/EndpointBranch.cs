@@ -1,6 +1,7 @@
 using System.Data.Common;
 using System.Runtime.ExceptionServices;
 using GrainKeeper.Client.Errors;
+using Microsoft.AspNetCore.Diagnostics;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
 using Microsoft.Extensions.DependencyInjection;
@@ -39,8 +40,11 @@ internal sealed class EndpointBranch
             || _call?.HasFailedTemporarily == true);
 
     /// <summary>Whether the request has a transaction, which this context has not joined yet.</summary>
+    /// <remarks>The vote of an endpoint for errors would hide the failure that it handles.</remarks>
     public static bool IsNeeded(HttpContext http, IJoinMetadata join) =>
         http.Request.Headers.ContainsKey(TransactionHeaders.Token)
+        && http.Features.Get<IExceptionHandlerFeature>() is null
+        && http.Features.Get<IStatusCodeReExecuteFeature>() is null
         && http.Features.Get<EndpointBranch>()?.Covers(join.ContextType) != true;
 
     public static async Task RunAsync(HttpContext http, IJoinMetadata join, RequestDelegate endpoint)
@@ -52,20 +56,23 @@ internal sealed class EndpointBranch
         var buffer = new ResponseBuffer();
         await using var end = buffer.ConfigureAwait(false);
         var options = (nearest ?? join).Options;
-        options = options with { IsolationLevel = options.ChosenIsolation ?? branch._context.DefaultIsolation };
+        branch._context.HasChosenIsolation = options.ChosenIsolation is not null;
         await branch.JoinAsync(endpoint, buffer, options).ConfigureAwait(false);
         branch._unsaved.AddRange(branch._context.HasUnsavedChanges ? [branch._context] : []);
         if (branch is { _outer: null, _unsaved: [_, ..] } && http.Response.Headers.ContainsKey(TransactionHeaders.Vote))
         {
-            LateResponse.Hold(http, buffer, branch._unsaved);
-            return;
+            LateResponse.Hold(http, branch._unsaved);
         }
 
         await buffer.SendAsync(http.Response).ConfigureAwait(false);
     }
 
     /// <summary>Notes an exception of the endpoint, which fails its branch even if a filter handles it.</summary>
-    public void Note(Exception? error) => _handled ??= error;
+    public void Note(Exception? error)
+    {
+        _handled ??= error;
+        _outer?.Note(error);
+    }
 
     private bool Covers(Type type) => _type == type || _outer?.Covers(type) == true;
 

@@ -1,40 +1,123 @@
+using System.IO.Pipelines;
 using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.Features;
 
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
-/// The response of an endpoint that has left unsaved changes. A middleware may still try to save them, and the caller
-/// must not commit without them. So the vote and the body wait until the whole pipeline has returned.
+/// The outermost body of a request with a transaction. If its endpoint leaves unsaved changes, a middleware may still
+/// try to save them, and the caller must not commit without them. Then it holds the response, with its vote, until the
+/// whole pipeline has returned. Otherwise it passes everything on.
 /// </summary>
-internal sealed class LateResponse
+/// <param name="server">The body of the server.</param>
+internal sealed class LateResponse(IHttpResponseBodyFeature server) : IHttpResponseBodyFeature
 {
-    private (string Vote, ResponseBuffer Body, IReadOnlyList<IInjectedContext> Unsaved)? _held;
+    private StreamResponseBodyFeature? _holding;
+    private IReadOnlyList<IInjectedContext> _unsaved = [];
 
-    /// <summary>Takes the vote out of the response. Without it, the branch is abandoned.</summary>
-    public static void Hold(HttpContext http, ResponseBuffer body, IReadOnlyList<IInjectedContext> unsaved)
+    // Middleware takes the stream before the endpoint runs.
+    public Stream Stream => field ??= new CurrentStream(this);
+
+    public PipeWriter Writer => Current.Writer;
+
+    private IHttpResponseBodyFeature Current => _holding ?? server;
+
+    /// <summary>Runs the pipeline of a request, and then sends what it has held.</summary>
+    public static async Task RunAsync(HttpContext http, RequestDelegate pipeline)
     {
-        http.Response.Headers.Remove(TransactionHeaders.Vote, out var vote);
-        var late = http.Features.Get<LateResponse>() ?? throw new InvalidOperationException(
-            "the endpoint has left unsaved changes: save them, or register the client with AddGrainKeeperClient");
-        late._held = (vote.ToString(), body, unsaved);
+        var server = http.Features.GetRequiredFeature<IHttpResponseBodyFeature>();
+        var late = new LateResponse(server);
+        http.Features.Set(late);
+        http.Features.Set<IHttpResponseBodyFeature>(late);
+        try
+        {
+            await pipeline(http).ConfigureAwait(false);
+        }
+        finally
+        {
+            http.Features.Set(server);
+        }
+
+        if (late._holding is not { Stream: ResponseBuffer held } holding)
+        {
+            return;
+        }
+
+        await holding.CompleteAsync().ConfigureAwait(false);
+        if (late._unsaved.Any(context => context.HasRefusedSave) && http.Response.StatusCode is >= 200 and <= 299)
+        {
+            http.Response.Clear();
+            http.Response.StatusCode = StatusCodes.Status500InternalServerError;
+            return;
+        }
+
+        await held.SendAsync(http.Response).ConfigureAwait(false);
     }
 
-    /// <summary>Sends what is held, unless the pipeline has answered otherwise.</summary>
-    public Task SendAsync(HttpResponse response)
+    /// <summary>Begins to hold the response, which must not have started.</summary>
+    public static void Hold(HttpContext http, IReadOnlyList<IInjectedContext> unsaved)
     {
-        if (_held is not var (vote, body, unsaved) || response.HasStarted || response.StatusCode is < 200 or > 299)
+        if (http.Features.Get<LateResponse>() is not { } late)
         {
-            return Task.CompletedTask;
+            http.Response.Headers.Remove(TransactionHeaders.Vote);
+            throw new InvalidOperationException(
+                "the endpoint has left unsaved changes: save them, or register the client with AddGrainKeeperClient");
         }
 
-        if (unsaved.Any(context => context.HasRefusedSave))
+        (late._holding, late._unsaved) = (late._holding ?? new(new ResponseBuffer()), unsaved);
+    }
+
+    public void DisableBuffering() => Current.DisableBuffering();
+
+    public Task StartAsync(CancellationToken cancellationToken = default) => Current.StartAsync(cancellationToken);
+
+    public Task SendFileAsync(string path, long offset, long? count, CancellationToken cancellationToken = default) =>
+        Current.SendFileAsync(path, offset, count, cancellationToken);
+
+    public Task CompleteAsync() => Current.CompleteAsync();
+
+    /// <summary>While it is held, a handler of exceptions can clear it.</summary>
+    private sealed class CurrentStream(LateResponse owner) : Stream
+    {
+        public override bool CanRead => false;
+
+        public override bool CanSeek => Inner.CanSeek;
+
+        public override bool CanWrite => true;
+
+        public override long Length => Inner.Length;
+
+        public override long Position
         {
-            response.Clear();
-            response.StatusCode = StatusCodes.Status500InternalServerError;
-            return Task.CompletedTask;
+            get => Inner.Position;
+            set => Inner.Position = value;
         }
 
-        response.Headers[TransactionHeaders.Vote] = vote;
-        return body.SendAsync(response);
+        private Stream Inner => owner.Current.Stream;
+
+        public override void Flush() => Inner.Flush();
+
+        public override Task FlushAsync(CancellationToken cancellationToken) => Inner.FlushAsync(cancellationToken);
+
+        public override int Read(byte[] buffer, int offset, int count) => throw new NotSupportedException();
+
+        public override long Seek(long offset, SeekOrigin origin) => Inner.Seek(offset, origin);
+
+        public override void SetLength(long value) => Inner.SetLength(value);
+
+        public override void Write(byte[] buffer, int offset, int count) => Inner.Write(buffer, offset, count);
+
+        public override Task WriteAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
+            Inner.WriteAsync(buffer, offset, count, cancellationToken);
+
+        public override ValueTask WriteAsync(
+            ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default) =>
+            Inner.WriteAsync(buffer, cancellationToken);
+
+        public override IAsyncResult BeginWrite(
+            byte[] buffer, int offset, int count, AsyncCallback? callback, object? state) =>
+            TaskToAsyncResult.Begin(Inner.WriteAsync(buffer, offset, count), callback, state);
+
+        public override void EndWrite(IAsyncResult asyncResult) => TaskToAsyncResult.End(asyncResult);
     }
 }

@@ -84,7 +84,8 @@ internal sealed class TransactionHandler : DelegatingHandler
                 throw new InvalidOperationException(
                     $"{NameOf(request)} has answered without a vote, so its changes are no part of the transaction: "
                     + "add JoinTransaction there, or call JoinTransactionAsync and send the result that it returns. "
-                    + $"Let proxies pass the header {TransactionHeaders.Vote}");
+                    + $"Let proxies pass the header {TransactionHeaders.Vote}. A joined endpoint also has no vote if a "
+                    + "handler has answered its exception with a status 2xx");
             }
             else if (HttpCalls.IsOutage(response.StatusCode))
             {

@@ -22,9 +22,7 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
 
     public Exception? TemporaryFailure => _scope?.TemporaryFailure;
 
-    public IsolationLevel DefaultIsolation => context.Database.GetDbConnection().GetType().Namespace == "MySqlConnector"
-        ? IsolationLevel.RepeatableRead
-        : IsolationLevel.ReadCommitted;
+    public bool HasChosenIsolation { get; set; }
 
     public bool HasUnsavedChanges { get; private set; }
 
@@ -131,7 +129,12 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
     private async Task RunInScopeAsync(DbTransaction local, bool needsSetup, Func<Task> work)
     {
         var branch = await context.Database.UseTransactionAsync(local).ConfigureAwait(false);
-        BranchTransactionManager.Of(context)!.Scope = _scope = new SavepointScope(branch!, local.IsolationLevel);
+        BranchTransactionManager.Of(context)!.Scope = _scope = new SavepointScope(branch!, local.IsolationLevel)
+        {
+            DefaultLevel = !HasChosenIsolation && local.GetType().Namespace == "MySqlConnector"
+                ? IsolationLevel.RepeatableRead
+                : IsolationLevel.Unspecified,
+        };
         context.SaveChangesFailed += NoteFailure;
         try
         {

@@ -20,6 +20,9 @@ internal sealed class SavepointScope(IDbContextTransaction branch, IsolationLeve
     /// <inheritdoc cref="IInjectedContext.TemporaryFailure"/>
     public Exception? TemporaryFailure { get; private set; }
 
+    /// <summary>The level that a transaction without one needs, because its driver would begin it so.</summary>
+    public IsolationLevel DefaultLevel { get; init; }
+
     private IDbContextTransaction Branch => branch;
 
     /// <summary>Notes the failure of a statement.</summary>
@@ -64,6 +67,7 @@ internal sealed class SavepointScope(IDbContextTransaction branch, IsolationLeve
             throw new InvalidOperationException("the context already has a transaction: end it first");
         }
 
+        level = level == IsolationLevel.Unspecified ? DefaultLevel : level;
         if (level != IsolationLevel.Unspecified && Rank(level) > Rank(isolation))
         {
             throw new NotSupportedException(

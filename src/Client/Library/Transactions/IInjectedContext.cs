@@ -1,4 +1,3 @@
-using System.Data;
 using System.Data.Common;
 
 namespace GrainKeeper.Client.Transactions;
@@ -12,8 +11,8 @@ internal interface IInjectedContext
     /// <summary>The first temporary failure of a statement, even if the endpoint has caught it; or null.</summary>
     Exception? TemporaryFailure { get; }
 
-    /// <summary>The level that a transaction of the endpoint would have without a branch.</summary>
-    IsolationLevel DefaultIsolation { get; }
+    /// <summary>Whether the program has set the branch's level, which then replaces the driver's default.</summary>
+    bool HasChosenIsolation { get; set; }
 
     /// <summary>Whether the work has left changes. The context then refuses to save.</summary>
     bool HasUnsavedChanges { get; }

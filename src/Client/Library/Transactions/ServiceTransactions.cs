@@ -202,10 +202,7 @@ public sealed class PreparedBranch<T>
 /// <summary>The options of a called service's part in a transaction.</summary>
 public sealed record BranchOptions
 {
-    /// <summary>
-    /// Default READ COMMITTED. With <c>JoinTransaction</c>, the default is that of the driver's own transactions, which
-    /// is REPEATABLE READ for MySQL and MariaDB.
-    /// </summary>
+    /// <summary>Default READ COMMITTED.</summary>
     public IsolationLevel IsolationLevel
     {
         get => ChosenIsolation ?? IsolationLevel.ReadCommitted;

@@ -249,7 +249,7 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
     public async Task RollbackAsync(string? branch, CancellationToken cancellationToken)
     {
         Release();
-        if (_pool is not null)
+        if (_pool is not null || (_template is not null && _xid is not null && !IsSameSession))
         {
             await FinishSeparatelyAsync(RollBackAsync, followsFailover: false, cancellationToken).ConfigureAwait(false);
             return;
