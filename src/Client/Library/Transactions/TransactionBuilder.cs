@@ -66,7 +66,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
     internal bool Continues { get; init; }
 
     /// <summary>Grows whenever the work calls grains. <see cref="Enlisting"/> guards its changes.</summary>
-    internal int GrainCalls { get; set; }
+    internal int GrainUses { get; set; }
 
     /// <summary>In a branch: whether its own connection is being enlisted.</summary>
     internal bool AcceptsConnections { get; set; }

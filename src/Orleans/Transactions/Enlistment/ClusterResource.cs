@@ -50,7 +50,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
 
         lock (transaction.Enlisting)
         {
-            transaction.GrainCalls++;
+            transaction.GrainUses++;
             var resource = AllOf(transaction).FirstOrDefault(r => r.Name == grains.Name);
             if (resource is null)
             {

@@ -269,7 +269,7 @@ internal sealed class ContinuedBranch : IDisposable
 
     private async Task<T> CallAsync<T>(OpenCall call, Work<T> work, CancellationToken token)
     {
-        var (grainCalls, hasSucceeded) = (_branch.GrainCalls, false);
+        var (grainUses, hasSucceeded) = (_branch.GrainUses, false);
         try
         {
             // The votes of its own calls count only if it does.
@@ -284,7 +284,7 @@ internal sealed class ContinuedBranch : IDisposable
         finally
         {
             // A resource of the program may have changed in any call.
-            var isReversible = _branch.GrainCalls == grainCalls
+            var isReversible = _branch.GrainUses == grainUses
                 && _branch.Enlisted!.Resources.Skip(_connection is null ? 0 : 1).All(r => r is IOrderingResource);
             await EndCallAsync(new OpenBranchInput.Ended(hasSucceeded, isReversible)).OnPool();
         }
