@@ -50,6 +50,12 @@ public sealed class TransactionBuilder : IAsyncDisposable
     /// <summary>Guards the list of resources, because a grain call may join on any thread of the work.</summary>
     internal Lock Enlisting { get; } = new();
 
+    /// <summary>Its calls of services. They may wait for a grain that its work has read.</summary>
+    internal RunningCalls ServiceCalls { get; } = new();
+
+    /// <summary>The same for the grain calls of its work, whether they join or not.</summary>
+    internal RunningCalls GrainCalls { get; } = new();
+
     /// <summary>The session; null without one.</summary>
     internal GrainKeeperClient? Session => _client.Session;
 
@@ -300,7 +306,7 @@ public sealed class TransactionBuilder : IAsyncDisposable
         var calls = coordinator.BeginCall();
         var caller = Caller
             ?? new((await coordinator.GetReferenceAsync(token).ConfigureAwait(true)).Id, Id, IsAwaited: true);
-        return await calls.RunAsync(caller, send, token).OnPool();
+        return await ServiceCalls.Add(calls.RunAsync(caller, send, token)).OnPool();
     }
 
     /// <summary>Creates the record of a branch that continues. See <see cref="OutgoingCalls.HoldAsync"/>.</summary>
