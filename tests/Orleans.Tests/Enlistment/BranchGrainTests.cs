@@ -95,18 +95,71 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
     }
 
     [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public async Task Caught_failure_aborts_if_another_call_changes_the_same_state(bool isFailureFirst)
+    [InlineData("change")]
+    [InlineData("exclusive read")]
+    [InlineData("read after a change")]
+    public async Task Caught_failure_aborts_if_it_ends_a_protected_use_of_the_same_state(string use)
     {
         var aborted = await Assert.ThrowsAsync<CommitAbortedException>(() => RunAsync(commits: true, async _ =>
         {
-            await Task.WhenAny(_bob.Add(isFailureFirst ? -2_000 : 1));
-            await Task.WhenAny(_bob.Add(isFailureFirst ? 1 : -2_000));
+            await (use == "change" ? _bob.Add(1) : use == "exclusive read" ? _bob.ReadExclusively() : _alice.Add(1));
+            await _bob.Read();
+            await Task.WhenAny(_bob.Add(-2_000));
         }));
 
         Assert.Equal((false, "the credit is used up"), (aborted.IsTransient, aborted.GetBaseException().Message));
         await AssertBalancesAsync(0, 0);
+    }
+
+    [Fact]
+    public async Task Caught_failure_aborts_if_a_concurrent_call_changes_the_same_state()
+    {
+        var failed = new TaskCompletionSource();
+        var aborted = await Assert.ThrowsAsync<CommitAbortedException>(() => RunAsync(commits: true, async _ =>
+        {
+            var changed = new TaskCompletionSource();
+            var concurrent = Plain.RunTransaction(TransactionOption.Join, async () =>
+            {
+                await _bob.Add(1);
+                changed.SetResult();
+                await failed.Task;
+            });
+            await changed.Task;
+            await Task.WhenAny(_bob.Add(-2_000));
+            failed.SetResult();
+            await concurrent;
+        }));
+
+        Assert.Equal((false, "the credit is used up"), (aborted.IsTransient, aborted.GetBaseException().Message));
+        await AssertBalancesAsync(0, 0);
+    }
+
+    [Theory]
+    [InlineData(0)]
+    [InlineData(1)]
+    public async Task State_can_be_used_again_after_a_caught_failure(int amount)
+    {
+        await RunAsync(commits: true, async _ =>
+        {
+            await _alice.Add(30);
+            await Task.WhenAny(_bob.Add(-2_000));
+            Assert.Equal(amount, await (amount == 0 ? _bob.Read() : _bob.Add(amount)));
+        });
+
+        await AssertBalancesAsync(30, amount);
+    }
+
+    [Fact]
+    public async Task Caught_failure_after_a_plain_read_lets_the_work_change_another_state()
+    {
+        await RunAsync(commits: true, async _ =>
+        {
+            await _bob.Read();
+            await Task.WhenAny(_bob.Add(-2_000));
+            await _alice.Add(30);
+        });
+
+        await AssertBalancesAsync(30, 0);
     }
 
     [Fact]

@@ -127,8 +127,9 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
         await RunAsync(caller, _ => purse.Read());
         Assert.Contains("could not confirm a read", Assert.Single(bank.ClientLog.Problems), StringComparison.Ordinal);
         await Assert.ThrowsAsync<CommitAbortedException>(() => RunAsync(caller, _ => purse.Add(30)));
+        await RunAsync(caller, async _ => await purse.AddSeparately(await purse.Read() + 2), attempts: 1);
 
-        Assert.Equal((1, 1L), (await purse.Add(1), await CountAsync()));
+        Assert.Equal((3, 2L), (await purse.Add(1), await CountAsync()));
     }
 
     [Fact]
@@ -173,12 +174,39 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
         Task<Exception> OutlastAsync(Func<IPurse, Task> read, Func<TransactionBuilder, Task> then) =>
             Record.ExceptionAsync(() => RunAsync(CallerOf(bank), attempts: 1, work: async transaction =>
             {
-                // The separate update gets the lock when that of the read has expired.
+                // The update of another caller gets the lock when that of the read has expired.
                 var purse = bank.NewPurse();
                 await read(purse);
-                await purse.AddSeparately(1);
+                await PurseCluster.RunElsewhere(() => purse.AddSeparately(1));
                 await then(transaction);
             }));
+    }
+
+    [Fact]
+    public async Task Work_commits_once_after_nested_work_has_changed_a_grain_that_it_has_read()
+    {
+        await using var bank = await StartAsync();
+        var (purse, payee) = (bank.NewPurse(), bank.NewPurse());
+
+        await RunAsync(CallerOf(bank), attempts: 1, work: async _ =>
+        {
+            await Task.WhenAll(purse.Read(), payee.Read());
+            await RunAsync(CallerOf(bank), _ => purse.Add(30), attempts: 1);
+            await purse.Donate(payee, fails: false);
+        });
+
+        Assert.Equal((29, 1, 2L), (await purse.Read(), await payee.Read(), await CountAsync()));
+    }
+
+    [Fact]
+    public async Task Work_in_a_grain_releases_the_read_of_its_own_state()
+    {
+        await using var bank = await StartAsync();
+        var purse = bank.NewPurse();
+
+        await purse.Collect(bank.NewPurse());
+
+        Assert.Equal(1, await purse.Read());
     }
 
     [Fact]

@@ -37,6 +37,15 @@ internal sealed class PurseCluster(string servers, PurseStorage storage) : IAsyn
     public static async Task<string> CreateChrootAsync(GrainKeeperFixture fixture) =>
         $"localhost:{fixture.Server.GatewayPort}{(await fixture.Client.CreateAsync($"/{Guid.NewGuid():N}")).Path}";
 
+    /// <summary>Runs a function outside of the caller's work, as another request or process does.</summary>
+    public static Task RunElsewhere(Func<Task> function)
+    {
+        using (ExecutionContext.SuppressFlow())
+        {
+            return Task.Run(function);
+        }
+    }
+
     public async Task<PurseCluster> StartAsync(short silos = 1)
     {
         var builder = new InProcessTestClusterBuilder(silos);

@@ -27,6 +27,9 @@ public interface IPurse : IGrainWithStringKey
     [UseExclusiveLock]
     Task<int> ReadExclusively();
 
+    [Transaction(TransactionOption.Join)]
+    Task<int> AskToReadExclusively(IPurse other);
+
     /// <summary>Starts to add 1, to read, and to add 2, and only then awaits the results.</summary>
     [Transaction(TransactionOption.Join)]
     Task<int[]> AddTwice();
@@ -57,6 +60,9 @@ public interface IPurse : IGrainWithStringKey
 
     /// <summary>Adds to its own state and that of the payee, in a work that does not name the grains.</summary>
     Task Donate(IPurse payee, bool fails);
+
+    /// <summary>Reads its own state in a work, and then asks another purse to add 1 to it.</summary>
+    Task Collect(IPurse payer);
 
     /// <summary>Begins and commits a transaction in the grain.</summary>
     Task Pay(IPurse payee, int amount);
@@ -105,6 +111,8 @@ public sealed class PurseGrain([TransactionalState(PurseGrain.State)] ITransacti
 
     public Task<int> ReadExclusively() => Read();
 
+    public Task<int> AskToReadExclusively(IPurse other) => other.ReadExclusively();
+
     public Task<int[]> AddTwice() => Task.WhenAll(Add(1), Read(), Add(2));
 
     public Task AddSeparately(int amount) => Add(amount);
@@ -135,6 +143,17 @@ public sealed class PurseGrain([TransactionalState(PurseGrain.State)] ITransacti
             await payee.Add(1);
             Assert.Same(scheduler, TaskScheduler.Current);
             await (fails ? throw new IOException("declined") : Task.CompletedTask);
+        });
+    }
+
+    public async Task Collect(IPurse payer)
+    {
+        var (keeper, self) = (ServiceProvider.GetRequiredService<IGrainKeeperClient>(), this.AsReference<IPurse>());
+        await using var connection = ServiceProvider.GetRequiredService<NpgsqlDataSource>().CreateConnection();
+        await keeper.Transactions.RunAsync(connection, async (_, _) =>
+        {
+            await self.Read();
+            await payer.AskToAdd(self, 1);
         });
     }
 

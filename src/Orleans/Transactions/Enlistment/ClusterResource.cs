@@ -5,6 +5,7 @@ using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
 using Orleans.Transactions;
 using Orleans.Transactions.Abstractions;
+using static GrainKeeper.Orleans.Enlistment.CallFailures;
 using TransactionInfo = Orleans.Transactions.TransactionInfo;
 
 namespace GrainKeeper.Orleans.Enlistment;
@@ -16,10 +17,11 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     // A deactivating grain receives no calls. After this time the coordinator ends the record, which the grain reads.
     private static readonly TimeSpan RollbackTimeout = TimeSpan.FromSeconds(2);
 
-    // Guards the next four fields, because joined calls run concurrently.
+    // Guards the next five fields, because joined calls run concurrently.
     private readonly Lock _lock = new();
     private readonly UsedStates _states = new();
     private readonly List<(JoiningCall Call, Task Ended)> _joined = [];
+    private readonly HashSet<ParticipantId> _watched = new(ParticipantId.Comparer);
     private bool _isCommitting;
     private bool _hasEnded;
 
@@ -165,30 +167,32 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     public bool IsConflict(Exception failure) => (FindFailure() ?? failure) is OrleansCascadingAbortException
         or OrleansBrokenTransactionLockException or OrleansTransactionLockUpgradeException;
 
-    private static IEnumerable<ClusterResource> AllOf(TransactionBuilder transaction) =>
-        transaction.Enlisted?.Resources.OfType<ClusterResource>() ?? [];
-
-    // The exceptions keep their types, which programs for Orleans already catch.
-    private static void MarkIfTransient(Exception e)
+    /// <summary>Whether a state still needs its <see cref="ReadWatch"/>. If not, a later read starts another.</summary>
+    public bool KeepsWatching(ParticipantId state)
     {
-        if (e is OrleansTransactionTransientFailureException or OrleansStartTransactionFailedException
-            or OrleansMessageRejectionException or TimeoutException or OrleansException { IsTransient: true })
+        lock (_lock)
         {
-            e.Data[ExceptionOutcomes.Transient] = e.Data[ExceptionOutcomes.NotApplied] = true;
+            return (!_hasEnded && _states.IsPlainRead(state)) || !_watched.Remove(state);
         }
     }
 
-    // Orleans wraps the exceptions of grains in exactly this type.
-    private static Exception Unwrap(Exception failure) =>
-        failure.GetType() == typeof(OrleansTransactionAbortedException) ? failure.InnerException ?? failure : failure;
+    public Task<Waiter> FindWaiterAsync(ParticipantId state) =>
+        Find(state.Reference).FindWaiterAsync(state.Name, _info!.TransactionId, _record, transaction.Id);
 
-    private static OrleansTransactionAbortedException VetoOf(TransactionInfo call) =>
-        new(call.Id, "a nested RunTransaction has returned false");
+    /// <summary>Releases a plain read. Unless the work's own change waits for it, no joined one may follow.</summary>
+    public Task ReleaseReadAsync(ParticipantId state, bool isForOwnChange)
+    {
+        bool isReleased;
+        lock (_lock)
+        {
+            isReleased = !_hasEnded && _states.TryRelease(state, isForOwnChange ? null : LostRead(_info!, state));
+        }
 
-    /// <summary>Whether the program has thrown it. After any other failure, a nested call may still run.</summary>
-    private static bool IsOfProgram(Exception? failure) => failure is null
-        || (failure is not (OrleansException or TimeoutException or OperationCanceledException)
-            || failure.GetType() == typeof(OrleansTransactionAbortedException)) && IsOfProgram(failure.InnerException);
+        return TryAbortAsync(isReleased ? [state] : []);
+    }
+
+    private static IEnumerable<ClusterResource> AllOf(TransactionBuilder transaction) =>
+        transaction.Enlisted?.Resources.OfType<ClusterResource>() ?? [];
 
     // Each reference belongs to the Orleans client that has made the call. A process may have several.
     private IEnlistedGrain Find(GrainId grain) => Find(_references[grain]);
@@ -214,7 +218,8 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
             var (own, isAccepted) = (await BeginCallAsync(CancellationToken.None), false);
             var failure = await RunCallsAsync(own, async () => isAccepted = await call.Run(), isEnlisted: false);
             var cause = failure ?? (isAccepted && own.TryToCommit ? null : VetoOf(own));
-            await TryAbortAsync(Settle(call, own, cause));
+            var undone = Settle(call, own, cause);
+            Continue(own, await TryAbortAsync(undone) ? undone : []);
             if (failure is not null)
             {
                 ExceptionDispatchInfo.Throw(call.ThrowsUnwrapped ? Unwrap(failure) : failure);
@@ -265,6 +270,19 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
             }
 
             return written;
+        }
+    }
+
+    /// <summary>Watches the plain reads of a settled call, and lets later calls use its aborted states.</summary>
+    private void Continue(TransactionInfo own, List<ParticipantId> aborted)
+    {
+        lock (_lock)
+        {
+            _states.Reopen(_joined.Count == 1 && Volatile.Read(ref _running) == 0 ? aborted : []);
+            foreach (var state in own.Participants.Keys.Where(s => _states.IsPlainRead(s) && _watched.Add(s)))
+            {
+                new ReadWatch(transaction, this, state).RunAsync().Ignore();
+            }
         }
     }
 
@@ -461,8 +479,12 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         await Find(reader.Grain).Release(reader.Name, _info!.TransactionId).ConfigureAwait(false);
 
     // A state that misses the abort reads the record, or loses its lock after the timeout.
-    private async Task TryAbortAsync(IEnumerable<ParticipantId> states) => await Task.WhenAll(states.Select(AbortAsync))
-        .WaitAsync(RollbackTimeout).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    private async Task<bool> TryAbortAsync(IEnumerable<ParticipantId> states)
+    {
+        var aborts = Task.WhenAll(states.Select(AbortAsync)).WaitAsync(RollbackTimeout);
+        await aborts.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return aborts.IsCompletedSuccessfully;
+    }
 
     private async Task AbortAsync(ParticipantId state)
     {

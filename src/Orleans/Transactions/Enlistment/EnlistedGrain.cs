@@ -26,10 +26,17 @@ internal interface IEnlistedGrain : IGrainExtension
     /// <summary>Reports that a reader is applied. A state that misses this call reads the record.</summary>
     [AlwaysInterleave, OneWay, Alias("Release")]
     Task Release(string state, Guid id);
+
+    /// <summary>Returns who waits behind a plain read of a transaction's work. Silos up to 0.9.0 lack it.</summary>
+    [AlwaysInterleave, Alias("FindWaiter")]
+    Task<Waiter> FindWaiterAsync(string state, Guid id, string record, string transaction);
 }
 
 /// <summary>The transactional states of an activation, by name. Only its start changes them.</summary>
-internal sealed class StateDrivers : Dictionary<string, EnlistedStateDriver>;
+internal sealed class StateDrivers : Dictionary<string, EnlistedStateDriver>
+{
+    public WaitingAccesses Waiting { get; } = new();
+}
 
 /// <summary>
 /// Calls the states of the activation that runs the transaction, without messages. Once its deactivation has begun, it
@@ -52,6 +59,9 @@ internal sealed class CallingGrain(IGrainContext context, StateDrivers states) :
     public Task AbortAsync(string state, Guid id) => _turns.StartNew(() => _grain.AbortAsync(state, id)).Unwrap();
 
     public Task Release(string state, Guid id) => _turns.StartNew(() => _grain.Release(state, id)).Unwrap();
+
+    public Task<Waiter> FindWaiterAsync(string state, Guid id, string record, string transaction) =>
+        _turns.StartNew(() => _grain.FindWaiterAsync(state, id, record, transaction)).Unwrap();
 }
 
 /// <summary>The extension of an activation that passes calls to its transactional states.</summary>
@@ -70,6 +80,14 @@ internal sealed class EnlistedGrain(GrainId grain, StateDrivers states) : IEnlis
     {
         Find(state).Release(id);
         return Task.CompletedTask;
+    }
+
+    public Task<Waiter> FindWaiterAsync(string state, Guid id, string record, string transaction)
+    {
+        // The caller does not know that a nested call has read exclusively, or that a running call has written.
+        var waiter = states.Waiting.Find(state, id, transaction);
+        var isKept = waiter == Waiter.None || Find(state).OnLocked(id, record, Environment.TickCount64).IsExclusive;
+        return Task.FromResult(isKept ? Waiter.None : waiter);
     }
 
     private EnlistedStateDriver Find(string state) => states.GetValueOrDefault(state)

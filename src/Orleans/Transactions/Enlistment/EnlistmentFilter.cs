@@ -74,6 +74,33 @@ internal sealed class EnlistmentFilter(IServiceProvider services) : IIncomingGra
 
     public Task Invoke(IOutgoingGrainCallContext context)
     {
+        if (AmbientWork.FindAll() is not [_, ..] works || context.Request.GetInterfaceType() == typeof(IEnlistedGrain))
+        {
+            return Send(context);
+        }
+
+        WaitingAccesses.Mark(works.Select(work => work.Id));
+        var call = Send(context);
+        Array.ForEach(works, work => work.GrainCalls.Add(call));
+        return call;
+    }
+
+    // The request context also reaches other transactions, which the calls start.
+    public static string? FindRecord(TransactionInfo? transaction) =>
+        RequestContext.Get(Key) is string mark && transaction?.Id is { } id
+            && mark.StartsWith(id, StringComparison.Ordinal)
+            ? mark[id.Length..]
+            : null;
+
+    private static async Task AdmitAndInvokeAsync(IIncomingGrainCallContext context, SharedLock readers)
+    {
+        var (id, time) = ((Guid)context.Request.GetArgument(1)!, (DateTime)context.Request.GetArgument(3)!);
+        await readers.AdmitAsync(id, time, isEnlisted: false);
+        await context.Invoke();
+    }
+
+    private Task Send(IOutgoingGrainCallContext context)
+    {
         if (context.Request is not TransactionRequestBase request)
         {
             return context.Invoke();
@@ -123,20 +150,6 @@ internal sealed class EnlistmentFilter(IServiceProvider services) : IIncomingGra
 
         context.Response = Response.Completed;
         return Task.CompletedTask;
-    }
-
-    // The request context also reaches other transactions, which the calls start.
-    public static string? FindRecord(TransactionInfo? transaction) =>
-        RequestContext.Get(Key) is string mark && transaction?.Id is { } id
-            && mark.StartsWith(id, StringComparison.Ordinal)
-            ? mark[id.Length..]
-            : null;
-
-    private static async Task AdmitAndInvokeAsync(IIncomingGrainCallContext context, SharedLock readers)
-    {
-        var (id, time) = ((Guid)context.Request.GetArgument(1)!, (DateTime)context.Request.GetArgument(3)!);
-        await readers.AdmitAsync(id, time, isEnlisted: false);
-        await context.Invoke();
     }
 
     // A one-way call returns no participants.

@@ -18,13 +18,16 @@ internal sealed class StateTurns<TState>(IGrainContext grain, string name)
     {
         // Orleans refuses a nested access.
         if (_isInFunction || TransactionContext.GetTransactionInfo() is not { } info
-            || EnlistmentFilter.FindRecord(info) is not { } record
-            || grain.GetComponent<StateDrivers>()?.GetValueOrDefault(name) is not { } driver)
+            || grain.GetComponent<StateDrivers>() is not { } states || !states.TryGetValue(name, out var driver))
         {
             return perform(function);
         }
 
-        return EnqueueAsync(info.TransactionId, () => RunAsync(perform, function, isUpdate, driver, info, record));
+        var access = EnlistmentFilter.FindRecord(info) is { } record
+            ? EnqueueAsync(info.TransactionId, () => RunAsync(perform, function, isUpdate, driver, info, record))
+            : perform(function);
+        states.Waiting.Add(name, info, isUpdate, access);
+        return access;
     }
 
     private async Task<T> EnqueueAsync<T>(Guid id, Func<Task<T>> access)

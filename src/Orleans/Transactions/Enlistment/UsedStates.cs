@@ -13,6 +13,7 @@ internal sealed class UsedStates
     private readonly HashSet<ParticipantId> _enlisted = new(ParticipantId.Comparer);
     private readonly Dictionary<ParticipantId, Exception> _undone = new(ParticipantId.Comparer);
     private Exception? _failure;
+    private Exception? _lostRead;
     private bool _hasJoinedWriter;
 
     /// <summary>The accesses of each state. It votes No unless its lock has the same counts.</summary>
@@ -31,10 +32,34 @@ internal sealed class UsedStates
     public Exception? Loss { get; private set; }
 
     /// <summary>Why the transaction cannot commit, or null. A loss of plain reads leaves no change behind.</summary>
-    public Exception? Failure => _failure ?? (HasOnlyRead ? null : Loss);
+    public Exception? Failure => _failure ?? (HasOnlyRead ? null : Loss) ?? (_hasJoinedWriter ? _lostRead : null);
 
     /// <summary>Whether the transaction may commit without the vote of a state, if that can never be Yes.</summary>
     public bool IsOptional(ParticipantId state) => !_hasJoinedWriter && !_enlisted.Contains(state);
+
+    /// <summary>Whether the transaction holds the lock of a state only for reads that it may release.</summary>
+    public bool IsPlainRead(ParticipantId state) => IsOptional(state) && _counts.ContainsKey(state);
+
+    /// <summary>
+    /// Removes a plain read, whose state the caller must then abort. A later access begins with new counts. If it
+    /// overtakes the abort, the counts differ from those of the lock, and the state votes No.
+    /// </summary>
+    /// <param name="state">The state.</param>
+    /// <param name="loss">Why no joined call may write afterwards; null if the work itself changes the state.</param>
+    /// <returns>False if the read must stay.</returns>
+    public bool TryRelease(ParticipantId state, Exception? loss)
+    {
+        if (!IsPlainRead(state))
+        {
+            return false;
+        }
+
+        _lostRead ??= loss;
+        return _counts.Remove(state);
+    }
+
+    /// <summary>Lets later calls use undone states. Their aborts must have ended, and no other call may run.</summary>
+    public void Reopen(List<ParticipantId> states) => states.ForEach(state => _undone.Remove(state));
 
     /// <summary>Prevents the commit.</summary>
     public void Fail(Exception failure) => _failure ??= failure;
@@ -54,7 +79,8 @@ internal sealed class UsedStates
 
     /// <summary>
     /// Adds a joined call that must have no effect. Orleans has no savepoints, so the states that it has written leave
-    /// the transaction. That is a loss if another call uses one of them, before or afterwards.
+    /// the transaction. That is a loss if another call uses one of them before <see cref="Reopen"/>, except for an
+    /// earlier plain read.
     /// </summary>
     /// <param name="call">Its accesses.</param>
     /// <param name="cause">Why it must have no effect.</param>
@@ -74,6 +100,7 @@ internal sealed class UsedStates
 
             written.Add(state);
             _undone.TryAdd(state, cause);
+            TryRelease(state, loss: null);
             Loss ??= _counts.ContainsKey(state) ? cause : null;
         }
 

@@ -1,0 +1,57 @@
+using System.Diagnostics;
+using GrainKeeper.Client.Transactions;
+using Orleans.Transactions;
+
+namespace GrainKeeper.Orleans.Enlistment;
+
+/// <summary>
+/// Releases a plain read of a joined call if the work would otherwise wait for its own lock. A state cannot call its
+/// reader, so the reader asks it, and only while a call of the work runs.
+/// </summary>
+internal sealed class ReadWatch(TransactionBuilder transaction, ClusterResource resource, ParticipantId state)
+{
+    // The state stays locked for this time if it is not certain that the work waits for it.
+    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
+    private bool _canAnswer = true;
+
+    /// <summary>Runs until the read is released or must stay protected, or the work has ended.</summary>
+    public async Task RunAsync()
+    {
+        var began = Stopwatch.GetTimestamp();
+        for (long? suspected = null; ;)
+        {
+            var pause = Math.Clamp(Stopwatch.GetElapsedTime(began).TotalMilliseconds / 4, 20, 250);
+            await Task.Delay((int)pause).ConfigureAwait(false);
+            if (!resource.KeepsWatching(state))
+            {
+                return;
+            }
+
+            var callsService = transaction.ServiceCalls.Exist;
+            var waiter = callsService || transaction.GrainCalls.Exist
+                ? await AskAsync().ConfigureAwait(false)
+                : Waiter.None;
+            var mayBeOwn = waiter is null or Waiter.OwnReader || (waiter == Waiter.Unmarked && callsService);
+            suspected = mayBeOwn ? suspected ?? Stopwatch.GetTimestamp() : null;
+            if (waiter == Waiter.OwnWriter || (suspected is { } since && Stopwatch.GetElapsedTime(since) >= Patience))
+            {
+                await resource.ReleaseReadAsync(state, waiter == Waiter.OwnWriter).ConfigureAwait(false);
+                suspected = null;
+            }
+        }
+    }
+
+    /// <summary>Returns null if the silo cannot answer, because it lacks the package or has an earlier one.</summary>
+    private async Task<Waiter?> AskAsync()
+    {
+        try
+        {
+            return _canAnswer ? await resource.FindWaiterAsync(state).ConfigureAwait(false) : null;
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            _canAnswer = false;
+            return null;
+        }
+    }
+}
