@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Errors;
+using Orleans.Runtime.Messaging;
 using Orleans.Transactions;
 using TransactionInfo = Orleans.Transactions.TransactionInfo;
 
@@ -11,7 +12,8 @@ internal static class CallFailures
     public static void MarkIfTransient(Exception e)
     {
         if (e is OrleansTransactionTransientFailureException or OrleansStartTransactionFailedException
-            or OrleansMessageRejectionException or TimeoutException or OrleansException { IsTransient: true })
+            or OrleansMessageRejectionException or TimeoutException or ConnectionFailedException
+            or OrleansException { IsTransient: true })
         {
             e.Data[ExceptionOutcomes.Transient] = e.Data[ExceptionOutcomes.NotApplied] = true;
         }

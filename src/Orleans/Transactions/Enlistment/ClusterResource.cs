@@ -17,9 +17,10 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     // A deactivating grain receives no calls. After this time the coordinator ends the record, which the grain reads.
     private static readonly TimeSpan RollbackTimeout = TimeSpan.FromSeconds(2);
 
-    // Guards the next five fields, because joined calls run concurrently.
+    // Guards the next six fields, because joined calls run concurrently.
     private readonly Lock _lock = new();
     private readonly UsedStates _states = new();
+    private readonly List<(ParticipantId State, Task<bool> IsAborted)> _releases = [];
     private readonly List<(JoiningCall Call, Task Ended)> _joined = [];
     private readonly HashSet<ParticipantId> _watched = new(ParticipantId.Comparer);
     private bool _isCommitting;
@@ -135,6 +136,12 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
 
         RequireRollbackDetection();
 
+        // A state that was released and used again must not receive that abort after it has prepared.
+        foreach (var (state, isAborted) in _releases.Where(r => _states.Counts.ContainsKey(r.State)))
+        {
+            _ = await isAborted.ConfigureAwait(false) ? 0 : throw LostRead(_info, state);
+        }
+
         // Without participants, the agent only assigns the timestamp.
         var stamped = CopyTransaction();
         await grains.Agent.Resolve(stamped).ConfigureAwait(false);
@@ -180,15 +187,20 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         Find(state.Reference).FindWaiterAsync(state.Name, _info!.TransactionId, _record, transaction.Id);
 
     /// <summary>Releases a plain read. Unless the work's own change waits for it, no joined one may follow.</summary>
-    public Task ReleaseReadAsync(ParticipantId state, bool isForOwnChange)
+    public async Task ReleaseReadAsync(ParticipantId state, bool isForOwnChange)
     {
-        bool isReleased;
+        var aborted = new TaskCompletionSource<bool>(TaskCreationOptions.RunContinuationsAsynchronously);
         lock (_lock)
         {
-            isReleased = !_hasEnded && _states.TryRelease(state, isForOwnChange ? null : LostRead(_info!, state));
+            if (_hasEnded || !_states.TryRelease(state, isForOwnChange ? null : LostRead(_info!, state)))
+            {
+                return;
+            }
+
+            _releases.Add((state, aborted.Task));
         }
 
-        return TryAbortAsync(isReleased ? [state] : []);
+        aborted.SetResult(await TryAbortAsync([state]).ConfigureAwait(false));
     }
 
     private static IEnumerable<ClusterResource> AllOf(TransactionBuilder transaction) =>
