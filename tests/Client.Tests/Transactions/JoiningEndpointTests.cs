@@ -295,7 +295,7 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         var cart = await service.CreateCartAsync();
         await using var transaction = await service.Keeper.Transactions.BeginAsync();
         await transaction.CallAsync(() => service.Http.PostAsync($"/?cart={cart}", null));
-        await disposal.Task;
+        await Eventually.Is(() => disposal.HasHappened, "the end of the request", 10_000);
 
         await transaction.CommitOrThrowAsync();
 
@@ -489,10 +489,11 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
 
     private JoiningService Create(StoreKind kind = StoreKind.Postgres) => new(shop, server.ConnectString, kind);
 
-    private sealed class Disposal()
-        : TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously), IDisposable
+    private sealed class Disposal : IDisposable
     {
-        public void Dispose() => TrySetResult();
+        public bool HasHappened { get; private set; }
+
+        public void Dispose() => HasHappened = true;
     }
 
     private sealed class Envelope : IExceptionFilter

@@ -32,6 +32,7 @@ internal sealed class BranchStartupFilter : IStartupFilter
     {
         services.TryAddEnumerable(ServiceDescriptor.Singleton<IStartupFilter, BranchStartupFilter>());
         services.TryAddEnumerable(ServiceDescriptor.Singleton<MatcherPolicy, JoinAttributePolicy>());
+        services.TryAddScoped(_ => new RequestEnd());
         services.TryAddEnumerable(ServiceDescriptor.Singleton<IConfigureOptions<MvcOptions>, ExceptionObserver>());
     }
 

@@ -78,8 +78,8 @@ internal sealed class EndpointBranch
 
     private async Task JoinAsync(RequestDelegate endpoint, ResponseBuffer buffer, BranchOptions options)
     {
-        // The context has given up the connection before the branch prepares.
-        options = options with { Unused = Task.CompletedTask };
+        // The context gives up the connection before the branch prepares, but another service may have taken it.
+        options = options with { Unused = _http.RequestServices.GetService<RequestEnd>()?.Task ?? Task.CompletedTask };
         if (options.Continues)
         {
             options = options with { Request = HttpBranches.RequestOf(_http) with { EndsWithWork = true } };

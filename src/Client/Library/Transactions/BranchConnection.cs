@@ -12,6 +12,7 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run, Task? unused)
 {
     private static readonly TimeSpan BusyPause = TimeSpan.FromMilliseconds(20);
+    private static readonly TimeSpan RequestGrace = TimeSpan.FromMilliseconds(100);
     private readonly TaskCompletionSource _ended = new();
     private Lease? _lease;
     private int _isEnding;
@@ -54,7 +55,13 @@ internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run
     /// <param name="decided">Ends the wait for these conditions.</param>
     public async Task ReturnAsync(Task decided)
     {
-        if (_lease is not { } lease || await Task.WhenAny(decided, unused!).OnPool() == decided)
+        if (unused is not null && await Task.WhenAny(unused, decided).OnPool() == decided)
+        {
+            // The request is about to end, and may then dispose of the connection.
+            await unused.WaitAsync(RequestGrace).EndedOnPool();
+        }
+
+        if (_lease is not { } lease || decided.IsCompleted)
         {
             return;
         }
