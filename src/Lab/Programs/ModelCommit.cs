@@ -93,7 +93,7 @@ internal sealed class ModelCommit
     }
 
     /// <summary>Commits. Returns null if the outcome is in doubt.</summary>
-    /// <param name="decider">Who decides.</param>
+    /// <param name="decider">The sender of the deciding write.</param>
     /// <param name="decide">Has the deciding write sent.</param>
     public Pending<Decision?> CommitAsync(Decider decider, Func<DecidingWrite, Pending<CommitInput>> decide)
     {
@@ -108,7 +108,7 @@ internal sealed class ModelCommit
 
     public Pending<Decision?> RetryAsync() => RunAsync(new CommitInput.Retry());
 
-    /// <summary>Gives the transaction up, also while it commits.</summary>
+    /// <summary>Abandons the transaction, also while it commits.</summary>
     public async Pending<bool> DisposeAsync() =>
         Step(new CommitInput.Abandon()) is CommitEffect.Aborted && Report("aborted") && await FinishAsync();
 

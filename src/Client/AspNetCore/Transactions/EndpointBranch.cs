@@ -78,7 +78,7 @@ internal sealed class EndpointBranch
 
     private async Task JoinAsync(RequestDelegate endpoint, ResponseBuffer buffer, BranchOptions options)
     {
-        // The context gives up the connection before the branch prepares, but another service may have taken it.
+        // The context returns the connection before the branch prepares, but another service may have taken it.
         options = options with { Unused = _http.RequestServices.GetService<RequestEnd>()?.Task ?? Task.CompletedTask };
         if (options.Continues)
         {

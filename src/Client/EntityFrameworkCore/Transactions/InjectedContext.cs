@@ -160,7 +160,7 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
     /// <summary>Runs work with another connection, and without the context's execution strategy.</summary>
     private async Task BorrowAsync(DbConnection connection, Func<Task> work)
     {
-        // The context disposes of the connection that it gives up.
+        // The context disposes of the connection that is replaced.
         var (own, manager) = (context.GetService<IRelationalConnection>(), BranchTransactionManager.Of(context)!);
         var spare = Clone(own.DbConnection);
         Replace(own, connection, isOwned: false);

@@ -81,7 +81,7 @@ internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run
             return;
         }
 
-        // A context stays until the outcome, so its pool passes it to nobody, and its connection refuses to open.
+        // A context stays until the outcome, so its pool does not reuse it, and its connection refuses to open.
         await run.EndAsync(hasCommitted: true).EndedOnPool();
         await (context is DbConnection ? context.DisposeAsync().AsTask() : run.Connection.CloseAsync()).EndedOnPool();
     }

@@ -7,7 +7,7 @@ namespace GrainKeeper.Core.AtomicCommit.Programs;
 internal abstract record CommitInput
 {
     /// <summary>The program has done its work.</summary>
-    /// <param name="Decider">Who decides.</param>
+    /// <param name="Decider">The sender of the deciding write.</param>
     /// <param name="Participants">Its own participants.</param>
     /// <param name="Branches">The votes of the calls that count.</param>
     public sealed record Commit(
@@ -21,7 +21,7 @@ internal abstract record CommitInput
         public bool HasMissedCall { get; init; }
     }
 
-    /// <summary>The program gives the transaction up, at any time.</summary>
+    /// <summary>The program disposes of the transaction, at any time.</summary>
     public sealed record Abandon : CommitInput;
 
     /// <summary>The program asks again for an outcome that was in doubt, or not applied in time.</summary>

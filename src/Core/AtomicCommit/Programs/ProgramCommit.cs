@@ -256,7 +256,7 @@ internal enum ProgramCommitState
     Finished,
 }
 
-/// <summary>Who sends the write that decides a <see cref="ProgramCommit"/>.</summary>
+/// <summary>The sender of the write that decides a <see cref="ProgramCommit"/>.</summary>
 internal enum Decider
 {
     /// <summary>The program, in one multi.</summary>

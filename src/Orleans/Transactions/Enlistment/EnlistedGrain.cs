@@ -27,7 +27,7 @@ internal interface IEnlistedGrain : IGrainExtension
     [AlwaysInterleave, OneWay, Alias("Release")]
     Task Release(string state, Guid id);
 
-    /// <summary>Returns who waits behind a plain read of a transaction's work. Silos up to 0.9.0 lack it.</summary>
+    /// <summary>Returns the waiter behind a plain read of a transaction's work. Silos up to 0.9.0 lack it.</summary>
     [AlwaysInterleave, Alias("FindWaiter")]
     Task<Waiter> FindWaiterAsync(string state, Guid id, string record, string transaction);
 }

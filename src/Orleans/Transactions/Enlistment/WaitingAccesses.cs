@@ -44,11 +44,11 @@ internal sealed class WaitingAccesses
         .Max();
 }
 
-/// <summary>Who waits for a state that a work has read.</summary>
+/// <summary>The kind of call that waits for a state that a work has read.</summary>
 [GenerateSerializer, Alias("GrainKeeper.Waiter")]
 internal enum Waiter
 {
-    /// <summary>Nobody, or only the calls of other works.</summary>
+    /// <summary>No call, or only the calls of other works.</summary>
     None = 0,
 
     /// <summary>A call that names no work. It may come from a called service that does not mark its calls.</summary>

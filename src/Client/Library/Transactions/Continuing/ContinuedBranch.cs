@@ -28,7 +28,7 @@ internal sealed class ContinuedBranch : IDisposable
     private readonly CancellationTokenSource _closing = new();
     private readonly CancellationToken _closed;
 
-    // Who has written to it has the turn, and may use the connection and the following fields.
+    // A write to it takes the turn. Its holder may use the connection and the following fields.
     private readonly Channel<bool> _turn = Channel.CreateBounded<bool>(1);
     private readonly SortedDictionary<int, IReadOnlyList<BranchVote>> _votes = [];
     private TransactionBuilder _branch = null!;
@@ -301,7 +301,7 @@ internal sealed class ContinuedBranch : IDisposable
         }
     }
 
-    /// <exception cref="GrainKeeperException">The work has ended the transaction, so nobody may repeat it.</exception>
+    /// <exception cref="GrainKeeperException">The work has ended the transaction, and must not be repeated.</exception>
     private async Task EndCallAsync(OpenBranchInput.Ended ended)
     {
         await StepAsync(ended).OnPool();
