@@ -21,8 +21,8 @@ internal sealed record ProgramView(
     /// <summary>The server of a party that is a program's database.</summary>
     private const int NoServer = -1;
 
-    /// <summary>Whether it is a running branch that later calls continue.</summary>
-    public bool IsOpen { get; init; }
+    /// <summary>True for a running branch that later calls continue; otherwise null.</summary>
+    public bool? IsOpen { get; init; }
 
     /// <summary>Returns a row for each caller with its branches, and for each branch whose caller is missing.</summary>
     public static IEnumerable<TransactionView> RowsOf(IReadOnlyList<ProgramTransaction> all)
@@ -65,7 +65,7 @@ internal sealed record ProgramView(
             Program = new(
                 name, transaction.Tree, node.Chroot, Text(record?.Transaction), Text(record?.Caller), node.Removed)
             {
-                IsOpen = node.HasOwner && record is { Continues: true },
+                IsOpen = node.HasOwner && record is { Continues: true } ? true : null,
             },
         };
     }
