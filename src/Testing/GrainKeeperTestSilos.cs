@@ -1,7 +1,9 @@
 using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Hosting;
+using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
@@ -34,6 +36,7 @@ namespace GrainKeeper.Testing;
 public sealed class GrainKeeperTestSilos : IDisposable
 {
     private const int MaxSilos = 25;
+    private const int MaxJoinTime = 20_000;
     private const string OwnCluster = "cluster";
     private const int DirectoryCache = 10_000;
     private static readonly byte[] _secret = Encoding.ASCII.GetBytes("the secret of a test");
@@ -43,6 +46,7 @@ public sealed class GrainKeeperTestSilos : IDisposable
     private readonly TestFolder _data = new();
     private readonly Lock _lock = new();
     private readonly HashSet<ServerId> _running = [];
+    private readonly HashSet<ServerId> _joined = [];
     private readonly RecordingFailureHandler _failure = new();
     private readonly ServerId[] _voters;
     private readonly QuorumConfiguration _quorum;
@@ -92,6 +96,7 @@ public sealed class GrainKeeperTestSilos : IDisposable
     }
 
     /// <summary>Connects a client through the test cluster's client, as soon as a leader exists.</summary>
+    /// <remarks>It also waits until the running silos have joined that leader, so a test can kill one next.</remarks>
     /// <param name="cluster">The test cluster's client, or the grain factory of one of its silos.</param>
     /// <param name="change">Changes the client's options; null for the defaults.</param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
@@ -102,7 +107,14 @@ public sealed class GrainKeeperTestSilos : IDisposable
             throw new InvalidOperationException(failure);
         }
 
-        return cluster.ConnectGrainKeeperAsync(change?.Invoke(_client) ?? _client, cancellationToken);
+        var options = change?.Invoke(_client) ?? _client;
+        return ConnectAsync();
+
+        async Task<GrainKeeperClient> ConnectAsync()
+        {
+            await WaitForVotersAsync(cluster, cancellationToken).ConfigureAwait(false);
+            return await cluster.ConnectGrainKeeperAsync(options, cancellationToken).ConfigureAwait(false);
+        }
     }
 
     /// <summary>Deletes the data.</summary>
@@ -124,6 +136,44 @@ public sealed class GrainKeeperTestSilos : IDisposable
         {
             silo.Services.TryAddSingleton<IGrainKeeperClient>(
                 s => s.GetRequiredService<Orleans.IGrainFactory>().StartGrainKeeper(_client));
+        }
+    }
+
+    /// <summary>
+    /// A majority begins without the other voters. These may have lost their data, as far as it knows, so they cannot
+    /// replace a killed server until they have received the history once.
+    /// </summary>
+    private async Task WaitForVotersAsync(Orleans.IGrainFactory cluster, CancellationToken token)
+    {
+        var until = Environment.TickCount64 + MaxJoinTime;
+        foreach (var voter in _voters)
+        {
+            var replica = cluster.GetGrain<IZNodeTreeGrain>(ServerGrainKey.Format(TreeName.Root, voter));
+            while (IsAwaited(voter) && until - Environment.TickCount64 is > 0 and var left)
+            {
+                var status = replica.GetStatus();
+                await ((Task)status).WaitAsync(TimeSpan.FromMilliseconds(left), token)
+                    .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                if (status is { IsCompletedSuccessfully: true, Result.Phase: ServerPhase.Broadcast })
+                {
+                    lock (_lock)
+                    {
+                        _joined.Add(voter);
+                    }
+
+                    break;
+                }
+
+                await Task.Delay(TestServerInstance.Pause, token).ConfigureAwait(false);
+            }
+        }
+    }
+
+    private bool IsAwaited(ServerId voter)
+    {
+        lock (_lock)
+        {
+            return _running.Contains(voter) && !_joined.Contains(voter) && _quorum.IsQuorum([.. _running]);
         }
     }
 

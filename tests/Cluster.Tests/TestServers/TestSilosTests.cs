@@ -1,6 +1,12 @@
 using GrainKeeper.Client;
+using GrainKeeper.Contracts.Peers;
+using GrainKeeper.Contracts.Trees;
+using GrainKeeper.Grains.Clients;
+using GrainKeeper.Grains.Placement;
 using GrainKeeper.Testing;
+using Microsoft.Extensions.DependencyInjection;
 using Orleans;
+using Orleans.Hosting;
 using Orleans.TestingHost;
 
 namespace GrainKeeper.Cluster.Tests.TestServers;
@@ -25,6 +31,45 @@ public sealed class TestSilosTests
         await client.CreateAsync("/goes-on");
         await cluster.StartAdditionalSiloAsync();
         Assert.NotNull(await client.ExistsAsync("/goes-on"));
+    }
+
+    [Fact]
+    public async Task Silo_can_be_killed_after_the_connect_although_another_one_was_slow_to_join()
+    {
+        using var keeper = new GrainKeeperTestSilos(3);
+        var hearsPeers = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        var builder = new InProcessTestClusterBuilder(3);
+        builder.ConfigureSilo((_, silo) =>
+        {
+            keeper.AddTo(silo);
+            silo.AddIncomingGrainCallFilter(DelayThirdServerAsync);
+        });
+        await using var cluster = builder.Build();
+        await cluster.DeployAsync();
+        await using var client = await keeper.ConnectAsync(cluster.Client);
+        await client.CreateAsync("/node", "before");
+
+        await cluster.KillSiloAsync(
+            cluster.Silos.Single(s => s.ServiceProvider.GetRequiredService<LocalServer>().Id.Value == 1));
+        hearsPeers.TrySetResult();
+        await client.SetDataAsync("/node", "after");
+        Assert.Equal("after", await client.GetTextAsync("/node"));
+
+        // The other servers' messages wait until the test asks for the status of this server.
+        async Task DelayThirdServerAsync(IIncomingGrainCallContext call)
+        {
+            if (call.TargetId.Key.ToString() == "root/3" && call.Request.GetInterfaceType() == typeof(IPeerGrain))
+            {
+                await hearsPeers.Task;
+            }
+            else if (call.TargetId.Key.ToString() == "root/3" && call.MethodName == nameof(IZNodeTreeGrain.GetStatus)
+                && ServerGrainFilter.IsGatewayClient(call.SourceId!.Value))
+            {
+                hearsPeers.TrySetResult();
+            }
+
+            await call.Invoke();
+        }
     }
 
     [Fact]
