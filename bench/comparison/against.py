@@ -5,9 +5,12 @@ import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+from .gains import COMMIT, GAINS, stored_name
+from .machine import describe
 from .process import StepFailed, run
+from .ratios import RATIOS
 from .report import spread, table
-from .rows import DEPLOYED, METRICS, OPERATIONS, OURS, ROWS, SIDE_NAMES
+from .rows import DEPLOYED, EARLIER, METRICS, OPERATIONS, OURS, ROWS, SIDE_NAMES
 from .service_rows import LOADS
 from .summary import Runs, figure, median
 from .tools import build
@@ -71,13 +74,30 @@ def check_out(setting, commit):
     return directory
 
 
-def compare(setting, commit, blocks, wanted):
-    """Returns a table. Bold rows have lost more than the tolerance."""
+def compare(setting, commit, blocks, wanted, results):
+    """Returns a table. Bold rows have lost more than the tolerance. Adds the gains to `results`, if given."""
     own = dataclasses.replace(setting, missing=[side for side in SIDE_NAMES if side != OURS])
     with tempfile.TemporaryDirectory(prefix='gk-bench-', dir=os.path.dirname(own.directory)) as directory:
         other = dataclasses.replace(own, other=check_out(own, commit), base=own.base + 300, directory=directory)
+        if results and not run(['git', '-C', other.checkout, 'rev-parse', 'HEAD'], 30).startswith(COMMIT):
+            raise StepFailed(f'--gains compares with {COMMIT}, but {commit} is another commit')
         build(other)
-        return _alternate(own, other, commit, blocks, wanted)
+        environment = results and describe(setting)
+        lines = _alternate(own, other, commit, blocks, wanted)
+    if results:
+        _store(results, environment, lines)
+    points = dict.fromkeys((line['row'], line.get('series'), line.get('x')) for line in lines[0])
+    return table(['row', 'figure', 'this checkout', commit, 'ratio'],
+                 [_line(map(Runs, lines), metric, *point) for point in points for metric in _metrics(point[0])])
+
+
+def _store(results, environment, lines):
+    rows = {gain.row for gain in GAINS}
+    results.append(environment)
+    for side, of_side in zip((OURS, EARLIER), lines):
+        for line in (line for line in of_side if line['row'] in rows):
+            kept = {key: value for key, value in line.items() if key != 'run'}
+            results.append({**kept, 'row': stored_name(line['row']), 'side': side})
 
 
 def _alternate(own, other, commit, blocks, wanted):
@@ -91,12 +111,12 @@ def _alternate(own, other, commit, blocks, wanted):
             finally:
                 if isinstance(second.exception(), Exception):
                     raise StepFailed(f'{commit}: {second.exception()!r}')
-    points = dict.fromkeys((line['row'], line.get('series'), line.get('x')) for line in lines[0])
-    return table(['row', 'figure', 'this checkout', commit, 'ratio'],
-                 [_line(map(Runs, lines), metric, *point) for point in points for metric in _metrics(point[0])])
+    return lines
 
 
 def _metrics(name):
+    if name in RATIOS:
+        return ['ops_s', 'server_cpu_us_per_op']
     row = ROWS.get(name) or DEPLOYED.get(name)
     single = OPERATIONS.get(name) or LOADS.get(name)
     return [goal.metric for goal in row.goals] if row else [single.metric if single else 'ops_s']

@@ -7,8 +7,9 @@ import time
 from .block import Block
 from .client import Session, SessionExpired
 from .ensemble import OURS, Ensemble, server_facts
+from .flusher import longest_within, stalls_beside
 from .generator import load_keys, run_load
-from .process import StepFailed
+from .process import StepFailed, started
 
 WRITERS, RATE = 8, 50  # sessions, and writes/s of each
 TIMEOUT_MS = 10_000
@@ -84,24 +85,31 @@ def fail_leader(ensemble, how, seconds):
     hosts = ensemble.hosts.split(',')
     end = time.monotonic() + seconds
     writers = [Writer(hosts, i, end) for i in range(WRITERS)]
-    for writer in writers:
-        writer.start()
-    time.sleep(3)
-    leader = find_leader(ensemble)
-    failed = time.time()
-    os.kill(ensemble.pids[leader], how)
-    for writer in writers:
-        writer.join()
+    with stalls_beside(started, ensemble.directory) as stalls:
+        for writer in writers:
+            writer.start()
+        time.sleep(3)
+        leader = find_leader(ensemble)
+        failed = time.time()
+        os.kill(ensemble.pids[leader], how)
+        for writer in writers:
+            writer.join()
     if how == signal.SIGSTOP:
         os.kill(ensemble.pids[leader], signal.SIGCONT)
     times = sorted(t for writer in writers for t in writer.times)
     if not times or times[-1] < failed + 0.5:
         raise StepFailed('no write was acknowledged after the failure')
-    gap, before = max(((b - a, a) for a, b in zip(times, times[1:])), default=(0, 0))
-    if not before - 0.05 <= failed <= before + gap + 0.05:
-        raise StepFailed(f'the longest gap, {1000 * gap:.0f} ms, was not that of the failure: it began at {before - failed:+.1f} s')
+    gaps = sorted(((b - a, a) for a, b in zip(times, times[1:])), reverse=True)
+    gap, before = next(((g, a) for g, a in gaps if a - 0.05 <= failed <= a + g + 0.05), (0, failed))
+    other, began = next(((g, a) for g, a in gaps if a != before), (0, failed))
+    stall = longest_within(stalls, began, began + other)
+    if other - stall > gap:
+        raise StepFailed(f'the longest gap, {1000 * other:.0f} ms, was not that of the failure: it began at '
+                         f'{began - failed:+.1f} s, and the machine stalled for {1000 * stall:.0f} ms of it')
     paths = [path for writer in writers for path in writer.acknowledged]
-    return {'gap_ms': round(1000 * gap), 'acked': len(paths), 'lost_acked': lost(hosts, paths), 'expired': sum(writer.expired for writer in writers)}
+    return {'gap_ms': round(1000 * gap), 'acked': len(paths), 'lost_acked': lost(hosts, paths),
+            'expired': sum(writer.expired for writer in writers),
+            'other_gap': {'ms': round(1000 * other), 'at_s': round(began - failed, 1), 'stall_ms': round(1000 * stall)}}
 
 
 class FailoverBlock(Block):
@@ -129,6 +137,7 @@ class FailoverBlock(Block):
         gaps = sorted(f['gap_ms'] for f in failures)
         return {
             'longest_gap_ms': gaps[len(gaps) // 2] if kill else gaps[-1], 'gaps_ms': gaps, **{k: sum(f[k] for f in failures) for k in ('acked', 'lost_acked', 'expired')},
+            'other_gaps': [f['other_gap'] for f in failures],
         }, f'{WRITERS} sessions with {RATE} creates/s each, {self._how.name} of the leader after 3 of {seconds} s'
 
 

@@ -18,10 +18,14 @@ class Ratio:
 
 
 RATIOS = {ratio.name: ratio for ratio in (
+    Ratio('tx-2pc-1', '2PC over two trees ÷ plain writes, 1 client', '2pc-1', 'set-1', None, TREES),
     Ratio('tx-2pc-16', '2PC over two trees ÷ plain writes, 16 clients', '2pc-16', 'set-16', None, TREES),
     Ratio('tx-3pc', '3PC ÷ 2PC, 16 clients', '3pc-16', '2pc-16', 0.6, TREES),
     Ratio('tx-paxos', 'Paxos Commit ÷ 2PC, 16 clients', 'paxos-16', '2pc-16', 0.6, TREES),
     Ratio('tx-2pc-128', '2PC over two trees ÷ plain writes, 128 clients', '2pc-128', 'set-128', None, TREES),
+    Ratio('tx-awaited', "2PC that awaits the session's tree ÷ 2PC, 16 clients", 'awaited-16', '2pc-16', None, TREES),
+    Ratio('tx-contended', '2PC of 32 clients on four nodes ÷ 2PC, 16 clients', 'contended-32', '2pc-16', None, TREES),
+    Ratio('tx-refusals', '2PC with 1 % of refusals ÷ 2PC, 16 clients', 'refused-16', '2pc-16', None, TREES),
     Ratio('tx-guard', 'guarded ÷ plain transactions in one database, 16 clients',
           'guarded-16', 'local-16', 0.6, DATABASES),
     Ratio('tx-own', 'own connections ÷ bare prepared transactions, 16 clients', 'own-16', 'bare-16', 0.7, DATABASES),

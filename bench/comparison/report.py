@@ -3,9 +3,11 @@ import os
 import re
 import sys
 
+from .gains import GAINS, NOTE, RELEASE, stored_name
 from .plot import draw, short
 from .ratios import RATIOS
-from .rows import CURVES, DEPLOYED, ETCD, FLOOR, METRICS, NAMES, OPERATIONS, OURS, PLAIN, ROWS, SIDE_NAMES, ZOOKEEPER
+from .rows import (CURVES, DEPLOYED, EARLIER, ETCD, FLOOR, METRICS, NAMES, OPERATIONS, OURS, PLAIN, ROWS, SIDE_NAMES,
+                   ZOOKEEPER)
 from .service_rows import FAR, LOADS, NEAR, QUOTIENTS
 from .summary import TAKES, figure, is_met, median, shape
 
@@ -23,7 +25,7 @@ class Notes:
 
     def unused(self):
         rows = (*OPERATIONS.values(), *ROWS.values(), *RATIOS.values(), *DEPLOYED.values(), *LOADS.values())
-        return self._headings - {row.note for row in rows} - set(CURVES)
+        return self._headings - {row.note for row in rows} - {*CURVES, NOTE}
 
 
 def table(heads, lines):
@@ -90,6 +92,19 @@ def ratios_table(runs, names, notes=None):
         lines.append([title_of(runs, row, names, notes), *(f'{m:,.0f}' for m in medians),
                       text if median(ratios) >= (row.goal or 0) else f'**{text}**', f'{row.goal or ""}'])
     return table(['', 'per second', 'compared with', "servers' CPU, µs", 'ratio', 'goal'], lines)
+
+
+def gains_table(runs, names):
+    """Returns the comparison with the last release. A higher factor is better, also for times."""
+    lines = []
+    for gain in (g for g in GAINS if g.row in names):
+        name, metric = stored_name(gain.row), METRICS[gain.metric]
+        if factors := [r if metric.more_is_better else 1 / r for r in runs.ratios(name, gain.metric, EARLIER)]:
+            text = spread(factors, '{:.2f}'.format)
+            lines.append([gain.title, metric.heading,
+                          *(figure(gain.metric, median(runs.values(name, s, gain.metric))) for s in (OURS, EARLIER)),
+                          text if median(factors) >= gain.goal else f'**{text}**', f'{gain.goal:g}'])
+    return table(['', 'figure', 'now', RELEASE, 'times better', 'goal'], lines) if lines else ''
 
 
 def service_tables(runs, names):
@@ -265,6 +280,10 @@ def write_report(runs, out, notes_path):
         parts += ['## Transactions on three servers\n\n'
                   'Medians of alternating rounds of the .NET client, with the range of the ratios.\n',
                   ratios_table(runs, RATIOS, notes), processors_text(runs, RATIOS)]
+    if text := gains_table(runs, [gain.row for gain in GAINS]):
+        parts += [f'## {NOTE}\n\nMedians of alternating rounds, with the range of the factors. '
+                  f'The {notes.link("notes", NOTE)} have the method.\n',
+                  text, processors_text(runs, [stored_name(gain.row) for gain in GAINS])]
     if any(name in runs for name in ROWS):
         parts += ['## Memory, restarts and failures\n\nRatios are GrainKeeper ÷ ZooKeeper.\n',
                   goals_table(runs, ROWS, notes), processors_text(runs, ROWS)]

@@ -5,8 +5,9 @@ FLOOR, OURS, ZOOKEEPER, ETCD = 'floor', 'grainkeeper', 'zookeeper', 'etcd'
 NAMES = {FLOOR: 'floor', OURS: 'GrainKeeper', ZOOKEEPER: 'ZooKeeper', ETCD: 'etcd'}
 PLAIN = 'plaintext'  # Only in the rows with TLS.
 MINIMAL, REDIS, POSTGRES = 'minimal', 'redis', 'postgres'  # Only in the rows of a .NET service.
+EARLIER = 'earlier'  # Only in the rows of gains.py.
 SIDE_NAMES = {**NAMES, PLAIN: 'GrainKeeper without TLS', MINIMAL: 'with a minimal client', REDIS: 'Redis',
-              POSTGRES: 'PostgreSQL'}
+              POSTGRES: 'PostgreSQL', EARLIER: 'the last release'}
 
 
 @dataclass(frozen=True)
@@ -22,6 +23,7 @@ METRICS = {
     'p50_us': Metric('p50', 1e-3, 'ms'),
     'p99_us': Metric('p99', 1e-3, 'ms'),
     'client_cpu_us_per_op': Metric("client's CPU", 1, 'µs'),
+    'server_cpu_us_per_op': Metric("servers' CPU", 1, 'µs'),
     'last_p50_us': Metric('time to the last watcher, p50', 1, 'µs'),
     'sessions_s': Metric('connects/s', 1, '/s', True),
     'bytes_per_session': Metric('resident memory a session', 1e-3, 'kB'),

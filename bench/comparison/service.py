@@ -37,7 +37,7 @@ class Deployment(ExitStack):
         self.callback(self.switch.unlink, missing_ok=True)
 
     def start_postgres(self):
-        postgres = self.enter_context(Postgres(self._setting))
+        postgres = self.enter_context(Postgres(self._setting, FLUSH_US if self._group == FAR else 0))
         self._database = postgres.connection + ';GSS Encryption Mode=Disable'
         postgres.execute('create table counts as select generate_series(0, 15) as id, 0 as n')
         for name in 'ab':

@@ -1,6 +1,8 @@
 """Measures the rows of transactions."""
 import contextlib
+import dataclasses
 import json
+import select
 import threading
 import time
 import urllib.request
@@ -9,7 +11,7 @@ from .against import TurnResults
 from .block import Block, Recorder
 from .ensemble import Ensemble
 from .postgres import Postgres
-from .process import StepFailed, run
+from .process import StepFailed, run, started
 from .ratios import CARTS, CLUSTER, DATABASES, GRAINS, RATIOS, SERVICES, TREES
 from .rows import OURS, ROWS
 from .summary import is_met, median
@@ -21,16 +23,37 @@ SERVER_RUNTIME = {'DOTNET_gcServer': '1', 'DOTNET_ThreadPool_UnfairSemaphoreSpin
                   'DOTNET_HillClimbing_Disable': '1', 'DOTNET_TC_CallCountThreshold': 'c8'}
 
 
+def places_of(ensemble):
+    gateways = ','.join(f'127.0.0.1:{ensemble.base + 200 + i}' for i in range(1, ensemble.servers + 1))
+    return ['--servers', gateways, '--pids', ensemble.pid_list()]
+
+
 def run_loads(setting, ensemble, loads, rounds, seconds, warmup, postgres=None):
     """Runs loads in turn. Returns their figures by load and round, and the command."""
-    gateways = ','.join(f'127.0.0.1:{ensemble.base + 200 + i}' for i in range(1, ensemble.servers + 1))
     options = ['--loads', ','.join(loads), '--rounds', rounds, '--seconds', seconds, '--warmup', warmup]
-    places = ['--servers', gateways, '--pids', ensemble.pid_list()]
-    places += ['--postgres', postgres.connection] if postgres else []
+    places = places_of(ensemble) + (['--postgres', postgres.connection] if postgres else [])
     timeout = 120 + len(loads) * (warmup + rounds * (seconds + 2))
     lines = map(json.loads, run(['dotnet', setting.benchmarks, 'ratios', *options, *places], timeout).splitlines())
     command = f'bench ratios {" ".join(map(str, options))}'
     return {(line.pop('load'), line.pop('round')): line for line in lines}, command
+
+
+@contextlib.contextmanager
+def waiting_client(setting, ensemble, loads, seconds, warmup):
+    """Yields a function that measures a load. The client is that of this checkout, because it has all loads."""
+    def measure(load):
+        if client.poll() is None:
+            print(load, file=client.stdin, flush=True)
+        if not (select.select([client.stdout], [], [], timeout)[0] and (line := client.stdout.readline())):
+            raise StepFailed(f'bench ratios printed no result for {load}')
+        return {key: value for key, value in json.loads(line).items() if key not in ('load', 'round')}, command
+
+    options = ['--loads', ','.join(loads), '--rounds', 0, '--seconds', seconds, '--warmup', warmup, '--follow']
+    command, timeout = f'bench ratios {" ".join(map(str, options))}', 120 + len(loads) * warmup
+    program = dataclasses.replace(setting, other=None).benchmarks
+    with started(['dotnet', program, 'ratios', *options, *places_of(ensemble)]) as client:
+        measure(loads[0])
+        yield measure
 
 
 def warmup_of(setting, loads):
@@ -71,14 +94,18 @@ class RatiosBlock(Block):
 
     @staticmethod
     def _take_turns(setting, group, ratios, recorders):
-        """Each figure has its own client process, so that the other commit can be measured in between."""
+        """Measures one figure at a time, so that the other commit can be measured in between."""
         def measure(load):
             found, command = run_loads(setting, ensemble, [load], 1, setting.scale(5, 1), setting.scale(8, 1), postgres)
             return found[load, 0], command
 
-        loads = [ratio.load for ratio in ratios]
-        with servers_of(setting, group) as (ensemble, postgres):
-            run_loads(setting, ensemble, loads, 0, 0, warmup_of(setting, loads), postgres)
+        loads = list(dict.fromkeys(ratio.load for ratio in ratios))
+        with servers_of(setting, group) as (ensemble, postgres), contextlib.ExitStack() as stack:
+            if group == TREES:
+                warmup = warmup_of(setting, loads) / 2
+                measure = stack.enter_context(waiting_client(setting, ensemble, loads, setting.scale(2, 1), warmup))
+            else:
+                run_loads(setting, ensemble, loads, 0, 0, warmup_of(setting, loads), postgres)
             for recorder in recorders:
                 recorder.version = ensemble.version
                 for ratio in ratios:

@@ -1,5 +1,4 @@
 using GrainKeeper.Benchmarks.Databases;
-using GrainKeeper.Benchmarks.Transactions;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.AtomicCommit;
@@ -16,13 +15,13 @@ namespace GrainKeeper.Benchmarks.Ratios;
 /// <param name="postgres">The connection string of a superuser; null if no load needs it.</param>
 internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsyncDisposable
 {
-    public const string Kinds = "set, 2pc, 3pc, paxos; with --postgres bare, own, scope, local, guarded, outbox, dual, "
+    public const string Kinds = "set, 2pc, 3pc, paxos, awaited, contended, refused; "
+        + "with --postgres bare, own, scope, local, guarded, outbox, dual, "
         + "hot-outbox, services, enlisted, unsafe, carts, continued-carts; "
         + "on servers that were started with 'serve' new-grains, old-grains, orleans, eight-grains, eight-orleans, "
         + "hot-grains, hot-orleans";
 
     private const int BlockedThreads = 64;
-    private static readonly TimeSpan HandOverTime = TimeSpan.FromSeconds(1);
     private readonly byte[] _value = new byte[128];
     private readonly List<GrainKeeperClient> _sessions = [];
     private readonly TransactionClient _transactions = new(new GrainKeeperClientOptions { Servers = servers });
@@ -31,14 +30,19 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
     private DatabasesBenchmark? _databases;
     private LocalCommits? _local;
     private CheckoutServices? _checkout;
-    private bool _isBalanced;
+    private TreeCommits? _trees;
+
+    private TreeCommits Trees => _trees ??= new(servers, _transactions);
 
     public async Task<Operation> CreateAsync(string kind, int clients, CancellationToken token) => kind switch
     {
         "set" => await SetAsync(clients, token),
-        "2pc" => await CommitAsync(CommitProtocol.TwoPhase, clients, token),
-        "3pc" => await CommitAsync(CommitProtocol.ThreePhase, clients, token),
-        "paxos" => await CommitAsync(CommitProtocol.PaxosCommit, clients, token),
+        "2pc" => await Trees.PlainAsync(CommitProtocol.TwoPhase, clients, token),
+        "3pc" => await Trees.PlainAsync(CommitProtocol.ThreePhase, clients, token),
+        "paxos" => await Trees.PlainAsync(CommitProtocol.PaxosCommit, clients, token),
+        "awaited" => await Trees.AwaitedAsync(clients, token),
+        "contended" => await Trees.ContendedAsync(token),
+        "refused" => await Trees.RefusedAsync(clients, token),
         "bare" => Of((await DatabasesAsync(token)).CommitPreparedAsync),
         "own" => Of((await DatabasesAsync(token)).CommitOwnAsync),
         "scope" => Of((await DatabasesAsync(token)).CommitScopeAsync),
@@ -63,6 +67,7 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
     public async ValueTask DisposeAsync()
     {
         await Task.WhenAll(_sessions.Select(s => s.DisposeAsync().AsTask()));
+        await (_trees?.DisposeAsync() ?? ValueTask.CompletedTask);
         await _transactions.DisposeAsync();
         await _transfers.DisposeAsync();
         await Task.WhenAll(_clusters.Select(c => c.DisposeAsync().AsTask()));
@@ -95,37 +100,6 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
         }
 
         return (i, stop) => _sessions[i].SetDataAsync(paths[i], _value, cancellationToken: stop);
-    }
-
-    private async Task<Operation> CommitAsync(CommitProtocol protocol, int clients, CancellationToken token)
-    {
-        List<string> trees = ["bench-tx-1", "bench-tx-2"];
-        var options = new TxOptions(
-            servers, [], TxEnsemble.Credentials, [], [], [clients], [], _value.Length, default, default);
-        await TxBenchmark.PrepareAsync(options, trees, token);
-
-        // The servers would spread the leaders in the middle of the measurement.
-        foreach (var tree in _isBalanced ? [] : trees)
-        {
-            var administrator = new GrainKeeperClientOptions
-            {
-                Servers = servers, Credentials = [ClientCredentials.Parse("digest:" + TxEnsemble.Credentials)],
-            };
-            await using var client = await GrainKeeperClient.ConnectAsync(administrator, token);
-            await client.Administration.HandOverAsync(tree, cancellationToken: token);
-            await Task.Delay(HandOverTime, token);
-            await TxBenchmark.PrepareAsync(options, trees, token);
-        }
-
-        _isBalanced = true;
-        var settings = new TransactionSettings { Protocol = protocol };
-        return async (client, stop) =>
-        {
-            var change = new TreeOperation.SetData(TxBenchmark.PathOf(client), _value);
-            var transaction = await _transactions.BeginAsync(settings, stop);
-            transaction.Tree(trees[0], change).Tree(trees[1], change);
-            DatabasesBenchmark.RequireCommitted(await transaction.CommitAsync(stop));
-        };
     }
 
     private async Task<DatabasesBenchmark> DatabasesAsync(CancellationToken token)

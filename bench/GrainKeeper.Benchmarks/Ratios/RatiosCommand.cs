@@ -38,9 +38,13 @@ internal static class RatiosCommand
         {
             Description = "Time of each load before the first round", DefaultValueFactory = _ => 5,
         };
+        var follow = new Option<bool>("--follow")
+        {
+            Description = "After the rounds, measures the load that each line of the input names",
+        };
         var command = new RootCommand("Measures transactions and the loads with which they are compared, in turn.")
         {
-            servers, processes, loads, postgres, rounds, seconds, warmup,
+            servers, processes, loads, postgres, rounds, seconds, warmup, follow,
         };
         command.SetAction(async (parse, token) =>
         {
@@ -65,6 +69,13 @@ internal static class RatiosCommand
                         Console.WriteLine(JsonSerializer.Serialize(result, Json));
                     }
                 }
+            }
+
+            while (parse.GetValue(follow) && await Console.In.ReadLineAsync(token) is { } name)
+            {
+                var duration = TimeSpan.FromSeconds(parse.GetValue(seconds));
+                var result = await MeasureAsync(all.Single(load => load.Name == name), 0, duration, ids, token);
+                Console.WriteLine(JsonSerializer.Serialize(result, Json));
             }
         });
         return command;
