@@ -26,6 +26,7 @@ internal sealed class RecipeCall : IDisposable
     private Exception? _abortedBy;
     private Task _cleanup = Task.CompletedTask;
     private bool _isSignalled;
+    private bool _hasSeenDeletion;
     private bool _mayHaveWritten;
     private bool _isFull;
     private int _generation;
@@ -218,6 +219,14 @@ internal sealed class RecipeCall : IDisposable
         ForgetWatches();
     }
 
+    /// <summary>Like <see cref="ChangedAsync"/>, for a call that watches one node.</summary>
+    /// <returns>Whether the node was deleted, which saves reading it again.</returns>
+    internal async Task<bool> DeletedOrChangedAsync()
+    {
+        await ChangedAsync();
+        return _hasSeenDeletion;
+    }
+
     /// <summary>Waits for work that continues if the call is aborted.</summary>
     internal Task WaitAsync(Task work) =>
         work.IsCompleted && (_abortedBy ?? Session.EndedBy) is null ? work : WaitUnlessEndedAsync(work);
@@ -269,7 +278,7 @@ internal sealed class RecipeCall : IDisposable
     {
         if (type == WatchEventType.NodeDeleted)
         {
-            FirstContender = Session.FirstContender;
+            (FirstContender, _hasSeenDeletion) = (Session.FirstContender, true);
             Deleted?.Invoke();
         }
 

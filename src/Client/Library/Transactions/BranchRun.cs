@@ -223,7 +223,10 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
             // A branch that has continued writes its vote to this node.
             while (await call.GetAsync(path, watch: true).ConfigureAwait(true) is not null)
             {
-                await call.ChangedAsync().ConfigureAwait(true);
+                if (await call.DeletedOrChangedAsync().ConfigureAwait(true))
+                {
+                    return;
+                }
             }
         }
     }

@@ -200,17 +200,19 @@ internal sealed class OutgoingCalls(GrainKeeperClient client)
     /// <summary>After a commit: waits until the databases of all branches show it.</summary>
     public async Task WaitUntilAppliedAsync(CancellationToken token)
     {
-        foreach (var path in Close().Select(vote => EnlistedTransactionStore.PathOf(vote.Record)))
-        {
-            await RecipeCall.RunAsync(client, null, path, call => WaitAsync(call, path), token).OnPool();
-        }
+        var paths = Close().Select(vote => EnlistedTransactionStore.PathOf(vote.Record));
+        var waits = paths.Select(path => RecipeCall.RunAsync(client, null, path, call => WaitAsync(call, path), token));
+        await Task.WhenAll(waits).OnPool();
 
         static async Task WaitAsync(RecipeCall call, string path)
         {
             while (await call.GetAsync(path, watch: true).ConfigureAwait(true) is { } node
                 && EnlistedTransactionRecord.Decode(node.Data.Span)?.Unfinished.Any() != false)
             {
-                await call.ChangedAsync().ConfigureAwait(true);
+                if (await call.DeletedOrChangedAsync().ConfigureAwait(true))
+                {
+                    return;
+                }
             }
         }
     }
