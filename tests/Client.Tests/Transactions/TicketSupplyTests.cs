@@ -64,6 +64,19 @@ public sealed class TicketSupplyTests
         Assert.Equal((null, wanted), (_supply.Take(out var third), third));
     }
 
+    [Fact]
+    public void Very_busy_client_requests_spare_ids_with_several_calls()
+    {
+        for (var i = 0; i < 8 * TransactionAnswer.MaxSpareIds; i++)
+        {
+            _supply.Take(out _);
+        }
+
+        _time.Advance(Lifetime);
+        var requested = Enumerable.Range(0, 4).Select(call => _supply.Take(out var wanted) is null ? wanted : -1);
+        Assert.Equal([.. Enumerable.Repeat(TransactionAnswer.MaxSpareIds, 3), 0], requested);
+    }
+
     private int BecomeBusy()
     {
         for (var i = 0; i < TicketSupply.MinDemand; i++)

@@ -19,7 +19,7 @@ internal sealed class TicketSupply(TimeProvider time)
     private int _lastDemand;
     private int _calls;
     private bool _isBusy;
-    private bool _isRefilling;
+    private int _requested;
     private volatile bool _needsCoordinator = true;
 
     /// <summary>
@@ -46,10 +46,12 @@ internal sealed class TicketSupply(TimeProvider time)
                 _spare.Dequeue();
             }
 
-            var batch = Math.Min(_lastDemand / 2, TransactionAnswer.MaxSpareIds);
+            // Callers begin in bursts, so a very busy client needs more ids than one call returns.
+            var stock = _lastDemand / 2;
             _isBusy = _lastDemand >= MinDemand && (_isBusy || _calls > 0);
-            wanted = _isBusy && !_isRefilling && _spare.Count <= batch / 2 ? batch : 0;
-            if (!_needsCoordinator && !_isBusy && !_isRefilling && _spare.Count == 0)
+            var isLow = _isBusy && _spare.Count + _requested <= stock / 2;
+            wanted = isLow ? Math.Min(stock, TransactionAnswer.MaxSpareIds) : 0;
+            if (!_needsCoordinator && !_isBusy && _spare.Count + _requested == 0)
             {
                 wanted = Math.Min(_lastDemand, TransactionAnswer.MaxSpareIds);
             }
@@ -59,7 +61,7 @@ internal sealed class TicketSupply(TimeProvider time)
                 return next.Answer;
             }
 
-            _isRefilling |= wanted > 0;
+            _requested += wanted;
             _calls++;
             return null;
         }
@@ -74,7 +76,7 @@ internal sealed class TicketSupply(TimeProvider time)
         lock (_lock)
         {
             _calls--;
-            _isRefilling &= wanted == 0;
+            _requested -= wanted;
             foreach (var (id, seal) in answer?.SpareIds.Zip(answer.SpareSeals).Take(wanted) ?? [])
             {
                 _spare.Enqueue((answer! with { Transaction = id, Seal = seal }, askedAt));
