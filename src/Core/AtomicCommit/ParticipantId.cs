@@ -1,3 +1,5 @@
+using System.Buffers;
+
 namespace GrainKeeper.Core.AtomicCommit;
 
 /// <summary>The name of a participant, for example <c>tree.root</c> or <c>postgres.accounts</c>.</summary>
@@ -41,21 +43,9 @@ public readonly record struct ParticipantId(string Name) : IComparable<Participa
 /// <summary>Validates the names in ids. Valid names need no quoting in keys, paths and SQL.</summary>
 internal static class NameValidator
 {
-    public static bool IsValid(string? name, int maxLength)
-    {
-        if (string.IsNullOrEmpty(name) || name.Length > maxLength)
-        {
-            return false;
-        }
+    private static readonly SearchValues<char> Allowed =
+        SearchValues.Create("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-");
 
-        foreach (var c in name)
-        {
-            if (!char.IsAsciiLetterOrDigit(c) && c is not ('.' or '_' or '-'))
-            {
-                return false;
-            }
-        }
-
-        return true;
-    }
+    public static bool IsValid(string? name, int maxLength) =>
+        !string.IsNullOrEmpty(name) && name.Length <= maxLength && !name.AsSpan().ContainsAnyExcept(Allowed);
 }

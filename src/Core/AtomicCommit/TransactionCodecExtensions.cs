@@ -12,7 +12,10 @@ internal static class TransactionReaderExtensions
         ? reason
         : throw r.CreateError("reason", $"more than {TransactionVote.MaxReasonLength} characters");
 
-    public static TransactionId Id(this ref FixedWidthReader r) => new TransactionId(r.Text("home", TransactionId.MaxHomeLength), r.Long("incarnation"), r.Long("sequence")).Demand();
+    public static TransactionId Id(this ref FixedWidthReader r) => new TransactionId(
+        r.Text("home", TransactionId.MaxHomeLength, NameCache.Find),
+        r.Long("incarnation"),
+        r.Long("sequence")).Demand();
 
     public static TransactionRole Role(this ref FixedWidthReader r)
     {
@@ -103,7 +106,7 @@ internal static class TransactionReaderExtensions
 
     private static ParticipantId Participant(this ref FixedWidthReader r)
     {
-        var id = new ParticipantId(r.Text("participant", ParticipantId.MaxLength));
+        var id = new ParticipantId(r.Text("participant", ParticipantId.MaxLength, NameCache.Find));
         return id.IsValid ? id : throw r.CreateError("participant", $"'{id}' is not allowed");
     }
 }

@@ -164,6 +164,22 @@ public static class TransactionRecordCodec
     /// <summary>Whether this version knows the type of an entry.</summary>
     internal static bool IsKnown(ReadOnlySpan<byte> entry) => (Tag)entry[1] is >= Tag.Prepared and <= Tag.DecidedByHand;
 
+    /// <summary>Returns an entry without its redo and undo.</summary>
+    /// <exception cref="FormatException">It is a malformed prepared record.</exception>
+    internal static ReadOnlyMemory<byte> WithoutPayloads(ReadOnlyMemory<byte> entry)
+    {
+        if ((Tag)entry.Span[1] != Tag.Prepared)
+        {
+            return entry;
+        }
+
+        // They are the last two fields, and each follows its length.
+        var prepared = (TransactionRecord.Prepared)Decode(entry).Record;
+        var shortened = new byte[entry.Length - prepared.Redo.Length - prepared.Undo.Length];
+        entry.Span[..(shortened.Length - (2 * sizeof(int)))].CopyTo(shortened);
+        return shortened;
+    }
+
     /// <summary>Appends the bytes of a key.</summary>
     /// <param name="output">The destination.</param>
     /// <param name="key">The key.</param>

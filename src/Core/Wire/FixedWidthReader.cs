@@ -53,6 +53,19 @@ internal ref struct FixedWidthReader(ReadOnlyMemory<byte> input, string format)
         return length <= maxBytes ? Utf8(Take(length, field), field) : throw CreateError(field, $"{length} bytes, at most {maxBytes}");
     }
 
+    /// <summary>The same for text that is usually known.</summary>
+    /// <param name="field">The name of the field.</param>
+    /// <param name="maxBytes">The limit of its length.</param>
+    /// <param name="find">Returns the text of some bytes; null if they must be decoded.</param>
+    public string Text(string field, int maxBytes, Func<ReadOnlySpan<byte>, string?> find)
+    {
+        var length = Short(field);
+        var bytes = length <= maxBytes
+            ? Take(length, field)
+            : throw CreateError(field, $"{length} bytes, at most {maxBytes}");
+        return find(bytes) ?? Utf8(bytes, field);
+    }
+
     /// <summary>Reads text that follows its 32-bit length.</summary>
     public string LongText(string field, int maxBytes) => Utf8(Bytes(field, maxBytes).Span, field);
 

@@ -30,7 +30,7 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
     /// </summary>
     private const int MaxFinishing = 4_096;
     private readonly Channel<bool> _finishing = Channel.CreateBounded<bool>(MaxFinishing);
-    private readonly ConcurrentDictionary<long, TaskCompletionSource<TransactionLogResponse>> _asked = new();
+    private readonly ConcurrentDictionary<long, IQuestion> _asked = new();
     private readonly List<ILeadershipListener> _hosts = [];
     private Epoch? _leading;
     private long _ticket;
@@ -46,33 +46,33 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
     public bool AddHost(ILeadershipListener host) => add(host);
 
     /// <inheritdoc/>
-    public async Task<bool> WriteAsync(long incarnation, KeyedTransactionRecord entry) =>
-        (await AskAsync(ticket => new TransactionLogRequest.Write(EpochOf(incarnation), ticket, entry))).Answer == TransactionLogResult.Done;
+    public Task<bool> WriteAsync(long incarnation, KeyedTransactionRecord entry) =>
+        AskAsync(new TransactionLogRequest.Write(EpochOf(incarnation), NextTicket(), entry), IsDone);
 
     /// <inheritdoc/>
-    public void Append(long incarnation, KeyedTransactionRecord entry) => AskAsync(ticket => new TransactionLogRequest.Write(EpochOf(incarnation), ticket, entry)).Ignore();
+    public void Append(long incarnation, KeyedTransactionRecord entry) => _ = WriteAsync(incarnation, entry);
 
     /// <inheritdoc/>
     public async Task<IReadOnlyList<TransactionRecord>?> ReadAsync(long incarnation, TransactionRoleKey key)
     {
-        var read = await AskAsync(ticket => new TransactionLogRequest.Read(EpochOf(incarnation), ticket, key, Barrier: true));
+        var request = new TransactionLogRequest.Read(EpochOf(incarnation), NextTicket(), key, Barrier: true);
+        var read = await AskAsync(request, static result => result);
         return read.Answer == TransactionLogResult.Done ? read.Found?.Records() ?? [] : null;
     }
 
     /// <inheritdoc/>
-    public void Forget(long incarnation, TransactionRoleKey key) => AskAsync(ticket => new TransactionLogRequest.Forget(EpochOf(incarnation), ticket, key)).Ignore();
+    public void Forget(long incarnation, TransactionRoleKey key) => _ = ForgetAsync(incarnation, key);
 
     /// <inheritdoc/>
-    public async Task<bool> ForgetAsync(long incarnation, TransactionRoleKey key) =>
-        (await AskAsync(ticket => new TransactionLogRequest.Forget(EpochOf(incarnation), ticket, key))).Answer
-            == TransactionLogResult.Done;
+    public Task<bool> ForgetAsync(long incarnation, TransactionRoleKey key) =>
+        AskAsync(new TransactionLogRequest.Forget(EpochOf(incarnation), NextTicket(), key), IsDone);
 
     /// <inheritdoc/>
-    public async Task<TransactionInput.ResourcePrepared> PrepareAsync(TransactionId id, long incarnation, ReadOnlyMemory<byte> operations, int lockWait)
-    {
-        var result = await AskAsync(ticket => new TransactionLogRequest.Prepare(EpochOf(incarnation), ticket, id, operations, lockWait));
-        return new TransactionInput.ResourcePrepared(result.Vote ?? TransactionVote.No($"tree {tree}: {result.Reason}"), result.Redo, ReadOnlyMemory<byte>.Empty);
-    }
+    public Task<TransactionInput.ResourcePrepared> PrepareAsync(
+        TransactionId id, long incarnation, ReadOnlyMemory<byte> operations, int lockWait) => AskAsync(
+        new TransactionLogRequest.Prepare(EpochOf(incarnation), NextTicket(), id, operations, lockWait),
+        result => new TransactionInput.ResourcePrepared(
+            result.Vote ?? TransactionVote.No($"tree {tree}: {result.Reason}"), result.Redo, default));
 
     /// <inheritdoc/>
     public void ReleaseBarriers(long incarnation, TransactionId id) =>
@@ -187,10 +187,15 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
 
     private static Epoch EpochOf(long incarnation) => new(checked((int)incarnation));
 
+    private static bool IsDone(TransactionLogResponse result) => result.Answer == TransactionLogResult.Done;
+
+    private long NextTicket() => Interlocked.Increment(ref _ticket);
+
     private async Task FinishAsync(TransactionId id, long incarnation, bool commit)
     {
         await _finishing.Writer.WriteAsync(true);
-        var result = await AskAsync(ticket => new TransactionLogRequest.Finish(EpochOf(incarnation), ticket, id, commit));
+        var request = new TransactionLogRequest.Finish(EpochOf(incarnation), NextTicket(), id, commit);
+        var result = await AskAsync(request, static result => result);
         _finishing.Reader.TryRead(out _);
         if (result.Answer != TransactionLogResult.Done)
         {
@@ -241,32 +246,45 @@ internal sealed class TransactionLogClient(string tree, Func<TransactionLogReque
         }
     }
 
-    private Task<TransactionLogResponse> AskAsync(Func<long, TransactionLogRequest> make)
+    /// <param name="request">The request, with a new ticket.</param>
+    /// <param name="convert">Creates the result. It runs on the tree's scheduler, so it must be short.</param>
+    private Task<T> AskAsync<T>(TransactionLogRequest request, Func<TransactionLogResponse, T> convert)
     {
         if (Interlocked.Increment(ref _inFlight) > MaxInFlight)
         {
             Interlocked.Decrement(ref _inFlight);
-            return Task.FromResult(new TransactionLogResponse(TransactionLogResult.Refused, $"{MaxInFlight} requests of atomic commit are in progress: try again later"));
+            var reason = $"{MaxInFlight} requests of atomic commit are in progress: try again later";
+            return Task.FromResult(convert(new(TransactionLogResult.Refused, reason)));
         }
 
-        var ticket = Interlocked.Increment(ref _ticket);
-        var answer = new TaskCompletionSource<TransactionLogResponse>(TaskCreationOptions.RunContinuationsAsynchronously);
-        _asked[ticket] = answer;
-        if (!post(make(ticket)))
+        var question = new Question<T>(convert);
+        _asked[request.Ticket] = question;
+        if (!post(request))
         {
-            Answer(ticket, new TransactionLogResponse(TransactionLogResult.Refused, "the tree does not run on this server"));
+            Answer(request.Ticket, new(TransactionLogResult.Refused, "the tree does not run on this server"));
         }
 
-        return answer.Task;
+        return question.Task;
     }
 
     private void Answer(long ticket, TransactionLogResponse result)
     {
-        if (_asked.TryRemove(ticket, out var answer))
+        if (_asked.TryRemove(ticket, out var question))
         {
             Interlocked.Decrement(ref _inFlight);
-            answer.TrySetResult(result);
+            question.Answer(result);
         }
+    }
+
+    private interface IQuestion
+    {
+        void Answer(TransactionLogResponse result);
+    }
+
+    private sealed class Question<T>(Func<TransactionLogResponse, T> convert)
+        : TaskCompletionSource<T>(TaskCreationOptions.RunContinuationsAsynchronously), IQuestion
+    {
+        public void Answer(TransactionLogResponse result) => SetResult(convert(result));
     }
 }
 

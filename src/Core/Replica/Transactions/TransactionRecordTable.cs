@@ -1,4 +1,3 @@
-using System.Buffers;
 using System.Buffers.Binary;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
@@ -383,13 +382,7 @@ public sealed class TransactionRecordSet
         var entries = Entries.ToArray();
         for (var i = 0; i < entries.Length; i++)
         {
-            var entry = TransactionRecordCodec.Decode(entries[i]);
-            if (entry.Record is TransactionRecord.Prepared prepared)
-            {
-                var buffer = new ArrayBufferWriter<byte>();
-                TransactionRecordCodec.Encode(buffer, entry with { Record = prepared with { Redo = default, Undo = default } });
-                entries[i] = buffer.WrittenSpan.ToArray();
-            }
+            entries[i] = TransactionRecordCodec.WithoutPayloads(entries[i]);
         }
 
         return entries;
