@@ -28,7 +28,7 @@ internal sealed class AcceptorGrain(LocalServer local, TransactionHosts servers)
     /// <inheritdoc/>
     public Task<PeerBatchOutcome> DeliverCommitBatch(CommitBatch batch)
     {
-        var outcome = servers.Router.Receive(servers.Acceptor, batch);
+        var outcome = servers.Router.Check(batch) ?? servers.Router.Deliver(servers.Acceptor, batch);
         var isFull = outcome == PeerBatchOutcome.Accepted && servers.IsAcceptorNearlyFull;
         return Task.FromResult(isFull ? PeerBatchOutcome.NearlyFull : outcome);
     }

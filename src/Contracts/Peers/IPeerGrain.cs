@@ -72,4 +72,7 @@ public enum PeerBatchOutcome
 
     /// <summary>Only from acceptors: the batch is queued, but no new transaction should depend on this one.</summary>
     NearlyFull = 4,
+
+    /// <summary>Only for commit messages: the batch is queued, and the next ones need no answer.</summary>
+    AcceptsPosts = 5,
 }

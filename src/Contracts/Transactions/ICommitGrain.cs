@@ -38,4 +38,16 @@ public sealed record CommitBatch(
 
     /// <summary>The maximum number of messages in a batch.</summary>
     public const int MaxCount = 65_536;
+
+    /// <summary>The ascending positions of the decisions that a caller awaits, or null. Since 0.10.0.</summary>
+    [Id(5)]
+    public int[]? Awaited { get; init; }
+
+    /// <summary>Increases with each batch of the sender's incarnation. Since 0.10.0.</summary>
+    [Id(6)]
+    public long Number { get; init; }
+
+    /// <summary>The previous batch for this grain, if it was a one-way call; otherwise 0. Since 0.10.0.</summary>
+    [Id(7)]
+    public long After { get; init; }
 }

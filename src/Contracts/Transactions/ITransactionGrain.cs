@@ -1,3 +1,4 @@
+using GrainKeeper.Contracts.Peers;
 using Orleans.Concurrency;
 
 namespace GrainKeeper.Contracts.Transactions;
@@ -9,6 +10,13 @@ namespace GrainKeeper.Contracts.Transactions;
 [Alias("gk.ITransactionGrain")]
 public interface ITransactionGrain : ICommitGrain
 {
+    /// <summary>
+    /// Like <see cref="ICommitGrain.DeliverCommitBatch"/>, without an answer. Only for a grain that has just answered
+    /// <see cref="PeerBatchOutcome.AcceptsPosts"/>, because servers before 0.10.0 lack it.
+    /// </summary>
+    [OneWay, AlwaysInterleave, Alias("PostCommitBatch")]
+    Task PostCommitBatch(CommitBatch batch);
+
     /// <summary>
     /// Allocates a transaction id, with a seal (the servers' signature) that the caller needs to submit it. The
     /// transaction can start only during the current leadership of the tree. An unused id costs nothing.

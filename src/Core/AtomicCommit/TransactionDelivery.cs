@@ -5,6 +5,12 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// <param name="Envelope">The message with its sender and receiver.</param>
 public sealed record TransactionDelivery(CommitProtocol Protocol, TransactionEnvelope Envelope)
 {
+    /// <summary>Whether a caller waits until the receiver has carried out this decision. Only a hint.</summary>
+    internal bool IsAwaited { get; init; }
+
+    /// <summary>Whether nobody waits for this message, so that it can share the batch of a later one.</summary>
+    internal bool MayWait { get; init; }
+
     /// <summary>Returns the tree whose leader hosts the receiver; null if it is unknown, or no tree does.</summary>
     /// <param name="logTreeOf">Returns the tree that stores the records of a participant, or null.</param>
     public string? FindTree(Func<ParticipantId, string?> logTreeOf) => Envelope.To.Kind switch

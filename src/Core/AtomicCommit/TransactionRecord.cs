@@ -83,6 +83,9 @@ public sealed record KeyedTransactionRecord(TransactionId Id, TransactionRole Ro
     /// <summary>Whether another record will soon begin a round, which this one can share. Not stored.</summary>
     internal bool MayWait { get; init; }
 
+    /// <summary>Whether a caller waits for this commit of a participant. Not stored.</summary>
+    internal bool IsAwaited { get; init; }
+
     /// <summary>For a decision: the roles whose prepared records must precede it in the log. Not stored.</summary>
     internal IReadOnlyList<TransactionRoleKey>? EarlyVoters { get; init; }
 }

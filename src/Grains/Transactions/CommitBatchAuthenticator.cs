@@ -15,12 +15,16 @@ internal sealed class CommitBatchAuthenticator(ServerId self, PeerLinkSigner sig
 
     // Identifies this sender's proofs. It is random, not increasing, because these messages need no order.
     private readonly long _start = RandomNumberGenerator.GetInt32(int.MaxValue) + 1L;
+    private long _batches;
 
     /// <summary>Returns a function that creates batches for a server from a number of messages and their payload.</summary>
     public Func<int, byte[], CommitBatch> WrapperFor(ServerId receiver)
     {
         var proof = signer.Sign(self, receiver, _start, Zxid.Zero);
-        return (count, payload) => new CommitBatch(self.Value, _start, count, payload, proof);
+        return (count, payload) => new CommitBatch(self.Value, _start, count, payload, proof)
+        {
+            Number = Interlocked.Increment(ref _batches),
+        };
     }
 
     /// <summary>Whether the sender named in a batch has signed it.</summary>

@@ -1,3 +1,4 @@
+using System.Diagnostics.Metrics;
 using System.Net;
 using System.Reflection;
 using System.Text;
@@ -19,6 +20,7 @@ using GrainKeeper.Silo.Endpoint;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Routing;
 using Microsoft.Extensions.DependencyInjection;
+using Orleans.Concurrency;
 using Orleans.Core.Internal;
 
 namespace GrainKeeper.Endpoint.Tests.Access;
@@ -219,6 +221,15 @@ public sealed class EntryPointTests(RestrictedServer restricted) : IClassFixture
         ];
         object[] arguments =
             [.. method.GetParameters().Select(p => values.Single(v => v.GetType() == p.ParameterType))];
+        if (method.IsDefined(typeof(OneWayAttribute)))
+        {
+            // It has no answer, so only the server's metric shows its refusal.
+            var before = CountStrangers();
+            await (Task)method.Invoke(grain, arguments)!;
+            await Eventually.Is(() => CountStrangers() > before, $"the refusal of {method.Name}");
+            return false;
+        }
+
         try
         {
             var result = await TransactionProofContext.CallAsync(caller.Proofs, async () =>
@@ -235,6 +246,23 @@ public sealed class EntryPointTests(RestrictedServer restricted) : IClassFixture
         {
             return false;
         }
+    }
+
+    private static long CountStrangers()
+    {
+        var count = 0L;
+        using var listener = new MeterListener();
+        listener.InstrumentPublished = (instrument, _) =>
+        {
+            if (instrument.Name == "grainkeeper.peers.strangers")
+            {
+                listener.EnableMeasurementEvents(instrument);
+            }
+        };
+        listener.SetMeasurementEventCallback<long>((_, value, _, _) => count += value);
+        listener.Start();
+        listener.RecordObservableInstruments();
+        return count;
     }
 
     private IEnumerable<EntryPoint> Routes() =>

@@ -233,7 +233,9 @@ internal sealed class TransactionHostHarness : ITransactionMessageRouter, IParti
         {
             var bytes = new FrameBuffer(256);
             CommitBatchCodec.Append(bytes, delivery);
-            host.TryDeliver(CommitBatchCodec.Read(new CommitBatch(1, 1, 1, bytes.Written.ToArray(), [])), bytes.Length);
+            var batch = new CommitBatch(1, 1, 1, bytes.Written.ToArray(), []);
+            batch = batch with { Awaited = delivery.IsAwaited ? [0] : null };
+            host.TryDeliver(CommitBatchCodec.Read(batch), bytes.Length);
         }
     }
 

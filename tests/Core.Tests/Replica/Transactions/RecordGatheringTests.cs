@@ -93,6 +93,40 @@ public class RecordGatheringTests
     }
 
     [Fact]
+    public void End_record_of_a_single_transaction_shares_the_next_round_or_is_proposed_after_the_limit()
+    {
+        Decide();
+        _ensemble.Run();
+        Assert.Equal(0, CountProposed(() => Write(_number, new TransactionRecord.End())));
+        Assert.Equal(2, CountProposed(Decide));
+        Assert.Equal(0, CountProposed(() => Write(_number, new TransactionRecord.End())));
+        Assert.Equal(1, CountProposed(() => _ensemble.Advance(RecordGathering.MaxGroupWait)));
+    }
+
+    [Fact]
+    public void Sync_does_not_wait_with_an_end_record()
+    {
+        Decide();
+        _ensemble.Run();
+        Write(_number, new TransactionRecord.End());
+        Assert.Equal(1, CountProposed(() => _client.Send(OpCode.Sync, Frames.Path("/a"))));
+    }
+
+    [Theory]
+    [InlineData(true, 2 * RecordGathering.MinGroupSize)]
+    [InlineData(false, 0)]
+    public void Commits_complete_a_group_only_if_their_callers_await_them(bool isAwaited, int expected)
+    {
+        var numbers = Enumerable.Range(1, RecordGathering.MinGroupSize).ToList();
+        numbers.ForEach(i => Leader.MustPrepare(i, (OpCode.Create, Frames.Create($"/n{i}"))));
+        RunGroup(RecordGathering.MinGroupSize);
+        var commit = new TransactionRecord.Decided(Decision.Commit, TransactionLogProbe.Descriptor, string.Empty);
+        var entries = numbers.Select(i => TransactionLogProbe.TreeKey(i))
+            .Select(key => new KeyedTransactionRecord(key.Id, key.Role, commit) { IsAwaited = isAwaited });
+        Assert.Equal(expected, entries.Sum(entry => CountProposed(() => Leader.Write(entry))));
+    }
+
+    [Fact]
     public void Commit_of_the_tree_is_applied_in_the_round_of_its_decision()
     {
         Leader.MustPrepare(1, (OpCode.SetData, Frames.SetData("/a", "1")));

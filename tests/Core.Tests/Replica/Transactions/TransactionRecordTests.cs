@@ -3,6 +3,7 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Zab;
@@ -161,7 +162,7 @@ public class TransactionRecordTests
         void Write(long number, TransactionRole owner, TransactionRecord record, int open)
         {
             Leader.Write(new KeyedTransactionRecord(TransactionLogProbe.Id(number), owner, record));
-            _ensemble.Run();
+            _ensemble.Advance(RecordGathering.MaxGroupWait);
             Assert.All(_ensemble.Servers, s => Assert.Equal(open, s.Core.UnfinishedTransactionCount));
         }
 
