@@ -40,7 +40,7 @@ public static class LoopbackPorts
                 }
 
                 var first = _next;
-                var taken = Enumerable.Range(first, count).FirstOrDefault(port => !IsFree(port));
+                var taken = Enumerable.Range(first, count).FirstOrDefault(port => IsReserved(port) || !IsFree(port));
                 _next = taken == 0 ? first + count : taken + 1;
                 if (taken == 0)
                 {
@@ -74,6 +74,9 @@ public static class LoopbackPorts
 
         return Claims.Count > 0 ? false : throw new InvalidOperationException($"{Blocks} test processes have all the ports: see {directory}");
     }
+
+    // Orleans' default ports, which the manual's examples use as they are printed.
+    private static bool IsReserved(int port) => port is 11_111 or 30_000;
 
     // Checks all addresses, because some servers listen on all of them.
     private static bool IsFree(int port)
