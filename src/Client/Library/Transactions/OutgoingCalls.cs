@@ -200,9 +200,10 @@ internal sealed class OutgoingCalls(GrainKeeperClient client)
     /// <summary>After a commit: waits until the databases of all branches show it.</summary>
     public async Task WaitUntilAppliedAsync(CancellationToken token)
     {
-        var paths = Close().Select(vote => EnlistedTransactionStore.PathOf(vote.Record));
-        var waits = paths.Select(path => RecipeCall.RunAsync(client, null, path, call => WaitAsync(call, path), token));
-        await Task.WhenAll(waits).OnPool();
+        await Task.WhenAll(Close().Select(vote => WatchAsync(EnlistedTransactionStore.PathOf(vote.Record)))).OnPool();
+
+        async Task WatchAsync(string path) =>
+            await RecipeCall.RunAsync(client, null, path, call => WaitAsync(call, path), token).OnPool();
 
         static async Task WaitAsync(RecipeCall call, string path)
         {
