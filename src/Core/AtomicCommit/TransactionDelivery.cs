@@ -8,7 +8,7 @@ public sealed record TransactionDelivery(CommitProtocol Protocol, TransactionEnv
     /// <summary>Whether a caller waits until the receiver has carried out this decision. Only a hint.</summary>
     internal bool IsAwaited { get; init; }
 
-    /// <summary>Whether nobody waits for this message, so that it can share the batch of a later one.</summary>
+    /// <summary>Whether no caller waits for this message, so that it can share the batch of a later one.</summary>
     internal bool MayWait { get; init; }
 
     /// <summary>Returns the tree whose leader hosts the receiver; null if it is unknown, or no tree does.</summary>

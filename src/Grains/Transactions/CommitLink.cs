@@ -235,6 +235,6 @@ internal sealed record CommitLinkContext(
     /// <summary>Returns the monotonic time in milliseconds.</summary>
     public Func<long> Time { get; init; } = static () => Environment.TickCount64;
 
-    /// <summary>The time in ms for which a message that nobody awaits waits for another one.</summary>
+    /// <summary>The time in ms for which a message that no caller awaits waits for another one.</summary>
     public int MaxDelay { get; init; } = 10;
 }

@@ -94,7 +94,7 @@ internal sealed class ModelCommit
 
     /// <summary>Commits. Returns null if the outcome is in doubt.</summary>
     /// <param name="decider">The sender of the deciding write.</param>
-    /// <param name="decide">Has the deciding write sent.</param>
+    /// <param name="decide">Sends the deciding write, or passes it on.</param>
     public Pending<Decision?> CommitAsync(Decider decider, Func<DecidingWrite, Pending<CommitInput>> decide)
     {
         _decide = decide;
@@ -123,7 +123,7 @@ internal sealed class ModelCommit
         return [.. results];
     }
 
-    // The program goes on after a call has failed twice, so that only the protocol prevents a wrong commit.
+    // The program continues after a call has failed twice, so only the protocol prevents a wrong commit.
     private async Pending<bool> ContinueAsync()
     {
         List<Pending<bool>> calls = [];

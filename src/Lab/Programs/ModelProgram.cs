@@ -87,7 +87,7 @@ internal sealed class ModelProgram(ProgramWorld world, string name) : ModelProce
         }
     }
 
-    /// <summary>Returns the branch that takes the calls of a transaction, and opens it if there is none.</summary>
+    /// <summary>Returns the branch that takes the calls of a transaction, which the first call opens.</summary>
     public ModelOpenBranch OpenBranchOf(ModelTransaction caller, TransactionPlan work)
     {
         if (_open.GetValueOrDefault(caller) is not { IsClosed: false } branch)

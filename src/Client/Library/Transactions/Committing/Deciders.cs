@@ -13,7 +13,7 @@ internal interface IDecider
     /// <summary>Waits for a good moment to decide. Until then, the disposal still aborts the transaction.</summary>
     Task WaitForTurnAsync(EnlistedCommit commit) => Task.CompletedTask;
 
-    /// <summary>Has the write sent, and reports what is known about it.</summary>
+    /// <summary>Sends the write, or passes it on, and reports the result.</summary>
     Task<Answer> DecideAsync(EnlistedCommit commit, CommitEffect.Decide request);
 
     /// <summary>After a commit: returns whether the servers' participants apply it in time.</summary>

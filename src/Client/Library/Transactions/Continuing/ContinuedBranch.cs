@@ -55,7 +55,7 @@ internal sealed class ContinuedBranch : IDisposable
 
     private OutgoingCalls Calls => _branch.Enlisted!.Calls!;
 
-    /// <summary>Runs a call in the branch of its caller, and opens that if there is none.</summary>
+    /// <summary>Runs a call in the branch of its caller, which the first call opens.</summary>
     /// <param name="transactions">The session's transactions.</param>
     /// <param name="caller">The caller's transaction.</param>
     /// <param name="options">The options, with the request.</param>
@@ -169,7 +169,7 @@ internal sealed class ContinuedBranch : IDisposable
             await ProgramContext.CancelAsync(_closing).EndedOnPool();
             _taken = _turn.Writer.WriteAsync(true, CancellationToken.None).AsTask();
 
-            // After the response to a call that counts, its request may go on. Its later writes fail, as in any branch.
+            // After the response to a call that counts, its request may continue. Its writes fail, as in any branch.
             var isKept = counted is [.., var last] && last == _responding;
             await (isKept ? Task.CompletedTask : _taken).OnPool();
             if (counted is null)

@@ -38,7 +38,7 @@ internal static class OwnerMessages
             ? CallHeader.NumbersOf(text)
             : null;
 
-    /// <summary>Tells the caller why the branch cannot prepare, and waits until that has deleted the owner.</summary>
+    /// <summary>Reports why the branch cannot prepare, and waits until the caller has deleted the owner.</summary>
     public static async Task RefuseAsync(GrainKeeperClient client, string id, string reason)
     {
         using var limit = new CancellationTokenSource(ReasonLifetime);
