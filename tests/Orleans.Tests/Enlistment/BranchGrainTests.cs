@@ -162,6 +162,25 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
         await AssertBalancesAsync(30, 0);
     }
 
+    [Theory]
+    [InlineData(true, 0)]
+    [InlineData(true, 5)]
+    [InlineData(false, 5)]
+    public async Task Change_after_a_caught_failure_commits_only_if_the_earlier_read_still_holds(bool isSame, int other)
+    {
+        var failure = await Record.ExceptionAsync(() => RunAsync(commits: true, async _ =>
+        {
+            var balance = await _bob.Read();
+            await Task.WhenAny(_bob.Add(-2_000));
+            await PurseCluster.RunElsewhere(() => other == 0 ? _bob.Read() : _bob.Add(other));
+            await (isSame ? _bob : _alice).Add(30 - balance);
+        }));
+
+        Assert.Equal(other != 0, failure is not null);
+        Assert.Equal(other != 0, failure is CommitAbortedException { IsTransient: true });
+        await AssertBalancesAsync(0, other == 0 ? 30 : other);
+    }
+
     [Fact]
     public async Task Caught_failure_between_reads_of_the_same_state_commits()
     {

@@ -26,6 +26,15 @@ internal static class CallFailures
     public static OrleansTransactionAbortedException VetoOf(TransactionInfo call) =>
         new(call.Id, "a nested RunTransaction has returned false");
 
+    public static OrleansBrokenTransactionLockException ChangedRead(TransactionInfo reader, ParticipantId state)
+    {
+        var loss = new OrleansBrokenTransactionLockException(
+            reader.Id,
+            $"after a failed call had released its read of {state.Reference.GrainId}, which has changed: try again");
+        MarkIfTransient(loss);
+        return loss;
+    }
+
     public static OrleansBrokenTransactionLockException LostRead(TransactionInfo reader, ParticipantId state)
     {
         var loss = new OrleansBrokenTransactionLockException(

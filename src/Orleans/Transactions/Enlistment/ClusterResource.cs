@@ -33,6 +33,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     private WrittenStates? _written;
     private WrittenState[] _readers = [];
     private CallingGrain? _caller;
+    private DroppedReads? _dropped;
     private int _running;
     private volatile int _size;
 
@@ -42,6 +43,9 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
 
     /// <summary>As in Orleans' own transactions. A lock lasts this long even if a silo's option is shorter.</summary>
     public static TimeSpan LockTimeout => Debugger.IsAttached ? TimeSpan.FromMinutes(30) : TimeSpan.FromSeconds(10);
+
+    private DroppedReads Dropped => LazyInitializer.EnsureInitialized(
+        ref _dropped, () => new(state => Find(state.Reference).GetVersionAsync(state.Name, _info!.TransactionId)));
 
     /// <summary>Returns the transaction's resource for a service, and enlists it at the first call.</summary>
     public static ClusterResource Of(TransactionBuilder transaction, GrainTransactions grains)
@@ -147,6 +151,12 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         await grains.Agent.Resolve(stamped).ConfigureAwait(false);
         var votes = Task.WhenAll(counts.Select(c => VoteAsync(c.Key, c.Value, stamped)));
         var states = await votes.WaitAsync(cancellationToken).ConfigureAwait(false);
+        if (_states.HasJoinedWriter && _dropped is not null
+            && await _dropped.FindChangedAsync().WaitAsync(cancellationToken).ConfigureAwait(false) is { } changed)
+        {
+            throw ChangedRead(_info, changed);
+        }
+
         _readers = [.. states.Where(s => s.Sequence == IEnlistedGrain.RememberedReader)];
         _written = new WrittenStates(stamped.TransactionId, stamped.TimeStamp, [.. states.Where(s => s.Sequence > 0)]);
         return _written.ToString();
@@ -230,7 +240,9 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
             var (own, isAccepted) = (await BeginCallAsync(CancellationToken.None), false);
             var failure = await RunCallsAsync(own, async () => isAccepted = await call.Run(), isEnlisted: false);
             var cause = failure ?? (isAccepted && own.TryToCommit ? null : VetoOf(own));
-            var undone = Settle(call, own, cause);
+            List<ParticipantId> reads = [];
+            var undone = Settle(call, own, cause, reads);
+            await (reads is [] ? Task.CompletedTask : Dropped.AddAsync(reads));
             Continue(own, await TryAbortAsync(undone) ? undone : []);
             if (failure is not null)
             {
@@ -257,7 +269,8 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     }
 
     /// <summary>Counts a joined call, or undoes it if it has a cause for that. Returns the states to abort.</summary>
-    private List<ParticipantId> Settle(JoiningCall call, TransactionInfo own, Exception? cause)
+    private List<ParticipantId> Settle(
+        JoiningCall call, TransactionInfo own, Exception? cause, List<ParticipantId> reads)
     {
         lock (_lock)
         {
@@ -274,7 +287,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
             }
 
             MarkIfTransient(Unwrap(cause));
-            var written = _states.Undo(own, Unwrap(cause), own.PendingCalls == 0 && IsOfProgram(cause));
+            var written = _states.Undo(own, Unwrap(cause), own.PendingCalls == 0 && IsOfProgram(cause), reads);
             if (_isCommitting && written.Count > 0)
             {
                 // The work has ended, so it cannot handle the failure.

@@ -30,6 +30,10 @@ internal interface IEnlistedGrain : IGrainExtension
     /// <summary>Returns the waiter behind a plain read of a transaction's work. Silos up to 0.9.0 lack it.</summary>
     [AlwaysInterleave, Alias("FindWaiter")]
     Task<Waiter> FindWaiterAsync(string state, Guid id, string record, string transaction);
+
+    /// <summary>Returns a text that changes when another transaction stores a version. Since 0.10.0.</summary>
+    [AlwaysInterleave, Alias("GetVersion")]
+    Task<string> GetVersionAsync(string state, Guid id);
 }
 
 /// <summary>The transactional states of an activation, by name. Only its start changes them.</summary>
@@ -62,6 +66,9 @@ internal sealed class CallingGrain(IGrainContext context, StateDrivers states) :
 
     public Task<Waiter> FindWaiterAsync(string state, Guid id, string record, string transaction) =>
         _turns.StartNew(() => _grain.FindWaiterAsync(state, id, record, transaction)).Unwrap();
+
+    public Task<string> GetVersionAsync(string state, Guid id) =>
+        _turns.StartNew(() => _grain.GetVersionAsync(state, id)).Unwrap();
 }
 
 /// <summary>The extension of an activation that passes calls to its transactional states.</summary>
@@ -89,6 +96,8 @@ internal sealed class EnlistedGrain(GrainId grain, StateDrivers states) : IEnlis
         var isKept = waiter == Waiter.None || Find(state).OnLocked(id, record, Environment.TickCount64).IsExclusive;
         return Task.FromResult(isKept ? Waiter.None : waiter);
     }
+
+    public Task<string> GetVersionAsync(string state, Guid id) => Task.FromResult(Find(state).GetVersion(id));
 
     private EnlistedStateDriver Find(string state) => states.GetValueOrDefault(state)
         ?? throw new NotSupportedException($"{grain} has no [TransactionalState] with the name '{state}'");

@@ -28,6 +28,9 @@ internal sealed class UsedStates
     /// <summary>Whether all calls are joined, and have only read, without an exclusive lock.</summary>
     public bool HasOnlyRead => !HasEnlisted && !_hasJoinedWriter;
 
+    /// <summary>Whether a joined call has written, or read exclusively.</summary>
+    public bool HasJoinedWriter => _hasJoinedWriter;
+
     /// <summary>The failure of a joined call after which the states no longer match <see cref="Counts"/>.</summary>
     public Exception? Loss { get; private set; }
 
@@ -85,8 +88,9 @@ internal sealed class UsedStates
     /// <param name="call">Its accesses.</param>
     /// <param name="cause">Why it must have no effect.</param>
     /// <param name="isComplete">Whether it has certainly ended, and reported all its accesses.</param>
+    /// <param name="reads">Receives the states of those earlier reads.</param>
     /// <returns>The states to abort.</returns>
-    public List<ParticipantId> Undo(TransactionInfo call, Exception cause, bool isComplete)
+    public List<ParticipantId> Undo(TransactionInfo call, Exception cause, bool isComplete, List<ParticipantId> reads)
     {
         Loss ??= isComplete ? null : cause;
         List<ParticipantId> written = [];
@@ -100,7 +104,11 @@ internal sealed class UsedStates
 
             written.Add(state);
             _undone.TryAdd(state, cause);
-            TryRelease(state, loss: null);
+            if (TryRelease(state, loss: null))
+            {
+                reads.Add(state);
+            }
+
             Loss ??= _counts.ContainsKey(state) ? cause : null;
         }
 
