@@ -8,9 +8,6 @@ public sealed record TransactionDelivery(CommitProtocol Protocol, TransactionEnv
     /// <summary>Whether a caller waits until the receiver has carried out this decision. Only a hint.</summary>
     internal bool IsAwaited { get; init; }
 
-    /// <summary>Whether no caller waits for this message, so that it can share the batch of a later one.</summary>
-    internal bool MayWait { get; init; }
-
     /// <summary>Returns the tree whose leader hosts the receiver; null if it is unknown, or no tree does.</summary>
     /// <param name="logTreeOf">Returns the tree that stores the records of a participant, or null.</param>
     public string? FindTree(Func<ParticipantId, string?> logTreeOf) => Envelope.To.Kind switch

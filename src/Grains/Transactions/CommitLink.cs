@@ -43,8 +43,6 @@ internal sealed class CommitLink(
     private long _nextProbe;
     private long _postsUntil;
     private long _lastPost;
-    private CoalescedTimer? _timer;
-    private bool _isTimerSet;
 
     /// <summary>The receiver's last report. A full one gets few messages, so an empty batch asks again.</summary>
     public bool IsFull
@@ -79,38 +77,6 @@ internal sealed class CommitLink(
             }
 
             if (_running)
-            {
-                return;
-            }
-
-            if (delivery.MayWait && context.Time() < _postsUntil)
-            {
-                // Only a receiver that accepts posts reports which commits are awaited.
-                Postpone();
-                return;
-            }
-
-            _running = true;
-        }
-
-        _ = Task.Run(RunAsync);
-    }
-
-    private void Postpone()
-    {
-        if (!_isTimerSet)
-        {
-            _isTimerSet = true;
-            (_timer ??= CoalescingTimeProvider.Instance.Create(SendPostponed)).Change(context.MaxDelay);
-        }
-    }
-
-    private void SendPostponed()
-    {
-        lock (_gate)
-        {
-            _isTimerSet = false;
-            if (_running || _queued + _filling.Count == 0)
             {
                 return;
             }
@@ -234,7 +200,4 @@ internal sealed record CommitLinkContext(
 {
     /// <summary>Returns the monotonic time in milliseconds.</summary>
     public Func<long> Time { get; init; } = static () => Environment.TickCount64;
-
-    /// <summary>The time in ms for which a message that no caller awaits waits for another one.</summary>
-    public int MaxDelay { get; init; } = 10;
 }

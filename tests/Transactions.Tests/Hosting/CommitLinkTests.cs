@@ -40,17 +40,17 @@ public sealed class CommitLinkTests
     [Theory]
     [InlineData(PeerBatchOutcome.Accepted)]
     [InlineData(PeerBatchOutcome.NotReady)]
-    public async Task Earlier_or_busy_server_gets_no_one_way_call_and_no_late_message(PeerBatchOutcome outcome)
+    public async Task Earlier_or_busy_server_gets_no_one_way_call(PeerBatchOutcome outcome)
     {
         var link = await ConnectAsync(outcome);
-        link.Send(Ack(1) with { MayWait = true });
+        link.Send(Ack(1));
         Assert.False((await NextAsync()).IsPost);
     }
 
     [Fact]
     public async Task Messages_behind_a_call_form_one_batch_that_keeps_their_hints_and_is_answered_if_it_is_large()
     {
-        var link = Create(Never);
+        var link = Create();
         link.Send(Ack(1));
         var first = await NextAsync();
         TransactionDelivery[] later =
@@ -63,37 +63,6 @@ public sealed class CommitLinkTests
         Assert.Equal(later, CommitBatchCodec.Read(second.Batch));
     }
 
-    [Fact]
-    public async Task Message_that_nobody_awaits_is_sent_after_the_delay_if_no_other_follows()
-    {
-        var link = await ConnectAsync(PeerBatchOutcome.AcceptsPosts, maxDelay: 1);
-        for (var i = 1; i <= 3; i++)
-        {
-            link.Send(Ack(i) with { MayWait = true });
-            Assert.Equal([Ack(i)], CommitBatchCodec.Read((await NextAsync()).Batch));
-        }
-    }
-
-    [Fact]
-    public async Task Message_that_nobody_awaits_shares_the_batch_of_the_next_one()
-    {
-        var link = await ConnectAsync(PeerBatchOutcome.AcceptsPosts);
-
-        // A link that has not become idle yet takes the first message at once.
-        await Eventually.Is(SharesAsync, "a shared batch");
-
-        async Task<bool> SharesAsync()
-        {
-            link.Send(Ack(1) with { MayWait = true });
-            await Task.Delay(5);
-            link.Send(Ack(2));
-            var sent = CommitBatchCodec.Read((await NextAsync()).Batch);
-            var rest = sent is [_] ? CommitBatchCodec.Read((await NextAsync()).Batch) : [];
-            Assert.Equal([Ack(1), Ack(2)], sent.Concat(rest));
-            return sent.Length == 2;
-        }
-    }
-
     private static TransactionDelivery Ack(long number) => new(
         CommitProtocol.TwoPhase,
         new(new("root", 1, number), Sender, TransactionRole.Coordinator, new TransactionMessage.Ack()));
@@ -101,16 +70,16 @@ public sealed class CommitLinkTests
     private Task<Call> NextAsync() => _calls.Reader.ReadAsync().AsTask().WaitAsync(TimeSpan.FromSeconds(30));
 
     /// <summary>Returns a link whose first batch has got an answer.</summary>
-    private async Task<CommitLink> ConnectAsync(PeerBatchOutcome outcome, int maxDelay = Never)
+    private async Task<CommitLink> ConnectAsync(PeerBatchOutcome outcome)
     {
-        var link = Create(maxDelay);
+        var link = Create();
         link.Send(Ack(1));
         (await NextAsync()).Answer.SetResult(outcome);
         await _answered.Reader.ReadAsync();
         return link;
     }
 
-    private CommitLink Create(int maxDelay)
+    private CommitLink Create()
     {
         var grain = Stub.Of<ITransactionGrain>((method, arguments) =>
         {
@@ -127,7 +96,7 @@ public sealed class CommitLinkTests
             grain,
             "a host",
             (count, payload) => new(1, 1, count, payload, []) { Number = ++_batches },
-            new(new(1), options, liveness, memory, NullLogger.Instance) { Time = () => _time, MaxDelay = maxDelay });
+            new(new(1), options, liveness, memory, NullLogger.Instance) { Time = () => _time });
     }
 
     private sealed record Call(bool IsPost, CommitBatch Batch, TaskCompletionSource<PeerBatchOutcome> Answer);

@@ -1,4 +1,5 @@
 using System.Buffers;
+using System.Collections.Concurrent;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Standby;
@@ -29,6 +30,9 @@ internal sealed class FakeTransactionLog : ITransactionRecordLog
             }
         }
     }
+
+    /// <summary>The records that were not forced, with the hints that are not stored.</summary>
+    public ConcurrentQueue<KeyedTransactionRecord> Appended { get; } = new();
 
     /// <summary>The pair to which the ensemble belongs.</summary>
     public StandbyRecord? Pair { get; set; }
@@ -97,6 +101,7 @@ internal sealed class FakeTransactionLog : ITransactionRecordLog
             if (_epoch == incarnation)
             {
                 Add(entry);
+                Appended.Enqueue(entry);
             }
         }
     }

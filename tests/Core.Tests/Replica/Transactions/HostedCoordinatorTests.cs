@@ -1,4 +1,5 @@
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Replica.Transactions.Hosting;
@@ -376,6 +377,31 @@ public sealed class HostedCoordinatorTests
 
         Assert.Equal(TwoPhase, Assert.Single(_log.Host.Roles).Protocol);
         Assert.Equal(SubmissionRefusal.Overloaded, Submit(admission.AllocateId()!.Value).Refusal);
+    }
+
+    [Fact]
+    public void Trees_are_asked_in_order_only_for_paths_that_have_just_been_busy()
+    {
+        const string AtOnce = "Send Prepare Try; Send Prepare Last";
+        var first = TransactionRole.Of(new ParticipantId("tree.a"));
+        _log.Receive(Begin(Change("/hot", "1")), new TransactionMessage.LockReport(LockStatus.Busy), first);
+        _log.Advance(TreeContention.Lifetime - 1);
+
+        Assert.Equal("Send Prepare InOrder", _log.Do(() => Begin(Change("/hot", "another value"))));
+        Assert.Equal(AtOnce, _log.Do(() => Begin(Change("/cold", "1"))));
+        Assert.Equal(AtOnce, _log.Do(() => Begin(Request(participants: "tree.a tree.b"))));
+        _log.Advance(1);
+        Assert.Equal(AtOnce, _log.Do(() => Begin(Change("/hot", "1"))));
+
+        TransactionRequest Change(string path, string value)
+        {
+            var operations = TransactionLogProbe.Operations((OpCode.SetData, Frames.SetData(path, value)));
+            return new(TwoPhase, new Dictionary<ParticipantId, ReadOnlyMemory<byte>>
+            {
+                [first.Participant] = operations,
+                [new("tree.b")] = operations,
+            });
+        }
     }
 
     private static TransactionRequest Request(

@@ -97,9 +97,9 @@ public class RecordGatheringTests
     {
         Decide();
         _ensemble.Run();
-        Assert.Equal(0, CountProposed(() => Write(_number, new TransactionRecord.End())));
+        Assert.Equal(0, CountProposed(EndUnawaited));
         Assert.Equal(2, CountProposed(Decide));
-        Assert.Equal(0, CountProposed(() => Write(_number, new TransactionRecord.End())));
+        Assert.Equal(0, CountProposed(EndUnawaited));
         Assert.Equal(1, CountProposed(() => _ensemble.Advance(RecordGathering.MaxGroupWait)));
     }
 
@@ -108,7 +108,7 @@ public class RecordGatheringTests
     {
         Decide();
         _ensemble.Run();
-        Write(_number, new TransactionRecord.End());
+        EndUnawaited();
         Assert.Equal(1, CountProposed(() => _client.Send(OpCode.Sync, Frames.Path("/a"))));
     }
 
@@ -120,10 +120,22 @@ public class RecordGatheringTests
         var numbers = Enumerable.Range(1, RecordGathering.MinGroupSize).ToList();
         numbers.ForEach(i => Leader.MustPrepare(i, (OpCode.Create, Frames.Create($"/n{i}"))));
         RunGroup(RecordGathering.MinGroupSize);
-        var commit = new TransactionRecord.Decided(Decision.Commit, TransactionLogProbe.Descriptor, string.Empty);
-        var entries = numbers.Select(i => TransactionLogProbe.TreeKey(i))
-            .Select(key => new KeyedTransactionRecord(key.Id, key.Role, commit) { IsAwaited = isAwaited });
-        Assert.Equal(expected, entries.Sum(entry => CountProposed(() => Leader.Write(entry))));
+        Assert.Equal(expected, numbers.Sum(i => CountProposed(() => Leader.Write(CommitOf(i, isAwaited)))));
+    }
+
+    [Fact]
+    public void Awaited_commits_form_no_group_for_which_later_records_wait()
+    {
+        var numbers = Enumerable.Range(1, RecordGathering.MinGroupSize).ToList();
+        numbers.ForEach(i => Leader.MustPrepare(i, (OpCode.Create, Frames.Create($"/n{i}"))));
+        foreach (var i in numbers)
+        {
+            Leader.HasMoreInputs = i < numbers.Count;
+            Leader.Write(CommitOf(i, isAwaited: true));
+        }
+
+        _ensemble.Run();
+        Assert.Equal(1, CountProposed(Decide));
     }
 
     [Fact]
@@ -147,6 +159,13 @@ public class RecordGatheringTests
         Assert.Equal(ErrorCode.NoNode, _client.Exists("/n").Error);
     }
 
+    private static KeyedTransactionRecord CommitOf(int number, bool isAwaited)
+    {
+        var key = TransactionLogProbe.TreeKey(number);
+        var commit = new TransactionRecord.Decided(Decision.Commit, TransactionLogProbe.Descriptor, string.Empty);
+        return new(key.Id, key.Role, commit) { IsAwaited = isAwaited };
+    }
+
     private int CountProposed(Action action)
     {
         var before = Leader.Log.Count;
@@ -167,6 +186,12 @@ public class RecordGatheringTests
     }
 
     private void Decide() => Write(++_number, new TransactionRecord.Decided(Decision.Commit, null, string.Empty));
+
+    private void EndUnawaited() => Leader.Write(
+        new(TransactionLogProbe.Id(_number), TransactionRole.Coordinator, new TransactionRecord.End())
+        {
+            MayWait = true,
+        });
 
     private void Write(long number, TransactionRecord record) =>
         Leader.Write(new KeyedTransactionRecord(TransactionLogProbe.Id(number), TransactionRole.Coordinator, record));

@@ -3,7 +3,6 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Zab;
@@ -162,7 +161,7 @@ public class TransactionRecordTests
         void Write(long number, TransactionRole owner, TransactionRecord record, int open)
         {
             Leader.Write(new KeyedTransactionRecord(TransactionLogProbe.Id(number), owner, record));
-            _ensemble.Advance(RecordGathering.MaxGroupWait);
+            _ensemble.Run();
             Assert.All(_ensemble.Servers, s => Assert.Equal(open, s.Core.UnfinishedTransactionCount));
         }
 

@@ -1,36 +1,76 @@
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Requests.Locks;
 
 namespace GrainKeeper.Core.Replica.Transactions.Hosting;
 
 /// <summary>
-/// Learns whether most of a coordinator's transactions over trees find their nodes locked. Asking all participants at
-/// once then only causes votes that must be withdrawn. It affects only speed: both plans prevent deadlocks.
+/// Remembers the paths for which trees have recently answered Busy. For the next transactions on the same paths, asking
+/// all participants at once would only cause votes that must be withdrawn. It affects only their speed.
 /// </summary>
 internal sealed class TreeContention
 {
-    /// <summary>The excess of conflicts over other samples from which participants are asked in order.</summary>
-    public const int Threshold = 4;
+    /// <summary>The time in ms for which a conflict is remembered. Asking in order reveals no further one.</summary>
+    public const int Lifetime = 100;
 
-    /// <summary>A transaction that asks in order shows no conflict, so one of this many still asks at once.</summary>
-    public const int SampleInterval = 32;
+    private const int MaxEntries = 1_024;
 
-    /// <summary>With more trees, asking in order would add too many round trips to those without a conflict.</summary>
-    private const int MaxTrees = 3;
+    /// <summary>Larger operations are not decoded for this purpose.</summary>
+    private const int MaxPayload = 16 * 1024;
 
-    private int _excess;
-    private int _sinceSample;
+    private readonly Dictionary<(ParticipantId Tree, ulong Paths), long> _busyUntil = [];
+    private readonly List<LockRequest> _locks = [];
+    private long _lastUntil;
 
-    /// <summary>Whether the plan of a transaction depends on this estimate.</summary>
-    public static bool Covers(IReadOnlyList<ParticipantId> participants) => participants.Count is > 1 and <= MaxTrees
-        && participants.All(static p => p.Name.StartsWith(ParticipantId.TreePrefix, StringComparison.Ordinal));
-
-    /// <summary>Returns the plan of the next transaction.</summary>
-    public LockPlan ChoosePlan()
+    /// <summary>Notes that a participant of a transaction has answered Busy.</summary>
+    public void OnBusy(TransactionRequest request, ParticipantId participant, long now)
     {
-        _sinceSample = _excess < Threshold ? 0 : (_sinceSample + 1) % SampleInterval;
-        return _sinceSample == 0 ? LockPlan.Optimistic : LockPlan.InOrder;
+        if (request.Descriptor.IndexOf(participant) is >= 0 and var index && KeyOf(request, index) is { } key)
+        {
+            if (now >= _lastUntil || _busyUntil.Count == MaxEntries)
+            {
+                _busyUntil.Clear();
+            }
+
+            _busyUntil[key] = _lastUntil = now + Lifetime;
+        }
     }
 
-    /// <summary>Notes whether a transaction that asked all at once has found a participant busy.</summary>
-    public void AddSample(bool wasBusy) => _excess = Math.Clamp(_excess + (wasBusy ? 1 : -1), 0, 2 * Threshold);
+    /// <summary>Whether a participant will probably answer Busy.</summary>
+    public bool IsBusy(TransactionRequest request, int index, long now) =>
+        now < _lastUntil && KeyOf(request, index) is { } key && now < _busyUntil.GetValueOrDefault(key);
+
+    private (ParticipantId, ulong)? KeyOf(TransactionRequest request, int index)
+    {
+        var (participant, payload) = (request.Descriptor.Participants[index], request.Payloads[index]);
+        if (!participant.Name.StartsWith(ParticipantId.TreePrefix, StringComparison.Ordinal)
+            || payload.Length > MaxPayload)
+        {
+            return null;
+        }
+
+        try
+        {
+            LockRequestCollector.Collect(TreeOperations.Decode(payload).ToRequest(), _locks);
+            var hash = 0UL;
+            foreach (var each in _locks)
+            {
+                foreach (var part in each.Path.Span)
+                {
+                    hash = unchecked((hash * 257) + part);
+                }
+            }
+
+            return (participant, hash);
+        }
+        catch (FormatException)
+        {
+            // The tree refuses such operations.
+            return null;
+        }
+        finally
+        {
+            _locks.Clear();
+        }
+    }
 }
