@@ -22,6 +22,7 @@ def stored_name(row):
 
 GAINS = (
     Gain('tx-awaited', "2PC that awaits the session's tree, 16 clients", RATE, 1.8),
+    Gain('tx-mixed', 'the same if every other client awaits it', RATE, 1),
     Gain('tx-2pc-1', '2PC, 1 client', CPU, 1.4),
     Gain('tx-2pc-1', '', LATENCY, 1),
     Gain('tx-2pc-16', '2PC, 16 clients', CPU, 1.25),

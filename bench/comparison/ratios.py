@@ -24,6 +24,7 @@ RATIOS = {ratio.name: ratio for ratio in (
     Ratio('tx-paxos', 'Paxos Commit ÷ 2PC, 16 clients', 'paxos-16', '2pc-16', 0.6, TREES),
     Ratio('tx-2pc-128', '2PC over two trees ÷ plain writes, 128 clients', '2pc-128', 'set-128', None, TREES),
     Ratio('tx-awaited', "2PC that awaits the session's tree ÷ 2PC, 16 clients", 'awaited-16', '2pc-16', None, TREES),
+    Ratio('tx-mixed', 'the same if every other client awaits it', 'mixed-16', '2pc-16', None, TREES),
     Ratio('tx-contended', '2PC of 32 clients on four nodes ÷ 2PC, 16 clients', 'contended-32', '2pc-16', None, TREES),
     Ratio('tx-refusals', '2PC with 1 % of refusals ÷ 2PC, 16 clients', 'refused-16', '2pc-16', None, TREES),
     Ratio('tx-guard', 'guarded ÷ plain transactions in one database, 16 clients',

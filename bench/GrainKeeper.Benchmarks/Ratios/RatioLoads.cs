@@ -15,7 +15,7 @@ namespace GrainKeeper.Benchmarks.Ratios;
 /// <param name="postgres">The connection string of a superuser; null if no load needs it.</param>
 internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsyncDisposable
 {
-    public const string Kinds = "set, 2pc, 3pc, paxos, awaited, contended, refused; "
+    public const string Kinds = "set, 2pc, 3pc, paxos, awaited, mixed, pausing, contended, refused; "
         + "with --postgres bare, own, scope, local, guarded, outbox, dual, "
         + "hot-outbox, services, enlisted, unsafe, carts, continued-carts; "
         + "on servers that were started with 'serve' new-grains, old-grains, orleans, eight-grains, eight-orleans, "
@@ -41,6 +41,8 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
         "3pc" => await Trees.PlainAsync(CommitProtocol.ThreePhase, clients, token),
         "paxos" => await Trees.PlainAsync(CommitProtocol.PaxosCommit, clients, token),
         "awaited" => await Trees.AwaitedAsync(clients, token),
+        "mixed" => await Trees.MixedAsync(clients, token),
+        "pausing" => await Trees.PausingAsync(clients, token),
         "contended" => await Trees.ContendedAsync(token),
         "refused" => await Trees.RefusedAsync(clients, token),
         "bare" => Of((await DatabasesAsync(token)).CommitPreparedAsync),

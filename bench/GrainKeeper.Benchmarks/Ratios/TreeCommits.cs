@@ -14,6 +14,7 @@ internal sealed class TreeCommits(ConnectString servers, ITransactions shared) :
 {
     private const int ContendedNodes = 4;
     private const int RefusalInterval = 100;
+    private const int MaxPause = 30;
     private const int MaxAttempts = 100;
     private const int AttemptPause = 200;
     private static readonly List<string> Trees = ["bench-tx-1", "bench-tx-2"];
@@ -35,6 +36,24 @@ internal sealed class TreeCommits(ConnectString servers, ITransactions shared) :
         var options = new GrainKeeperClientOptions { Servers = servers, Tree = Trees[0] };
         var session = _session ??= await GrainKeeperClient.ConnectAsync(options, token);
         return (client, stop) => CommitAsync(session.Transactions, null, client, stop);
+    }
+
+    /// <summary>Every other client awaits its commits.</summary>
+    public async Task<Operation> MixedAsync(int clients, CancellationToken token)
+    {
+        var awaited = await AwaitedAsync(clients, token);
+        return (client, stop) => client % 2 == 0 ? awaited(client, stop) : CommitAsync(shared, null, client, stop);
+    }
+
+    /// <summary>The clients await their commits, and pause for a random time after each.</summary>
+    public async Task<Operation> PausingAsync(int clients, CancellationToken token)
+    {
+        var awaited = await AwaitedAsync(clients, token);
+        return async (client, stop) =>
+        {
+            await awaited(client, stop);
+            await Task.Delay(Random.Shared.Next(MaxPause), stop);
+        };
     }
 
     /// <summary>All clients change the same few nodes.</summary>
