@@ -45,7 +45,7 @@ def waiting_client(setting, ensemble, loads, seconds, warmup):
         if client.poll() is None:
             print(load, file=client.stdin, flush=True)
         if not (select.select([client.stdout], [], [], timeout)[0] and (line := client.stdout.readline())):
-            raise StepFailed(f'bench ratios printed no result for {load}')
+            raise StepFailed(f'bench ratios printed no result for {load}: see its error above')
         return {key: value for key, value in json.loads(line).items() if key not in ('load', 'round')}, command
 
     options = ['--loads', ','.join(loads), '--rounds', 0, '--seconds', seconds, '--warmup', warmup, '--follow']

@@ -125,7 +125,9 @@ internal sealed class TreeCommits(ConnectString servers, ITransactions shared) :
                     return;
                 }
 
-                await client.Administration.HandOverAsync(moved.Tree, idle.Server, token);
+                // It fails if the servers have just moved that leader themselves. The next report shows the result.
+                await ((Task)client.Administration.HandOverAsync(moved.Tree, idle.Server, token))
+                    .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
 
             await Task.Delay(AttemptPause, token);
