@@ -124,18 +124,19 @@ public class RecordGatheringTests
     }
 
     [Fact]
-    public void Awaited_commits_form_no_group_for_which_later_records_wait()
+    public void Records_wait_for_no_group_after_repeated_timeouts_until_some_rounds_have_passed()
     {
-        var numbers = Enumerable.Range(1, RecordGathering.MinGroupSize).ToList();
-        numbers.ForEach(i => Leader.MustPrepare(i, (OpCode.Create, Frames.Create($"/n{i}"))));
-        foreach (var i in numbers)
+        const int Size = 8 * RecordGathering.MinGroupSize;
+        RunGroup(Size);
+        for (var i = 0; i < RecordGathering.MaxTimeouts; i++)
         {
-            Leader.HasMoreInputs = i < numbers.Count;
-            Leader.Write(CommitOf(i, isAwaited: true));
+            Assert.Equal(0, CountProposed(Decide));
+            Assert.Equal(1, CountProposed(() => _ensemble.Advance(RecordGathering.MaxGroupWait)));
         }
 
-        _ensemble.Run();
-        Assert.Equal(1, CountProposed(Decide));
+        Assert.All(Enumerable.Range(1, RecordGathering.SuspendedRounds), _ => Assert.Equal(1, CountProposed(Decide)));
+        RunGroup(Size);
+        Assert.Equal(0, CountProposed(Decide));
     }
 
     [Fact]
