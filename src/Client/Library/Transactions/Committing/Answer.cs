@@ -5,7 +5,7 @@ using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions.Committing;
 
-/// <summary>The answer to a request of the core, and the explanation for the program if the commit then fails.</summary>
+/// <summary>The answer to a request of the core, and the program's explanation if the commit then fails.</summary>
 /// <param name="Input">The answer.</param>
 /// <param name="Reason">Why the decision is missing.</param>
 internal sealed record Answer(CommitInput Input, string Reason = "")
