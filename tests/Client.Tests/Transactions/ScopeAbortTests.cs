@@ -480,6 +480,29 @@ public sealed class ScopeAbortTests(ShopDatabases shop) : RecipeTest
         Assert.Equal((false, true), await shop.FindAsync(_order));
     }
 
+    // PostgreSQL opens the source of a COPY, or answers its client, before it reports the direction.
+    [Fact]
+    public async Task COPY_is_cancelled_before_the_server_reports_its_direction()
+    {
+        using var directory = new TemporaryDirectory();
+        var pipe = directory.Below("rows");
+        await ChildProcess.RunAsync("mkfifo", ["-m", "644", pipe]);
+        await ChildProcess.RunAsync("chmod", ["755", directory.Path]);
+        await using var passed = shop.Stock.CreateConnection();
+        await using var own = await shop.Stock.OpenConnectionAsync();
+        var resource = await NpgsqlScopeResource.CreateAsync(passed, new ScopeDatabases(), default);
+        var text = $"COPY taken FROM '{pipe}'";
+        var copying = Record.ExceptionAsync(() => own.BeginTextImportAsync(text));
+        var unreported = $"pid = {own.ProcessID} AND pid IN (SELECT pid FROM pg_stat_progress_copy "
+            + "WHERE command IS NULL)";
+        await Eventually.Is(async () => await shop.CountConnectionsAsync("", unreported) == 1, "the COPY");
+
+        await resource.CancelCopyAsync(text.Length + 6, default);
+
+        await ChildProcess.RunAsync("sh", ["-c", ": >\"$0\"", pipe]);
+        Assert.Equal(PostgresErrorCodes.QueryCanceled, (await copying as PostgresException)?.SqlState);
+    }
+
     [Theory]
     [InlineData(TransactionScopeOption.Suppress, false)]
     [InlineData(TransactionScopeOption.Suppress, true)]

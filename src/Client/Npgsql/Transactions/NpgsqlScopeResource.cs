@@ -116,9 +116,10 @@ internal sealed class NpgsqlScopeResource : IClaimableResource, IEndableResource
     /// </summary>
     public Task CancelCopyAsync(long size, CancellationToken token)
     {
-        // A request has six bytes besides its text, of which the server shows 1 KiB by default.
+        // A request has six bytes besides its text, of which the server shows 1 KiB by default. It reports the direction
+        // only after it has answered the request.
         var query = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity JOIN pg_stat_progress_copy USING (pid) "
-            + "WHERE command = 'COPY FROM' AND bytes_processed = 0 AND xact_start = query_start "
+            + "WHERE command IS DISTINCT FROM 'COPY TO' AND bytes_processed = 0 AND xact_start = query_start "
             + "AND client_addr IS NOT DISTINCT FROM inet_client_addr() "
             + "AND least(octet_length(query), 1000) = "
             + Math.Min(size - 6, 1000).ToString(CultureInfo.InvariantCulture);
