@@ -35,12 +35,12 @@ internal sealed class PrimaryConnectionPool(IReadOnlyList<NpgsqlDataSource> host
             }
             catch (Exception e) when (!token.IsCancellationRequested && (e is not PostgresException answer || PostgresErrors.IsConnectionLost(answer)))
             {
-                // The server has restarted, or another host has replaced it. When one pooled connection has broken, all of them have.
-                known.Clear();
+                // The server has restarted, or another host has replaced it.
+                return await SearchAsync(timeouts, token);
             }
         }
 
-        return await OpenAnyAsync(hosts, timeouts, Timeout.InfiniteTimeSpan, token);
+        return await SearchAsync(timeouts, token);
     }
 
     /// <inheritdoc/>
@@ -97,6 +97,17 @@ internal sealed class PrimaryConnectionPool(IReadOnlyList<NpgsqlDataSource> host
         }
 
         end.Dispose();
+    }
+
+    /// <summary>Asks all hosts on new connections, because any host may have restarted since its last use.</summary>
+    private Task<NpgsqlConnection> SearchAsync(string[] timeouts, CancellationToken token)
+    {
+        foreach (var host in hosts)
+        {
+            host.Clear();
+        }
+
+        return OpenAnyAsync(hosts, timeouts, Timeout.InfiniteTimeSpan, token);
     }
 
     /// <summary>Opens a connection to the first of some hosts that answers and accepts writes.</summary>

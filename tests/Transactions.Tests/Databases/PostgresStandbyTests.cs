@@ -4,6 +4,7 @@ using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Postgres;
 using GrainKeeper.Silo.Postgres;
 using GrainKeeper.Transactions.Tests.Hosting;
+using Microsoft.Extensions.Logging.Abstractions;
 using Npgsql;
 
 namespace GrainKeeper.Transactions.Tests.Databases;
@@ -71,9 +72,25 @@ public sealed class PostgresStandbyTests
         await rig.Rig.WaitUntilIdleAsync();
 
         await using var promoted = await pair.FailOverAsync();
-        Assert.Equal(TransactionStatus.Committed, await TransferAsync(rig));
+        var first = await rig.Rig.RunAsync(await rig.Rig.AllotAsync(), rig.Transfer(CommitProtocol.TwoPhase, 10));
+        Assert.True(first.Status == TransactionStatus.Committed, $"{first.Reason} {string.Join(' ', first.Votes)}");
         await rig.Rig.WaitUntilIdleAsync();
         Assert.Equal((70, 130), (rig.Rig.Account("a").Balance, await AskAsync<int>(promoted, $"SELECT balance FROM account WHERE name = '{rig.Identity}'")));
+    }
+
+    [Fact]
+    public async Task First_connection_reaches_a_standby_that_was_restarted_since_the_last_search()
+    {
+        await using var pair = await PostgresWithStandby.StartAsync();
+        await using var pool = PostgresDataSourceFactory.Open(
+            new PostgresOptions { Name = "db", ConnectionString = pair.Connection }, NullLogger.Instance);
+        pair.Primary.Store.Kill();
+        await Assert.ThrowsAsync<DatabaseUnavailableException>(() => pool.OpenAsync(1_000, 0, default));
+        await using var promoted = await pair.FailOverAsync();
+
+        await using var connection = await pool.OpenAsync(1_000, 0, default);
+
+        Assert.Equal(new NpgsqlConnectionStringBuilder(promoted.ConnectionString).Port, connection.Port);
     }
 
     [Fact]
