@@ -71,6 +71,33 @@ public sealed class GrainVoteTests(GrainKeeperFixture keeper)
         await bank.SettlesAsync(purse, writes ? 30 : 0);
     }
 
+    [Theory]
+    [InlineData(typeof(TimeoutException), false)]
+    [InlineData(typeof(OrleansException), false)]
+    [InlineData(typeof(TypeLoadException), true)]
+    public async Task Released_read_stays_unchecked_only_if_its_silo_lacks_the_question(Type failure, bool commits)
+    {
+        await using var bank = await StartAsync(call =>
+            call.MethodName == "GetVersionAsync" ? throw (Exception)Activator.CreateInstance(failure)! : call.Invoke());
+        var (read, written) = (bank.NewPurse(), bank.NewPurse());
+        await using var caller = await bank.Keeper.Transactions.BeginAsync();
+
+        var outcome = await Record.ExceptionAsync(() => caller.CallServiceAsync<int>(async token =>
+        {
+            var branch = await bank.Keeper.Transactions.JoinAsync(token, async (_, _) =>
+            {
+                var balance = await read.Read();
+                await Task.WhenAny(read.Add(-2_000));
+                return await written.Add(30 - balance);
+            });
+            return (branch.Result, branch.Vote);
+        }));
+        await (outcome is null ? caller.CommitOrThrowAsync() : Task.CompletedTask);
+
+        Assert.Equal((commits, !commits), (outcome is null, outcome is CommitAbortedException { IsTransient: true }));
+        await bank.SettlesAsync(written, commits ? 30 : 0);
+    }
+
     [Fact]
     public async Task Any_failure_of_the_storage_is_a_No_that_reaches_the_caller()
     {

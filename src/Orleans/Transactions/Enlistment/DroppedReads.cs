@@ -22,8 +22,7 @@ internal sealed class DroppedReads(Func<ParticipantId, Task<string>> getVersion)
     {
         foreach (var (state, version) in _versions)
         {
-            // An earlier silo answers neither question.
-            if (await AskAsync(state).ConfigureAwait(false) != version)
+            if (version is null || await AskAsync(state).ConfigureAwait(false) != version)
             {
                 return state;
             }
@@ -32,6 +31,7 @@ internal sealed class DroppedReads(Func<ParticipantId, Task<string>> getVersion)
         return null;
     }
 
+    /// <summary>Returns null if the call has failed, and an empty text if an earlier silo does not know it.</summary>
     private async Task<string?> AskAsync(ParticipantId state)
     {
         try
@@ -40,7 +40,7 @@ internal sealed class DroppedReads(Func<ParticipantId, Task<string>> getVersion)
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
-            return null;
+            return CallFailures.IsOfProgram(e) || e is GrainExtensionNotInstalledException ? string.Empty : null;
         }
     }
 }
