@@ -1,9 +1,12 @@
+using System.Diagnostics;
 using GrainKeeper.Cluster.Tests.Ensembles;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Participants;
 using Microsoft.Extensions.DependencyInjection;
@@ -48,6 +51,27 @@ public sealed class GrainTransactionTests
         Assert.Equal(PeerBatchOutcome.Refused, await grains.GetGrain<IAcceptorGrain>(key).DeliverCommitBatch(new CommitBatch(1, 1, 0, [], new byte[32])));
         Assert.Equal(TransactionStatus.Refused, (await grains.GetGrain<ITransactionGrain>(key).ResolveTransaction("root:1:1", "account.alice", true, [new TransactionProof("digest", "super:guess"u8.ToArray())])).Status);
         Assert.Equal(70, bankCluster.BalanceOf("alice"));
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Grain_holds_a_batch_back_whose_predecessor_is_missing()
+    {
+        await using var bankCluster = await BankCluster.OpenAsync();
+        var leader = bankCluster.Cluster[await bankCluster.Cluster.WaitForLeaderAsync()];
+        var options = leader.Services.GetRequiredService<GrainKeeperServerOptions>();
+        var signer = new PeerLinkSigner(options.Replica.Secret, options.ClusterId, TreeName.Root, "commit");
+        var wrap = new CommitBatchAuthenticator(options.Self, signer).WrapperFor(options.Self);
+        var grain = leader.Grains.GetGrain<ITransactionGrain>(ServerGrainKey.Format(TreeName.Root, options.Self));
+
+        // A slow machine can only lengthen these times.
+        for (var i = 0; i < 5; i++)
+        {
+            var (lost, began) = (wrap(0, []), Stopwatch.GetTimestamp());
+            var outcome = await grain.DeliverCommitBatch(wrap(0, []) with { After = lost.Number });
+            Assert.InRange(Stopwatch.GetElapsedTime(began).TotalMilliseconds, 25, double.MaxValue);
+            Assert.NotEqual(PeerBatchOutcome.Refused, outcome);
+        }
     }
 
     [Fact]

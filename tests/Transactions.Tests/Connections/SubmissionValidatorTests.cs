@@ -44,6 +44,10 @@ public sealed class SubmissionValidatorTests
     }
 
     [Fact]
+    public void Coordinator_learns_which_participants_the_caller_awaits() => Assert.Equal(
+        ["open.x"], Validate(Submission(["open.x", "open.y"], [[1], [2]]) with { Awaited = ["open.x"] }).Awaited);
+
+    [Fact]
     public void Client_supplied_credentials_in_operations_are_rejected()
     {
         var forged = TreeOperations.Encode(Credentials.Server, Multi("/a"));
