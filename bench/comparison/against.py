@@ -76,7 +76,8 @@ def check_out(setting, commit):
 
 def compare(setting, commit, blocks, wanted, results):
     """Returns a table. Bold rows have lost more than the tolerance. Adds the gains to `results`, if given."""
-    own = dataclasses.replace(setting, missing=[side for side in SIDE_NAMES if side != OURS])
+    own = dataclasses.replace(setting, missing=[side for side in SIDE_NAMES if side != OURS],
+                              gains=bool(results))
     with tempfile.TemporaryDirectory(prefix='gk-bench-', dir=os.path.dirname(own.directory)) as directory:
         other = dataclasses.replace(own, other=check_out(own, commit), base=own.base + 300, directory=directory)
         if results and not run(['git', '-C', other.checkout, 'rev-parse', 'HEAD'], 30).startswith(COMMIT):

@@ -40,7 +40,9 @@ def build(setting):
     print('building', flush=True)
     os.makedirs(setting.tools, exist_ok=True)
     run(['make', '-s', '-C', os.path.join(setting.root, 'bench', 'load'), f'OUT={setting.tools}'], 120)
-    _build(setting, f'{setting.checkout}/bench/GrainKeeper.Benchmarks')
+    follows = f'-p:CustomAfterMicrosoftCommonTargets={setting.root}/bench/comparison/follow.targets'
+    _build(setting, f'{setting.checkout}/bench/GrainKeeper.Benchmarks',
+           *([follows] if setting.other and setting.gains else []))
 
 
 def build_service(setting):

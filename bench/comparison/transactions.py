@@ -9,7 +9,7 @@ import urllib.request
 
 from .against import TurnResults
 from .block import Block, Recorder
-from .ensemble import Ensemble
+from .ensemble import Ensemble, server_facts
 from .postgres import Postgres
 from .process import StepFailed, run, started
 from .ratios import CARTS, CLUSTER, DATABASES, GRAINS, RATIOS, SERVICES, TREES
@@ -23,15 +23,23 @@ SERVER_RUNTIME = {'DOTNET_gcServer': '1', 'DOTNET_ThreadPool_UnfairSemaphoreSpin
                   'DOTNET_HillClimbing_Disable': '1', 'DOTNET_TC_CallCountThreshold': 'c8'}
 
 
-def places_of(ensemble):
-    gateways = ','.join(f'127.0.0.1:{ensemble.base + 200 + i}' for i in range(1, ensemble.servers + 1))
-    return ['--servers', gateways, '--pids', ensemble.pid_list()]
+def places_of(ensemble, postgres=None, servers=None):
+    gateways = ','.join(f'127.0.0.1:{ensemble.base + 200 + i}' for i in servers or range(1, ensemble.servers + 1))
+    database = ['--postgres', postgres.connection] if postgres else []
+    return ['--servers', gateways, '--pids', ensemble.pid_list(), *database]
+
+
+def follower_of(ensemble):
+    for server in range(1, ensemble.servers + 1):
+        if server_facts(ensemble.ask(server))[0] == 'follower':
+            return server
+    raise StepFailed('no server of the ensemble is a follower')
 
 
 def run_loads(setting, ensemble, loads, rounds, seconds, warmup, postgres=None):
     """Runs loads in turn. Returns their figures by load and round, and the command."""
     options = ['--loads', ','.join(loads), '--rounds', rounds, '--seconds', seconds, '--warmup', warmup]
-    places = places_of(ensemble) + (['--postgres', postgres.connection] if postgres else [])
+    places = places_of(ensemble, postgres)
     timeout = 120 + len(loads) * (warmup + rounds * (seconds + 2))
     lines = map(json.loads, run(['dotnet', setting.benchmarks, 'ratios', *options, *places], timeout).splitlines())
     command = f'bench ratios {" ".join(map(str, options))}'
@@ -39,8 +47,8 @@ def run_loads(setting, ensemble, loads, rounds, seconds, warmup, postgres=None):
 
 
 @contextlib.contextmanager
-def waiting_client(setting, ensemble, loads, seconds, warmup):
-    """Yields a function that measures a load. The client is that of this checkout, because it has all loads."""
+def waiting_client(program, places, loads, seconds, warmup):
+    """Yields a function that measures a load, always in the same processes."""
     def measure(load):
         if client.poll() is None:
             print(load, file=client.stdin, flush=True)
@@ -50,8 +58,7 @@ def waiting_client(setting, ensemble, loads, seconds, warmup):
 
     options = ['--loads', ','.join(loads), '--rounds', 0, '--seconds', seconds, '--warmup', warmup, '--follow']
     command, timeout = f'bench ratios {" ".join(map(str, options))}', 120 + len(loads) * warmup
-    program = dataclasses.replace(setting, other=None).benchmarks
-    with started(['dotnet', program, 'ratios', *options, *places_of(ensemble)]) as client:
+    with started(['dotnet', program, 'ratios', *options, *places]) as client:
         measure(loads[0])
         yield measure
 
@@ -101,11 +108,17 @@ class RatiosBlock(Block):
 
         loads = list(dict.fromkeys(ratio.load for ratio in ratios))
         with servers_of(setting, group) as (ensemble, postgres), contextlib.ExitStack() as stack:
+            seconds, warmup = setting.scale(2, 1), warmup_of(setting, loads)
             if group == TREES:
-                warmup = warmup_of(setting, loads) / 2
-                measure = stack.enter_context(waiting_client(setting, ensemble, loads, setting.scale(2, 1), warmup))
+                # Only the client of this checkout has all loads.
+                program = dataclasses.replace(setting, other=None).benchmarks
+                measure = stack.enter_context(waiting_client(program, places_of(ensemble), loads, seconds, warmup / 2))
+            elif setting.gains:
+                # A session keeps its server, so a random one would favor one version in all rounds.
+                places = places_of(ensemble, postgres, [follower_of(ensemble)])
+                measure = stack.enter_context(waiting_client(setting.benchmarks, places, loads, seconds, warmup))
             else:
-                run_loads(setting, ensemble, loads, 0, 0, warmup_of(setting, loads), postgres)
+                run_loads(setting, ensemble, loads, 0, 0, warmup, postgres)
             for recorder in recorders:
                 recorder.version = ensemble.version
                 for ratio in ratios:
