@@ -57,7 +57,8 @@ public sealed class BranchHeaderTests
     public void Request_and_open_vote_keep_their_form()
     {
         const string Request = $"ff;3;1,2;0123456789ab={Id}", Vote = $"{Id}~2~0123456789ab";
-        Assert.Equal(Request, CallHeader.Format(CallHeader.TryParse(Request + ";later")!));
+        Assert.Equal(Request, CallHeader.Format(CallHeader.TryParse(Request + ";;later")!));
+        Assert.Equal("1;1;;;0123456789ab", CallHeader.Format(CallHeader.TryParse("1;1;;;0123456789ab")!));
         Assert.Equal("1;1;;", CallHeader.Format(CallHeader.TryParse("1;1;;")!));
         var vote = Assert.Single(BranchVote.Parse(Vote, Id));
         Assert.Equal((new OpenCall("0123456789ab", 2), Vote), (vote.Call, vote.ToString()));
@@ -71,6 +72,7 @@ public sealed class BranchHeaderTests
     [InlineData("1;1,2;;")]
     [InlineData("1;1;-1;")]
     [InlineData("1;1;;0123456789ab")]
+    [InlineData("1;1;;;0123")]
     [InlineData($"1;1;;0123456789aB={Id}")]
     [InlineData("1;1;;0123456789ab=../owner")]
     [InlineData($"1;1;;0123456789ab={Id},0123456789ab={Id}")]

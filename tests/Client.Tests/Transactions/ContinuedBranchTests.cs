@@ -301,6 +301,17 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Fact]
+    public async Task Endpoint_with_Continues_refuses_a_call_that_would_miss_a_prepared_branch()
+    {
+        await StartAsync();
+        Assert.Equal(("200 0", "200 0"), (await CallAsync("separate"), await CallAsync("separate")));
+
+        var refusal = await Assert.ThrowsAsync<HttpRequestException>(() => CallAsync("add/a"));
+
+        Assert.Equal((false, true), (refusal.IsTransient, refusal.Message.Contains("set it on all endpoints")));
+    }
+
+    [Fact]
     public async Task Interceptors_set_the_connection_up_for_each_call()
     {
         await StartAsync(hasTenants: true);

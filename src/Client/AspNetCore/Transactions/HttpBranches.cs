@@ -139,6 +139,12 @@ public static class HttpBranches
             RequireNotStarted(http.Response);
             http.Response.OnCompleted(() => Task.FromResult(responded.TrySetResult()));
             AddVote(http, branch.Vote, branch.Abandon);
+            if (options.Request.SeparateKey is { } key
+                && !http.Response.Headers.GetCommaSeparatedValues(TransactionHeaders.Separate).Contains(key))
+            {
+                http.Response.Headers.AppendCommaSeparatedValues(TransactionHeaders.Separate, key);
+            }
+
             return branch.Result;
         }
         catch

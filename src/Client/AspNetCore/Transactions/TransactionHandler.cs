@@ -59,6 +59,7 @@ internal sealed class TransactionHandler : DelegatingHandler
             response = await base.SendAsync(request, token).ConfigureAwait(false);
             if (response.IsSuccessStatusCode && Read(response, TransactionHeaders.Vote) is { } text)
             {
+                call.Calls.NoteSeparate(Read(response, TransactionHeaders.Separate));
                 var votes = call.Accept(PackedVotes.Unpack(text), own.Number);
                 hasVotes = true;
                 response.Content = new VotingContent(response.Content, error =>

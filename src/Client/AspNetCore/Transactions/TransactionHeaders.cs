@@ -14,6 +14,9 @@ internal static class TransactionHeaders
     /// <summary>In a successful response: one <see cref="BranchVote"/> or more.</summary>
     public const string Vote = "GrainKeeper-Vote";
 
+    /// <summary>Beside votes: the <see cref="Continuing.IncomingRequest.SeparateKey"/> of each own branch.</summary>
+    public const string Separate = "GrainKeeper-Separate";
+
     /// <summary>In a failed response: the name of a <see cref="JoinFailure"/>.</summary>
     public const string Failure = "GrainKeeper-Failure";
 }

@@ -78,6 +78,16 @@ internal sealed class OutgoingCalls(GrainKeeperClient client)
     public bool Receive(BranchVote[] votes) =>
         WithLedger(own => votes.All(vote => vote.Call is null || own.Receive(vote.Record, vote.Call)));
 
+    /// <inheritdoc cref="CallLedger.NoteSeparate"/>
+    /// <exception cref="BadArgumentsException">The text is no list of keys.</exception>
+    public void NoteSeparate(string? text)
+    {
+        lock (_lock)
+        {
+            _ledger.NoteSeparate(CallHeader.KeysOf(text) ?? throw BranchVote.Malformed());
+        }
+    }
+
     /// <inheritdoc cref="CallLedger.Fail"/>
     public void Fail(int request)
     {

@@ -96,7 +96,7 @@ public static class ServiceTransactions
         {
             var (context, run) = await database.Create(end).OnPool();
             await (own = new(context, run, options.Unused)).EnlistAsync(branch, options.IsolationLevel, end).OnPool();
-            options.Request?.RequireNoOpenBranch(branch);
+            options.Request?.AdmitSeparate(branch);
             Task<T> result = null!;
             await run.WorkAsync(() => result = work(branch, context, end), end).OnPool();
             return await result.OnPool();
@@ -143,7 +143,7 @@ public static class ServiceTransactions
 
         Task<T> WorkAsync(TransactionBuilder branch, CancellationToken end)
         {
-            options.Request?.RequireNoOpenBranch(branch);
+            options.Request?.AdmitSeparate(branch);
             return work(branch, end);
         }
     }

@@ -8,6 +8,7 @@ internal sealed class CallLedger(long sender)
 {
     private readonly Dictionary<string, string> _records = new(StringComparer.Ordinal);
     private readonly HashSet<string> _known = new(StringComparer.Ordinal);
+    private readonly HashSet<string> _separate = new(StringComparer.Ordinal);
     private readonly HashSet<(string Record, int Number)> _counted = [];
     private readonly Queue<int> _failed = new();
     private int _requests;
@@ -23,7 +24,11 @@ internal sealed class CallLedger(long sender)
         [.. _counted.Order().GroupBy(c => c.Record, c => c.Number).Select(g => new CountedCalls(g.Key, [.. g]))];
 
     /// <summary>Returns the description of a new request.</summary>
-    public CallRequest Begin() => new(sender, ++_requests, [.. _failed], new Dictionary<string, string>(_records));
+    public CallRequest Begin() =>
+        new(sender, ++_requests, [.. _failed], new Dictionary<string, string>(_records)) { Separate = [.. _separate] };
+
+    /// <summary>Notes the keys of branches that have answered, and do not continue.</summary>
+    public void NoteSeparate(IEnumerable<string> keys) => _separate.UnionWith(keys);
 
     /// <summary>Notes a successful response. Returns false if its service has another branch for this caller.</summary>
     public bool Receive(string record, OpenCall call)
@@ -61,6 +66,9 @@ internal sealed record CallRequest(
     long Sender, int Number, IReadOnlyList<int> Failed, IReadOnlyDictionary<string, string> Open)
 {
     public const int MaxFailed = 32;
+
+    /// <summary>The keys of services that have run an earlier call in a branch that does not continue.</summary>
+    public IReadOnlyList<string> Separate { get; init; } = [];
 }
 
 /// <summary>A call that an open branch has run.</summary>

@@ -57,6 +57,10 @@ internal sealed class OpenBranch(string record, string key)
         {
             effects.Add(new OpenBranchEffect.Refuse(CallRefusal.Misdirected));
         }
+        else if (request.Separate.Contains(key))
+        {
+            effects.Add(new OpenBranchEffect.Refuse(CallRefusal.Separate));
+        }
         else if (_failed.Contains(request.Number) || !_calls.Skip(kept).All(c => IsVoid(c.Request))
             || !TryKeep(kept, effects))
         {
@@ -145,6 +149,9 @@ internal enum CallRefusal
 
     /// <summary>The caller's earlier calls are in another branch.</summary>
     Misdirected,
+
+    /// <summary>An earlier call is in a branch that does not continue.</summary>
+    Separate,
 
     /// <summary>The request has failed already, or would see the changes of one that has.</summary>
     NotUndone,

@@ -81,6 +81,16 @@ public sealed class OpenBranchTests
         Assert.Equal(expected, Step(new OpenBranchInput.Request(request)));
     }
 
+    [Theory]
+    [InlineData(Key, "refuse Separate, abort")]
+    [InlineData("payment", "run 1")]
+    public void Request_after_a_separate_branch_of_the_same_service_is_refused(string key, string expected)
+    {
+        var ledger = new CallLedger(7);
+        ledger.NoteSeparate([key]);
+        Assert.Equal(expected, Step(new OpenBranchInput.Request(ledger.Begin())));
+    }
+
     [Fact]
     public void Branch_has_a_limit_of_calls()
     {

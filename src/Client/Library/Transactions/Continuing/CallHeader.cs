@@ -6,7 +6,7 @@ using GrainKeeper.Core.AtomicCommit.Programs;
 namespace GrainKeeper.Client.Transactions.Continuing;
 
 /// <summary>
-/// The text of a <see cref="CallRequest"/>: <c>SENDER;NUMBER;FAILED,…;KEY=RECORD,…</c>.
+/// The text of a <see cref="CallRequest"/>: <c>SENDER;NUMBER;FAILED,…;KEY=RECORD,…[;SEPARATE,…]</c>.
 /// Later versions may append fields.
 /// </summary>
 internal static class CallHeader
@@ -19,12 +19,15 @@ internal static class CallHeader
     public static string Format(CallRequest request) => string.Create(
         CultureInfo.InvariantCulture,
         $"{request.Sender:x};{request.Number};{string.Join(',', request.Failed)};"
-            + $"{string.Join(',', request.Open.Select(open => $"{open.Key}={open.Value}"))}");
+            + $"{string.Join(',', request.Open.Select(open => $"{open.Key}={open.Value}"))}"
+            + $"{(request.Separate.Count > 0 ? ";" : null)}{string.Join(',', request.Separate)}");
 
     /// <summary>Returns null if the text has another form.</summary>
     public static CallRequest? TryParse(string? text)
     {
-        if (text is not { Length: <= MaxLength } || text.Split(';') is not [var from, var own, var lost, var known, ..]
+        if (text is not { Length: <= MaxLength }
+            || text.Split(';') is not [var from, var own, var lost, var known, .. var further]
+            || KeysOf(further.FirstOrDefault()) is not { } separate
             || !long.TryParse(from, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var sender)
             || NumbersOf(own) is not [var number] || NumbersOf(lost) is not { Length: <= CallRequest.MaxFailed } failed)
         {
@@ -34,11 +37,18 @@ internal static class CallHeader
         var open = new Dictionary<string, string>(StringComparer.Ordinal);
         return known.Split(',', StringSplitOptions.RemoveEmptyEntries).All(each => each.Split('=') is [var key, var id]
             && IsKey(key) && CallToken.IsRecordName(id) && open.TryAdd(key, id))
-            ? new(sender, number, failed, open)
+            ? new(sender, number, failed, open) { Separate = separate }
             : null;
     }
 
     public static bool IsKey(string text) => text.Length == KeyLength && text.All(char.IsAsciiHexDigitLower);
+
+    /// <summary>Parses keys between commas; null if the text has another form, or more keys than branches.</summary>
+    public static string[]? KeysOf(string? text) =>
+        (text ?? string.Empty).Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries)
+            is { Length: <= BranchVote.MaxBranches } keys && keys.All(IsKey)
+            ? keys
+            : null;
 
     /// <summary>Parses positive numbers between commas; null if the text has another form.</summary>
     public static int[]? NumbersOf(string text)
@@ -59,6 +69,9 @@ internal sealed record IncomingRequest(string? Header, string Service, object Id
     /// <summary>Whether the work includes the response. Otherwise a lazy result may still use the connection.</summary>
     public bool EndsWithWork { get; init; }
 
+    /// <summary>The key of its branch, if that does not continue, and the caller numbers its requests.</summary>
+    public string? SeparateKey { get; private set; }
+
     /// <summary>Returns the <see cref="OpenCall.Key"/> of a branch that has enlisted its connection, if any.</summary>
     public static string KeyOf(string service, TransactionBuilder branch)
     {
@@ -67,11 +80,12 @@ internal sealed record IncomingRequest(string? Header, string Service, object Id
         return Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(name)))[..CallHeader.KeyLength];
     }
 
-    /// <summary>Refuses a branch that does not continue, if it would miss an earlier call that does.</summary>
-    public void RequireNoOpenBranch(TransactionBuilder branch)
+    /// <summary>Notes a branch that does not continue. Refuses it if it would miss an earlier call that does.</summary>
+    public void AdmitSeparate(TransactionBuilder branch)
     {
+        SeparateKey = Header is null ? null : KeyOf(Service, branch);
         if (Header?.Contains('=', StringComparison.Ordinal) == true
-            && CallHeader.TryParse(Header)?.Open.ContainsKey(KeyOf(Service, branch)) == true)
+            && CallHeader.TryParse(Header)?.Open.ContainsKey(SeparateKey!) == true)
         {
             throw new JoinFailedException(JoinFailure.Separate);
         }

@@ -340,6 +340,7 @@ internal sealed class ContinuedBranch : IDisposable
         {
             null => effects.OfType<OpenBranchEffect.Run>().FirstOrDefault()?.Call,
             CallRefusal.Misdirected => throw new JoinFailedException(JoinFailure.Misdirected),
+            CallRefusal.Separate => throw new JoinFailedException(JoinFailure.Separate),
             CallRefusal.TooMany => throw new JoinFailedException(JoinFailure.TooManyCalls),
             _ => throw new JoinFailedException(JoinFailure.Closed),
         };
