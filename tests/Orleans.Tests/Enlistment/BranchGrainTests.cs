@@ -182,6 +182,36 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
     }
 
     [Fact]
+    public async Task Change_after_a_caught_failure_aborts_if_the_earlier_read_had_already_lost_its_lock()
+    {
+        var failure = await Record.ExceptionAsync(() => RunAsync(commits: true, async _ =>
+        {
+            var balance = await _bob.Read();
+            await PurseCluster.RunElsewhere(() => _bob.Leave());
+            await PurseCluster.RunElsewhere(() => _bob.Add(5));
+            await Task.WhenAny(_bob.Add(-2_000));
+            await _alice.Add(30 - balance);
+        }));
+
+        Assert.True(Assert.IsType<CommitAbortedException>(failure).IsTransient);
+        await AssertBalancesAsync(0, 5);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Caught_failure_does_not_release_an_exclusive_read_unnoticed(bool isNested)
+    {
+        await Assert.ThrowsAsync<CommitAbortedException>(() => RunAsync(commits: true, async _ =>
+        {
+            await (isNested ? _alice.AskToReadExclusively(_bob) : _bob.ReadExclusively());
+            await Task.WhenAny(_bob.Add(-2_000));
+        }));
+
+        await AssertBalancesAsync(0, 0);
+    }
+
+    [Fact]
     public async Task Caught_failure_between_reads_of_the_same_state_commits()
     {
         await RunAsync(commits: true, async _ =>

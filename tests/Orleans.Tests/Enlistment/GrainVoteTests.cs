@@ -71,14 +71,11 @@ public sealed class GrainVoteTests(GrainKeeperFixture keeper)
         await bank.SettlesAsync(purse, writes ? 30 : 0);
     }
 
-    [Theory]
-    [InlineData(typeof(TimeoutException), false)]
-    [InlineData(typeof(OrleansException), false)]
-    [InlineData(typeof(TypeLoadException), true)]
-    public async Task Released_read_stays_unchecked_only_if_its_silo_lacks_the_question(Type failure, bool commits)
+    [Fact]
+    public async Task Released_read_aborts_the_transaction_if_its_silo_does_not_confirm_it()
     {
-        await using var bank = await StartAsync(call =>
-            call.MethodName == "GetVersionAsync" ? throw (Exception)Activator.CreateInstance(failure)! : call.Invoke());
+        await using var bank = await StartAsync(
+            call => call.MethodName == "GetVersionAsync" ? throw new TimeoutException() : call.Invoke());
         var (read, written) = (bank.NewPurse(), bank.NewPurse());
         await using var caller = await bank.Keeper.Transactions.BeginAsync();
 
@@ -92,10 +89,9 @@ public sealed class GrainVoteTests(GrainKeeperFixture keeper)
             });
             return (branch.Result, branch.Vote);
         }));
-        await (outcome is null ? caller.CommitOrThrowAsync() : Task.CompletedTask);
 
-        Assert.Equal((commits, !commits), (outcome is null, outcome is CommitAbortedException { IsTransient: true }));
-        await bank.SettlesAsync(written, commits ? 30 : 0);
+        Assert.True(Assert.IsType<CommitAbortedException>(outcome).IsTransient);
+        await bank.SettlesAsync(written, 0);
     }
 
     [Fact]

@@ -30,7 +30,8 @@ internal static class CallFailures
     {
         var loss = new OrleansBrokenTransactionLockException(
             reader.Id,
-            $"after a failed call had released its read of {state.Reference.GrainId}, which has changed: try again");
+            $"after a failed call had released its read of {state.Reference.GrainId}, which may have changed: try "
+            + "again");
         MarkIfTransient(loss);
         return loss;
     }

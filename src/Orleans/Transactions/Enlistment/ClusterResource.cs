@@ -33,7 +33,6 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     private WrittenStates? _written;
     private WrittenState[] _readers = [];
     private CallingGrain? _caller;
-    private DroppedReads? _dropped;
     private int _running;
     private volatile int _size;
 
@@ -43,9 +42,6 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
 
     /// <summary>As in Orleans' own transactions. A lock lasts this long even if a silo's option is shorter.</summary>
     public static TimeSpan LockTimeout => Debugger.IsAttached ? TimeSpan.FromMinutes(30) : TimeSpan.FromSeconds(10);
-
-    private DroppedReads Dropped => LazyInitializer.EnsureInitialized(
-        ref _dropped, () => new(state => Find(state.Reference).GetVersionAsync(state.Name, _info!.TransactionId)));
 
     /// <summary>Returns the transaction's resource for a service, and enlists it at the first call.</summary>
     public static ClusterResource Of(TransactionBuilder transaction, GrainTransactions grains)
@@ -151,12 +147,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         await grains.Agent.Resolve(stamped).ConfigureAwait(false);
         var votes = Task.WhenAll(counts.Select(c => VoteAsync(c.Key, c.Value, stamped)));
         var states = await votes.WaitAsync(cancellationToken).ConfigureAwait(false);
-        if (_states.HasJoinedWriter && _dropped is not null
-            && await _dropped.FindChangedAsync().WaitAsync(cancellationToken).ConfigureAwait(false) is { } changed)
-        {
-            throw ChangedRead(_info, changed);
-        }
-
+        await Task.WhenAll(_states.Unconfirmed.Select(ConfirmAsync)).WaitAsync(cancellationToken).ConfigureAwait(false);
         _readers = [.. states.Where(s => s.Sequence == IEnlistedGrain.RememberedReader)];
         _written = new WrittenStates(stamped.TransactionId, stamped.TimeStamp, [.. states.Where(s => s.Sequence > 0)]);
         return _written.ToString();
@@ -240,9 +231,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
             var (own, isAccepted) = (await BeginCallAsync(CancellationToken.None), false);
             var failure = await RunCallsAsync(own, async () => isAccepted = await call.Run(), isEnlisted: false);
             var cause = failure ?? (isAccepted && own.TryToCommit ? null : VetoOf(own));
-            List<ParticipantId> reads = [];
-            var undone = Settle(call, own, cause, reads);
-            await (reads is [] ? Task.CompletedTask : Dropped.AddAsync(reads));
+            var undone = Settle(call, own, cause);
             Continue(own, await TryAbortAsync(undone) ? undone : []);
             if (failure is not null)
             {
@@ -269,9 +258,9 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     }
 
     /// <summary>Counts a joined call, or undoes it if it has a cause for that. Returns the states to abort.</summary>
-    private List<ParticipantId> Settle(
-        JoiningCall call, TransactionInfo own, Exception? cause, List<ParticipantId> reads)
+    private List<ParticipantId> Settle(JoiningCall call, TransactionInfo own, Exception? cause)
     {
+        var reads = ReadReport.TakeFrom(own);
         lock (_lock)
         {
             if (_hasEnded)
@@ -283,11 +272,13 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
             if (cause is null)
             {
                 _states.Add(own, isEnlisted: false, call.IsExclusive);
+                _states.AddReads(reads, hasSucceeded: true);
                 return [];
             }
 
             MarkIfTransient(Unwrap(cause));
-            var written = _states.Undo(own, Unwrap(cause), own.PendingCalls == 0 && IsOfProgram(cause), reads);
+            var written = _states.Undo(own, Unwrap(cause), own.PendingCalls == 0 && IsOfProgram(cause));
+            _states.AddReads(reads, hasSucceeded: false);
             if (_isCommitting && written.Count > 0)
             {
                 // The work has ended, so it cannot handle the failure.
@@ -497,6 +488,17 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         {
             MarkIfTransient(e);
             throw;
+        }
+    }
+
+    /// <summary>Throws unless a state still has the version of a read. Call it when all others have voted.</summary>
+    private async Task ConfirmAsync(ReadReport read)
+    {
+        var version = Find(read.State.Reference).GetVersionAsync(read.State.Name, _info!.TransactionId);
+        await ((Task)version).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (!version.IsCompletedSuccessfully || await version.ConfigureAwait(false) != read.Version)
+        {
+            throw ChangedRead(_info, read.State);
         }
     }
 

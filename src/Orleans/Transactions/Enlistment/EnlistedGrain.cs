@@ -91,7 +91,7 @@ internal sealed class EnlistedGrain(GrainId grain, StateDrivers states) : IEnlis
 
     public Task<Waiter> FindWaiterAsync(string state, Guid id, string record, string transaction)
     {
-        // The caller does not know that a nested call has read exclusively, or that a running call has written.
+        // The caller does not know that a running call has written, or read exclusively.
         var waiter = states.Waiting.Find(state, id, transaction);
         var isKept = waiter == Waiter.None || Find(state).OnLocked(id, record, Environment.TickCount64).IsExclusive;
         return Task.FromResult(isKept ? Waiter.None : waiter);

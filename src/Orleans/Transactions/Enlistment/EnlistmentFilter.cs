@@ -36,7 +36,7 @@ internal sealed class EnlistmentFilter(IServiceProvider services) : IIncomingGra
         }
         else
         {
-            RequestContext.Set(JoinedKey, true);
+            RequestContext.Set(JoinedKey, transaction.TransactionId);
         }
 
         var running = Running.Value = new(new Caller(transaction.TransactionId, caller, isEnlisted));
@@ -91,6 +91,10 @@ internal sealed class EnlistmentFilter(IServiceProvider services) : IIncomingGra
             && mark.StartsWith(id, StringComparison.Ordinal)
             ? mark[id.Length..]
             : null;
+
+    /// <summary>Whether a call has joined this transaction by itself, so that its caller reads reports.</summary>
+    public static bool HasJoined(TransactionInfo transaction) =>
+        RequestContext.Get(JoinedKey) is Guid id && id == transaction.TransactionId;
 
     private static async Task AdmitAndInvokeAsync(IIncomingGrainCallContext context, SharedLock readers)
     {

@@ -61,6 +61,7 @@ internal sealed class StateTurns<TState>(IGrainContext grain, string name)
     {
         var (since, hasRun, isPostponed) = (Environment.TickCount64, false, false);
         var isExclusive = isUpdate || info.UseExclusiveLock;
+        var (isReported, version) = (!isUpdate && EnlistmentFilter.HasJoined(info), (string?)null);
         for (long? began = null; ;)
         {
             (var wasPostponed, isPostponed) = (isPostponed, false);
@@ -88,6 +89,11 @@ internal sealed class StateTurns<TState>(IGrainContext grain, string name)
                 {
                     driver.OnTurn(info.TransactionId, record, isExclusive, since);
                 }
+
+                if (version is not null)
+                {
+                    new ReadReport(new(name, grain.GrainReference, default), isExclusive, version).AddTo(info);
+                }
             }
 
             began ??= Environment.TickCount64;
@@ -98,6 +104,7 @@ internal sealed class StateTurns<TState>(IGrainContext grain, string name)
         {
             isPostponed = driver.HasPredecessor(info.TransactionId, isExclusive);
             hasRun = _isInFunction = !isPostponed;
+            version = hasRun && isReported ? driver.GetVersion(info.TransactionId) : null;
             try
             {
                 return isPostponed ? default! : function(state);

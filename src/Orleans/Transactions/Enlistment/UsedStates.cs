@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using Orleans.Transactions;
 using Orleans.Transactions.Abstractions;
 
@@ -12,6 +13,8 @@ internal sealed class UsedStates
     private readonly Dictionary<ParticipantId, AccessCounter> _counts = new(ParticipantId.Comparer);
     private readonly HashSet<ParticipantId> _enlisted = new(ParticipantId.Comparer);
     private readonly Dictionary<ParticipantId, Exception> _undone = new(ParticipantId.Comparer);
+    private readonly HashSet<ReadReport> _dropped = [];
+    private readonly Dictionary<ParticipantId, HashSet<ReadReport>> _reads = new(ParticipantId.Comparer);
     private Exception? _failure;
     private Exception? _lostRead;
     private bool _hasJoinedWriter;
@@ -28,8 +31,11 @@ internal sealed class UsedStates
     /// <summary>Whether all calls are joined, and have only read, without an exclusive lock.</summary>
     public bool HasOnlyRead => !HasEnlisted && !_hasJoinedWriter;
 
-    /// <summary>Whether a joined call has written, or read exclusively.</summary>
-    public bool HasJoinedWriter => _hasJoinedWriter;
+    /// <summary>
+    /// The reads that have lost their locks when a failed call was undone. The work may still use their values, so its
+    /// changes commit only if these states still have those versions.
+    /// </summary>
+    public IReadOnlyCollection<ReadReport> Unconfirmed => _hasJoinedWriter ? _dropped : [];
 
     /// <summary>The failure of a joined call after which the states no longer match <see cref="Counts"/>.</summary>
     public Exception? Loss { get; private set; }
@@ -58,6 +64,7 @@ internal sealed class UsedStates
         }
 
         _lostRead ??= loss;
+        _reads.Remove(state);
         return _counts.Remove(state);
     }
 
@@ -66,6 +73,16 @@ internal sealed class UsedStates
 
     /// <summary>Prevents the commit.</summary>
     public void Fail(Exception failure) => _failure ??= failure;
+
+    /// <summary>Notes the reads of a joined call that was added or undone.</summary>
+    public void AddReads(List<ReadReport> reads, bool hasSucceeded)
+    {
+        foreach (var read in reads.Where(r => _counts.ContainsKey(r.State)))
+        {
+            _hasJoinedWriter |= hasSucceeded && read.IsExclusive;
+            (CollectionsMarshal.GetValueRefOrAddDefault(_reads, read.State, out _) ??= []).Add(read);
+        }
+    }
 
     /// <summary>Adds the accesses of enlisted calls, or of a joined call that has succeeded.</summary>
     public void Add(TransactionInfo call, bool isEnlisted, bool isExclusive = false)
@@ -88,9 +105,8 @@ internal sealed class UsedStates
     /// <param name="call">Its accesses.</param>
     /// <param name="cause">Why it must have no effect.</param>
     /// <param name="isComplete">Whether it has certainly ended, and reported all its accesses.</param>
-    /// <param name="reads">Receives the states of those earlier reads.</param>
     /// <returns>The states to abort.</returns>
-    public List<ParticipantId> Undo(TransactionInfo call, Exception cause, bool isComplete, List<ParticipantId> reads)
+    public List<ParticipantId> Undo(TransactionInfo call, Exception cause, bool isComplete)
     {
         Loss ??= isComplete ? null : cause;
         List<ParticipantId> written = [];
@@ -104,9 +120,10 @@ internal sealed class UsedStates
 
             written.Add(state);
             _undone.TryAdd(state, cause);
+            var reads = _reads.GetValueOrDefault(state) ?? [];
             if (TryRelease(state, loss: null))
             {
-                reads.Add(state);
+                _dropped.UnionWith(reads);
             }
 
             Loss ??= _counts.ContainsKey(state) ? cause : null;
