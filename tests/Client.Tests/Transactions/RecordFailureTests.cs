@@ -122,16 +122,13 @@ public sealed class RecordFailureTests : ScriptedCommitTest
     public async Task Disposal_of_the_client_gives_up_a_participant_that_does_not_finish()
     {
         await using var commit = await BeginAsync();
-        var finished = new TaskCompletionSource();
-        Enlist("a").Committing = _ => finished.Task;
-        var committing = CommitAsync();
-        await Eventually.Is(() => Calls.Count == 2, "the commit");
 
-        await SoonAsync(Client.DisposeAsync().AsTask());
+        // The disposal begins before the driver has returned its task.
+        Enlist("a").Committing = _ => Client.DisposeAsync().AsTask();
+
+        Assert.Equal(Committed, await CommitAsync());
 
         Assert.Single(Logged("Decided transactions have not finished within 3 s"));
-        finished.SetResult();
-        Assert.Equal(Committed, await committing);
     }
 
     [Fact]

@@ -204,7 +204,7 @@ internal sealed class EnlistedCommit : IAsyncDisposable
     public Task FinishAsync(IDecider? decider, CancellationToken token = default) =>
         Finishing = Participants.Gate.RunAsync(async () =>
         {
-            await Client.TransactionCleaner.TrackAsync(RunRoundAsync(decider, token)).OnPool();
+            await Client.TransactionCleaner.TrackAsync(() => RunRoundAsync(decider, token)).OnPool();
             return true;
         });
 

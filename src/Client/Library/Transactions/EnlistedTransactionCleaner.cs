@@ -79,24 +79,27 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
         }
     }
 
-    /// <summary>Awaits the last phase of a decided transaction, and makes the disposal wait for it.</summary>
-    public async Task TrackAsync(Task finishing)
+    /// <summary>Runs the last phase of a decided transaction, and makes the disposal wait for it.</summary>
+    public async Task TrackAsync(Func<Task> finish)
     {
+        var finishing = new TaskCompletionSource();
         lock (_lock)
         {
-            _finishing.Add(finishing);
+            _finishing.Add(finishing.Task);
         }
 
         try
         {
-            await finishing.OnPool();
+            await finish().OnPool();
         }
         finally
         {
             lock (_lock)
             {
-                _finishing.Remove(finishing);
+                _finishing.Remove(finishing.Task);
             }
+
+            finishing.SetResult();
         }
     }
 
