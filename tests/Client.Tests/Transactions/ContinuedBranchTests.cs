@@ -312,6 +312,20 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Fact]
+    public async Task Entity_that_a_middleware_has_loaded_does_not_hide_the_earlier_calls()
+    {
+        await StartAsync();
+        Assert.Equal("200 old=2", await CallAsync("add/old?early=read"));
+        Assert.Equal("200 old=3", await CallAsync("add/old?early=read"));
+
+        var refusal = await _order.CallAsync(() => SendAsync(Stock, "add/old?early=change", hasErrors: true));
+
+        Assert.StartsWith("500 CartStore has an unsaved change of a CartLine from before its endpoint", refusal);
+        await _order.CommitOrThrowAsync();
+        Assert.Equal("old=3", await Stock.ReadAsync(_cart));
+    }
+
+    [Fact]
     public async Task Interceptors_set_the_connection_up_for_each_call()
     {
         await StartAsync(hasTenants: true);
@@ -400,6 +414,7 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
         void Map(WebApplication app)
         {
             app.Use(ReportErrorsAsync);
+            app.Use(LoadEarlyAsync);
             var group = app.MapGroup(string.Empty);
             group.JoinTransaction<CartStore>(Continues);
             group.MapPost("add/{item}", async (Cart cart, string item, int? status) =>
@@ -449,6 +464,17 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
         {
             await SendAsync(service, $"add/{item}");
             return Results.Text((await SendAsync(service, $"add/{item}"))[4..], statusCode: status);
+        }
+
+        static async Task LoadEarlyAsync(HttpContext http, RequestDelegate next)
+        {
+            if (http.Request.Query["early"] is [{ } early])
+            {
+                var line = await http.RequestServices.GetRequiredService<Cart>().Lines.SingleAsync();
+                line.N += early == "change" ? 10 : 0;
+            }
+
+            await next(http);
         }
 
         static async Task ReportErrorsAsync(HttpContext http, RequestDelegate next)

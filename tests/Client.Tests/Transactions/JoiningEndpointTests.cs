@@ -241,6 +241,71 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Fact]
+    public async Task Redirect_to_another_joined_endpoint_fails_the_call()
+    {
+        await using var service = Create(StoreKind.Postgres);
+        await service.StartAsync(app =>
+        {
+            var group = app.MapGroup(string.Empty).JoinTransaction<CartStore>();
+            group.MapGet("/lines", () => "shown");
+            group.MapPost("/", async (Cart cart) => Results.Redirect($"/lines?saved={await cart.SaveAsync("a")}"));
+        });
+
+        Assert.StartsWith("200 shown", (await service.PostAsync("/", commits: null)).Response);
+        Assert.Equal(("500", JoiningService.Unchanged), await service.PostAsync("/", commits: true));
+    }
+
+    [Fact]
+    public async Task Output_cache_does_not_store_the_response_of_a_branch()
+    {
+        await using var service = Create(StoreKind.Postgres);
+        var runs = 0;
+        await service.StartAsync(
+            app =>
+            {
+                app.UseOutputCache();
+                app.MapGet("/", () => $"{++runs}").CacheOutput().JoinTransaction<CartStore>();
+            },
+            builder => builder.Services.AddOutputCache());
+        await using var transaction = await service.Keeper.Transactions.BeginAsync();
+
+        Assert.Equal("1", await transaction.CallAsync(() => service.Http.GetStringAsync("/")));
+
+        Assert.Equal(("2", "2"), (await service.Http.GetStringAsync("/"), await service.Http.GetStringAsync("/")));
+    }
+
+    [Theory]
+    [InlineData(StoreKind.PooledPostgres)]
+    [InlineData(StoreKind.PooledMySql)]
+    public async Task Query_whose_lock_wait_for_a_later_row_the_endpoint_catches_fails_the_call(StoreKind kind)
+    {
+        await using var service = Create(kind);
+        await service.StartAsync(app => app.MapPost("/", LockAsync)
+            .JoinTransaction<CartStore>(new()
+            {
+                LockWait = TimeSpan.FromMilliseconds(50), IsolationLevel = System.Data.IsolationLevel.ReadCommitted,
+            }));
+        var (free, cart) = (await service.CreateCartAsync(), await service.CreateCartAsync());
+        await using var first = await service.Keeper.Transactions.BeginAsync();
+        await using var second = await service.Keeper.Transactions.BeginAsync();
+        await first.CallAsync(() => service.Http.PostAsync($"/?cart={cart}&from={cart}", null));
+
+        var error = await Assert.ThrowsAsync<HttpRequestException>(
+            () => second.CallAsync(() => service.Http.PostAsync($"/?cart={cart}&from={free}", null)));
+
+        Assert.Equal(JoinFailure.LockWait, Assert.IsType<JoinFailedException>(error.InnerException).Reason);
+
+        static async Task LockAsync(CartStore store, int from, int cart)
+        {
+            await using var own = await store.Database.BeginTransactionAsync();
+            var lines = store.Set<CartLine>().FromSql(
+                $"SELECT * FROM line WHERE cart IN ({from}, {cart}) ORDER BY cart FOR UPDATE");
+            var failure = await Record.ExceptionAsync(() => lines.ToListAsync());
+            await (failure is null ? own.CommitAsync() : own.RollbackAsync());
+        }
+    }
+
+    [Fact]
     public async Task Save_whose_lock_wait_the_endpoint_takes_for_a_duplicate_fails_the_call()
     {
         await using var service = Create(StoreKind.PooledPostgres);

@@ -6,6 +6,7 @@ using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.Features;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
+using Microsoft.Net.Http.Headers;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -119,6 +120,7 @@ internal sealed class EndpointBranch
         {
             // The endpoint is one call, so that its requests join too.
             await branch.CallAsync(() => RunBufferedAsync(endpoint, buffer, token), token).ConfigureAwait(false);
+            RequireNoRedirect();
             if (_http.Response.StatusCode is < 200 or > 299 || _handled is not null)
             {
                 throw new FailedStatusException();
@@ -129,6 +131,18 @@ internal sealed class EndpointBranch
             {
                 ExceptionDispatchInfo.Throw(caught);
             }
+        }
+    }
+
+    // A client follows it unseen, and would commit with the vote of its target, but without this endpoint's changes.
+    private void RequireNoRedirect()
+    {
+        if (_http.Response.StatusCode is >= 300 and <= 399 && _http.Response.Headers.Remove(HeaderNames.Location))
+        {
+            _http.Response.StatusCode = StatusCodes.Status500InternalServerError;
+            throw new InvalidOperationException(
+                $"{_http.GetEndpoint()} has answered with a redirect, which cannot carry a vote: in a transaction, "
+                + "answer with a status 2xx");
         }
     }
 

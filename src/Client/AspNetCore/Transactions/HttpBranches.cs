@@ -3,6 +3,7 @@ using GrainKeeper.Client.Transactions.Continuing;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Http.HttpResults;
 using Microsoft.AspNetCore.Mvc.Infrastructure;
+using Microsoft.AspNetCore.OutputCaching;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 
@@ -101,6 +102,9 @@ public static class HttpBranches
         var client = http.RequestServices.GetService<IGrainKeeperClient>()
             ?? throw new InvalidOperationException("JoinTransactionAsync needs a client: call AddGrainKeeperClient");
         RequireNotStarted(http.Response);
+
+        // The response may show changes that never commit, and its vote counts only once.
+        http.Features.Get<IOutputCacheFeature>()?.Context.AllowCacheStorage = false;
         PreparedBranch<T> branch;
         var responded = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         try

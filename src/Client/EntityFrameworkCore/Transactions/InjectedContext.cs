@@ -1,6 +1,10 @@
+using System.Collections.Immutable;
 using System.Data;
 using System.Data.Common;
+using System.Diagnostics;
 using System.Reflection;
+using System.Runtime.CompilerServices;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.Diagnostics;
@@ -136,6 +140,7 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
                 : IsolationLevel.Unspecified,
         };
         context.SaveChangesFailed += NoteFailure;
+        FailureObserver.Instance.ObserveQueries(context, _scope);
         try
         {
             if (needsSetup)
@@ -144,6 +149,7 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
                 await context.GetService<IRelationalConnectionDiagnosticsLogger>().ConnectionOpenedAsync(
                     context.GetService<IRelationalConnection>(), DateTimeOffset.UtcNow, TimeSpan.Zero)
                     .ConfigureAwait(false);
+                await ReloadAsync().ConfigureAwait(false);
             }
 
             await work().ConfigureAwait(false);
@@ -152,6 +158,24 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
         finally
         {
             context.SaveChangesFailed -= NoteFailure;
+        }
+    }
+
+    /// <summary>Entities that were loaded outside of the branch would hide the changes of its earlier calls.</summary>
+    private async Task ReloadAsync()
+    {
+        foreach (var entry in context.ChangeTracker.Entries().ToList())
+        {
+            if (entry.State is EntityState.Modified or EntityState.Deleted)
+            {
+                throw new InvalidOperationException(
+                    $"{context.GetType().Name} has an unsaved change of a {entry.Metadata.DisplayName()} from before "
+                    + "its endpoint, which would miss the earlier calls of its branch: make that change in the "
+                    + "endpoint, or in a filter of actions or endpoints");
+            }
+
+            await (entry.State == EntityState.Unchanged ? entry.ReloadAsync() : Task.CompletedTask)
+                .ConfigureAwait(false);
         }
     }
 
@@ -184,10 +208,42 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
         }
     }
 
-    /// <summary>Reports failed commands to the scope of their context.</summary>
-    internal sealed class FailureObserver : DbCommandInterceptor
+    /// <summary>Reports failed commands and queries to the scope of their context.</summary>
+    internal sealed class FailureObserver : DbCommandInterceptor, IObserver<KeyValuePair<string, object?>>
     {
+        private readonly ConditionalWeakTable<DiagnosticListener, IDisposable> _subscriptions = [];
+        private readonly AsyncLocal<ImmutableStack<(Type Context, SavepointScope Scope)>> _scopes = new();
+
         public static FailureObserver Instance { get; } = new();
+
+        /// <summary>EF Core calls no interceptor if a query fails while its rows are read.</summary>
+        public void ObserveQueries(DbContext context, SavepointScope scope)
+        {
+            _scopes.Value = (_scopes.Value ?? []).Push((context.GetType(), scope));
+            if (context.GetService<DiagnosticSource>() is DiagnosticListener events)
+            {
+                _subscriptions.GetValue(
+                    events, own => own.Subscribe(this, name => name == CoreEventId.QueryIterationFailed.Name));
+            }
+        }
+
+        // The event names only the type of its context. An outage of the branch's own database fails the call anyway.
+        public void OnNext(KeyValuePair<string, object?> value)
+        {
+            if (value.Key == CoreEventId.QueryIterationFailed.Name && value.Value is DbContextTypeErrorEventData error
+                && !DatabaseOutages.IsOutage(error.Exception))
+            {
+                _scopes.Value?.FirstOrDefault(each => each.Context == error.ContextType).Scope?.Note(error.Exception);
+            }
+        }
+
+        public void OnCompleted()
+        {
+        }
+
+        public void OnError(Exception error)
+        {
+        }
 
         public override void CommandFailed(DbCommand command, CommandErrorEventData eventData) =>
             (eventData.Context is { } failed ? BranchTransactionManager.Of(failed) : null)?.Scope
