@@ -368,6 +368,26 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Fact]
+    public async Task Branch_does_not_finish_on_its_connection_while_the_request_disposes_of_its_services()
+    {
+        await using var service = Create(StoreKind.PooledPostgres);
+        var disposal = new SlowDisposal();
+        await service.StartAsync(
+            app => app.MapPost("/", (Cart cart, SlowDisposal _) => cart.SaveAsync("a")).JoinTransaction<CartStore>(),
+            builder => builder.Services.AddScoped(_ => disposal));
+        var cart = await service.CreateCartAsync();
+        await using var transaction = await service.Keeper.Transactions.BeginAsync();
+        await transaction.CallAsync(() => service.Http.PostAsync($"/?cart={cart}", null));
+        await Eventually.Is(() => disposal.HasBegun, "the end of the request", 10_000);
+
+        await transaction.CommitOrThrowAsync();
+        var prepared = await shop.CountPreparedAsync();
+        disposal.SetResult();
+
+        Assert.Equal((1, A, 0), (prepared, await service.ReadAsync(cart), await shop.CountPreparedAsync()));
+    }
+
+    [Fact]
     public async Task Context_of_the_branch_cannot_run_another_transaction()
     {
         await using var service = Create(StoreKind.PooledPostgres);
@@ -559,6 +579,17 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         public bool HasHappened { get; private set; }
 
         public void Dispose() => HasHappened = true;
+    }
+
+    private sealed class SlowDisposal : TaskCompletionSource, IAsyncDisposable
+    {
+        public bool HasBegun { get; private set; }
+
+        public async ValueTask DisposeAsync()
+        {
+            HasBegun = true;
+            await Task;
+        }
     }
 
     private sealed class Envelope : IExceptionFilter

@@ -106,7 +106,7 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
             settings: proxy is null ? string.Empty : ShopDatabases.SettingsOf(proxy) + ";Password=secret");
         await _order.CallServiceAsync<bool>(async token =>
         {
-            var options = new BranchOptions { Unused = reason == "without HTTP" ? null : Task.CompletedTask };
+            var options = new BranchOptions { Use = reason == "without HTTP" ? null : new(Task.CompletedTask) };
             var branch = await _service.Keeper.Transactions.JoinAsync(
                 token, new BranchDatabase<DbConnection>(CreateAsync), WorkAsync, options);
             return (branch.Result, branch.Vote);

@@ -80,7 +80,8 @@ internal sealed class EndpointBranch
     private async Task JoinAsync(RequestDelegate endpoint, ResponseBuffer buffer, BranchOptions options)
     {
         // The context returns the connection before the branch prepares, but another service may have taken it.
-        options = options with { Unused = _http.RequestServices.GetService<RequestEnd>()?.Task ?? Task.CompletedTask };
+        var use = new RequestUse(_http.RequestServices.GetService<RequestEnd>()?.Task ?? Task.CompletedTask);
+        options = options with { Use = use };
         if (options.Continues)
         {
             options = options with { Request = HttpBranches.RequestOf(_http) with { EndsWithWork = true } };
@@ -114,6 +115,7 @@ internal sealed class EndpointBranch
         {
             // The other branches of the endpoint must not commit either, if a handler answers with a status 2xx.
             _ = hasJoined || _http.Response.HasStarted || _http.Response.Headers.Remove(TransactionHeaders.Vote);
+            _http.RequestServices.GetService<RequestEnding>()?.Use = use;
         }
 
         async Task WorkAsync(TransactionBuilder branch, DbConnection connection, CancellationToken token)

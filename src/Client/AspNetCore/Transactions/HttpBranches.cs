@@ -113,7 +113,7 @@ public static class HttpBranches
             options = (options ?? new()) with
             {
                 Request = options?.Request ?? RequestOf(http),
-                Unused = options?.Unused ?? responded.Task,
+                Use = options?.Use ?? new(responded.Task),
             };
             branch = await join((client.Unwrap() ?? client).Transactions, token, options).ConfigureAwait(false);
         }

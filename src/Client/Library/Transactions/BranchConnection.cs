@@ -8,8 +8,8 @@ namespace GrainKeeper.Client.Transactions;
 /// <summary>The connection that a branch has created, and the object through which its work uses it.</summary>
 /// <param name="context">That object: the connection, or a context of EF Core.</param>
 /// <param name="run">Enlists it.</param>
-/// <param name="unused">See <see cref="BranchOptions.Unused"/>.</param>
-internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run, Task? unused)
+/// <param name="use">See <see cref="BranchOptions.Use"/>.</param>
+internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run, RequestUse? use)
 {
     private static readonly TimeSpan BusyPause = TimeSpan.FromMilliseconds(20);
     private static readonly TimeSpan RequestGrace = TimeSpan.FromMilliseconds(100);
@@ -37,7 +37,7 @@ internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run
         branch.AcceptsConnections = false;
 
         // A connection that was open may belong to the program.
-        if (unused is not null && enlistment.OwnsSession
+        if (use is not null && enlistment.OwnsSession
             && branch.Enlisted!.Resources is [IDetachableResource resource] && resource.FindSource() is { } source)
         {
             var pools = branch.Session!.Branches.Finishers;
@@ -55,10 +55,11 @@ internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run
     /// <param name="decided">Ends the wait for these conditions.</param>
     public async Task ReturnAsync(Task decided)
     {
-        if (unused is not null && await Task.WhenAny(unused, decided).OnPool() == decided)
+        if (use is not null && await Task.WhenAny(use.Ended, decided).OnPool() == decided)
         {
             // The request is about to end, and may then dispose of the connection.
-            await unused.WaitAsync(RequestGrace).EndedOnPool();
+            await use.Ended.WaitAsync(RequestGrace).EndedOnPool();
+            await use.TakeTurnAsync(_ended.Task).OnPool();
         }
 
         if (_lease is not { } lease || decided.IsCompleted)
