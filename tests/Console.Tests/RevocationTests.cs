@@ -90,8 +90,13 @@ public sealed class RevocationTests
                 await ensemble.FindsAsync("missing-list (server 4)", "different-lists (server 4)");
             }
 
+            // A server that reloads the trust store after the others has no old connection left to close.
             var log = new RecordingLoggerProvider();
-            (await ensemble.ServerAsync(1)).Services.GetRequiredService<ILoggerFactory>().AddProvider(log);
+            foreach (var id in (int[])[1, 2, 3])
+            {
+                (await ensemble.ServerAsync(id)).Services.GetRequiredService<ILoggerFactory>().AddProvider(log);
+            }
+
             string[] names = ["127.0.0.1", "127.0.0.2", "127.0.0.3", "admin"];
             var next = Path.Combine(folder, "new");
             await Gk.RunAsync(["certs", "init", "--dir", next, "--servers", .. names[..3], "--clients", names[3]]);
