@@ -162,23 +162,37 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
         await AssertBalancesAsync(30, 0);
     }
 
-    [Theory]
-    [InlineData(true, 0)]
-    [InlineData(true, 5)]
-    [InlineData(false, 5)]
-    public async Task Change_after_a_caught_failure_commits_only_if_the_earlier_read_still_holds(bool isSame, int other)
+    [Fact]
+    public async Task Caught_failure_after_a_plain_read_lets_the_work_change_that_state()
     {
-        var failure = await Record.ExceptionAsync(() => RunAsync(commits: true, async _ =>
+        await RunAsync(commits: true, async _ =>
         {
             var balance = await _bob.Read();
             await Task.WhenAny(_bob.Add(-2_000));
-            await PurseCluster.RunElsewhere(() => other == 0 ? _bob.Read() : _bob.Add(other));
-            await (isSame ? _bob : _alice).Add(30 - balance);
-        }));
+            await PurseCluster.RunElsewhere(_bob.Read);
+            await _bob.Add(30 - balance);
+        });
 
-        Assert.Equal(other != 0, failure is not null);
-        Assert.Equal(other != 0, failure is CommitAbortedException { IsTransient: true });
-        await AssertBalancesAsync(0, other == 0 ? 30 : other);
+        await AssertBalancesAsync(0, 30);
+    }
+
+    [Fact]
+    public async Task Read_before_a_caught_failure_makes_a_later_writer_wait_for_the_outcome()
+    {
+        await using var caller = await _bank.Keeper.Transactions.BeginAsync();
+        await CallAsync(caller, async _ =>
+        {
+            var balance = await _bob.Read();
+            await Task.WhenAny(_bob.Add(-2_000));
+            await _alice.Add(30 - balance);
+        });
+
+        var writing = PurseCluster.RunElsewhere(() => RunAsync(commits: true, _ => _bob.Add(5)));
+
+        Assert.NotSame(writing, await Task.WhenAny(writing, Task.Delay(500)));
+        await caller.CommitOrThrowAsync();
+        await writing;
+        await AssertBalancesAsync(30, 5);
     }
 
     [Fact]

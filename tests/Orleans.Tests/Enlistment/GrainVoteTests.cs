@@ -71,12 +71,24 @@ public sealed class GrainVoteTests(GrainKeeperFixture keeper)
         await bank.SettlesAsync(purse, writes ? 30 : 0);
     }
 
-    [Fact]
-    public async Task Released_read_aborts_the_transaction_if_its_silo_does_not_confirm_it()
+    [Theory]
+    [InlineData("no answer", false)]
+    [InlineData("a change", false)]
+    [InlineData("a change", true)]
+    public async Task Released_read_aborts_the_transaction_unless_it_is_repeated_unchanged(string cause, bool isSame)
     {
-        await using var bank = await StartAsync(
-            call => call.MethodName == "GetVersionAsync" ? throw new TimeoutException() : call.Invoke());
-        var (read, written) = (bank.NewPurse(), bank.NewPurse());
+        IPurse read = null!;
+        await using var bank = await StartAsync(async call =>
+        {
+            if (call.MethodName == "ReadAsync")
+            {
+                await (cause == "a change" ? PurseCluster.RunElsewhere(() => read.Add(5)) : throw new IOException());
+            }
+
+            await call.Invoke();
+        });
+        read = bank.NewPurse();
+        var written = isSame ? read : bank.NewPurse();
         await using var caller = await bank.Keeper.Transactions.BeginAsync();
 
         var outcome = await Record.ExceptionAsync(() => caller.CallServiceAsync<int>(async token =>
@@ -91,7 +103,7 @@ public sealed class GrainVoteTests(GrainKeeperFixture keeper)
         }));
 
         Assert.True(Assert.IsType<CommitAbortedException>(outcome).IsTransient);
-        await bank.SettlesAsync(written, 0);
+        await bank.SettlesAsync(written, isSame ? 5 : 0);
     }
 
     [Fact]

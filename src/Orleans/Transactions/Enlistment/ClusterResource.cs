@@ -147,7 +147,6 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         await grains.Agent.Resolve(stamped).ConfigureAwait(false);
         var votes = Task.WhenAll(counts.Select(c => VoteAsync(c.Key, c.Value, stamped)));
         var states = await votes.WaitAsync(cancellationToken).ConfigureAwait(false);
-        await Task.WhenAll(_states.Unconfirmed.Select(ConfirmAsync)).WaitAsync(cancellationToken).ConfigureAwait(false);
         _readers = [.. states.Where(s => s.Sequence == IEnlistedGrain.RememberedReader)];
         _written = new WrittenStates(stamped.TransactionId, stamped.TimeStamp, [.. states.Where(s => s.Sequence > 0)]);
         return _written.ToString();
@@ -231,8 +230,10 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
             var (own, isAccepted) = (await BeginCallAsync(CancellationToken.None), false);
             var failure = await RunCallsAsync(own, async () => isAccepted = await call.Run(), isEnlisted: false);
             var cause = failure ?? (isAccepted && own.TryToCommit ? null : VetoOf(own));
-            var undone = Settle(call, own, cause);
-            Continue(own, await TryAbortAsync(undone) ? undone : []);
+            var (undone, dropped) = Settle(call, own, cause);
+            var isAborted = await TryAbortAsync(undone);
+            await (dropped is [] ? Task.CompletedTask : ReadAgainAsync(dropped, isAborted));
+            Continue(own, isAborted ? undone : []);
             if (failure is not null)
             {
                 ExceptionDispatchInfo.Throw(call.ThrowsUnwrapped ? Unwrap(failure) : failure);
@@ -257,8 +258,10 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         }
     }
 
-    /// <summary>Counts a joined call, or undoes it if it has a cause for that. Returns the states to abort.</summary>
-    private List<ParticipantId> Settle(JoiningCall call, TransactionInfo own, Exception? cause)
+    /// <summary>Counts a joined call, or undoes it if it has a cause for that.</summary>
+    /// <returns>See <see cref="UsedStates.Undo"/>.</returns>
+    private (List<ParticipantId> Written, List<ReadReport> Dropped) Settle(
+        JoiningCall call, TransactionInfo own, Exception? cause)
     {
         var reads = ReadReport.TakeFrom(own);
         lock (_lock)
@@ -266,27 +269,46 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
             if (_hasEnded)
             {
                 // The transaction has aborted, or has prepared no state.
-                return [.. own.Participants.Keys];
+                return ([.. own.Participants.Keys], []);
             }
 
             if (cause is null)
             {
                 _states.Add(own, isEnlisted: false, call.IsExclusive);
                 _states.AddReads(reads, hasSucceeded: true);
-                return [];
+                return ([], []);
             }
 
             MarkIfTransient(Unwrap(cause));
-            var written = _states.Undo(own, Unwrap(cause), own.PendingCalls == 0 && IsOfProgram(cause));
+            var undone = _states.Undo(own, Unwrap(cause), own.PendingCalls == 0 && IsOfProgram(cause));
             _states.AddReads(reads, hasSucceeded: false);
-            if (_isCommitting && written.Count > 0)
+            if (_isCommitting && undone.Written.Count > 0)
             {
                 // The work has ended, so it cannot handle the failure.
                 _states.Fail(Unwrap(cause));
             }
 
-            return written;
+            return undone;
         }
+    }
+
+    /// <summary>Locks the reads again that the abort of a failed call has released, so that they vote.</summary>
+    private async Task ReadAgainAsync(List<ReadReport> dropped, bool isAborted)
+    {
+        var own = CopyTransaction();
+        var states = dropped.Select(read => read.State).Distinct(ParticipantId.Comparer);
+        var hasSucceeded = isAborted && await RunCallsAsync(
+            own, () => Task.WhenAll(states.Select(s => Find(s.Reference).ReadAsync(s.Name))), false) is null;
+        lock (_lock)
+        {
+            if (!_hasEnded)
+            {
+                _states.Regain(own, dropped, hasSucceeded, ChangedRead(own, dropped[0].State));
+                return;
+            }
+        }
+
+        await TryAbortAsync(states);
     }
 
     /// <summary>Watches the plain reads of a settled call, and lets later calls use its aborted states.</summary>
@@ -488,17 +510,6 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         {
             MarkIfTransient(e);
             throw;
-        }
-    }
-
-    /// <summary>Throws unless a state still has the version of a read. Call it when all others have voted.</summary>
-    private async Task ConfirmAsync(ReadReport read)
-    {
-        var version = Find(read.State.Reference).GetVersionAsync(read.State.Name, _info!.TransactionId);
-        await ((Task)version).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        if (!version.IsCompletedSuccessfully || await version.ConfigureAwait(false) != read.Version)
-        {
-            throw ChangedRead(_info, read.State);
         }
     }
 

@@ -31,9 +31,9 @@ internal interface IEnlistedGrain : IGrainExtension
     [AlwaysInterleave, Alias("FindWaiter")]
     Task<Waiter> FindWaiterAsync(string state, Guid id, string record, string transaction);
 
-    /// <summary>Returns a text that changes when another transaction stores a version. Since 0.10.0.</summary>
-    [AlwaysInterleave, Alias("GetVersion")]
-    Task<string> GetVersionAsync(string state, Guid id);
+    /// <summary>Reads a state in the caller's transaction, for its lock and its report. Since 0.10.0.</summary>
+    [AlwaysInterleave, Transaction(TransactionOption.Join), Alias("Read")]
+    Task ReadAsync(string state);
 }
 
 /// <summary>The transactional states of an activation, by name. Only its start changes them.</summary>
@@ -67,8 +67,7 @@ internal sealed class CallingGrain(IGrainContext context, StateDrivers states) :
     public Task<Waiter> FindWaiterAsync(string state, Guid id, string record, string transaction) =>
         _turns.StartNew(() => _grain.FindWaiterAsync(state, id, record, transaction)).Unwrap();
 
-    public Task<string> GetVersionAsync(string state, Guid id) =>
-        _turns.StartNew(() => _grain.GetVersionAsync(state, id)).Unwrap();
+    public Task ReadAsync(string state) => _turns.StartNew(() => _grain.ReadAsync(state)).Unwrap();
 }
 
 /// <summary>The extension of an activation that passes calls to its transactional states.</summary>
@@ -97,7 +96,7 @@ internal sealed class EnlistedGrain(GrainId grain, StateDrivers states) : IEnlis
         return Task.FromResult(isKept ? Waiter.None : waiter);
     }
 
-    public Task<string> GetVersionAsync(string state, Guid id) => Task.FromResult(Find(state).GetVersion(id));
+    public Task ReadAsync(string state) => Find(state).ReadAsync();
 
     private EnlistedStateDriver Find(string state) => states.GetValueOrDefault(state)
         ?? throw new NotSupportedException($"{grain} has no [TransactionalState] with the name '{state}'");

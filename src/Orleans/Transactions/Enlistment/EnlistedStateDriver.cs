@@ -34,8 +34,6 @@ internal sealed class EnlistedStateDriver(
     private TaskCompletionSource? _changed;
     private Task _checking = Task.CompletedTask;
     private Exception? _storageFailure;
-    private Guid _lastWriter;
-    private long _versions;
     private bool _isLoading;
     private bool _isWatching;
 
@@ -171,8 +169,8 @@ internal sealed class EnlistedStateDriver(
         Wake();
     }
 
-    /// <inheritdoc cref="IEnlistedGrain.GetVersionAsync"/>
-    public string GetVersion(Guid id) => $"{grain.ActivationId} {(_lastWriter == id ? _versions - 1 : _versions)}";
+    /// <inheritdoc cref="IEnlistedGrain.ReadAsync"/>
+    public Task ReadAsync() => grain.GetComponent<StateReads>()![name]();
 
     /// <summary>Receives Orleans' vote. Thread-safe, because other call filters may leave the scheduler.</summary>
     public void OnVote(Guid id, TransactionalStatus vote) => _votes.GetValueOrDefault(id)?.TrySetResult(vote);
@@ -231,9 +229,6 @@ internal sealed class EnlistedStateDriver(
         {
             throw No(Guid.Empty, HasAbortedVersion);
         }
-
-        _versions += prepared.Count;
-        _lastWriter = prepared is [.., var last] ? last.Id : _lastWriter;
     }
 
     /// <inheritdoc cref="EnlistedState.Stored"/>

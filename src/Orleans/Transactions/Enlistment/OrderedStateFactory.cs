@@ -16,6 +16,19 @@ internal sealed class OrderedStateFactory(ITransactionalStateFactory inner, IGra
         where TState : class, new()
     {
         var grain = accessor.GrainContext;
+        if (grain.GetComponent<StateReads>() is not { } reads)
+        {
+            grain.SetComponent(reads = []);
+        }
+
+        var state = Create<TState>(config, grain);
+        reads.TryAdd(config.StateName, () => state.PerformRead(_ => true));
+        return state;
+    }
+
+    private ITransactionalState<TState> Create<TState>(TransactionalStateConfiguration config, IGrainContext grain)
+        where TState : class, new()
+    {
         if (inner.GetType() != typeof(TransactionalStateFactory))
         {
             return new Wrapped<TState>(inner.Create<TState>(config), new(grain, config.StateName));
@@ -57,3 +70,6 @@ internal sealed class OrderedStateFactory(ITransactionalStateFactory inner, IGra
             turns.Order(state.PerformUpdate, updateFunction, isUpdate: true);
     }
 }
+
+/// <summary>For each transactional state of an activation, by name, a read that returns nothing.</summary>
+internal sealed class StateReads : Dictionary<string, Func<Task>>;

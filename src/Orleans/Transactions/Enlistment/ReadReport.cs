@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using Orleans.Transactions;
 
 namespace GrainKeeper.Orleans.Enlistment;
@@ -8,11 +9,15 @@ namespace GrainKeeper.Orleans.Enlistment;
 /// </summary>
 /// <param name="State">The state.</param>
 /// <param name="IsExclusive">Whether the read has locked it exclusively.</param>
-/// <param name="Version">See <see cref="IEnlistedGrain.GetVersionAsync"/>.</param>
+/// <param name="Version">See <see cref="VersionOf"/>.</param>
 internal sealed record ReadReport(ParticipantId State, bool IsExclusive, string Version)
 {
     private const string Mark = "\0grainkeeper-read";
     private const string Exclusive = "exclusive";
+    private static readonly ConditionalWeakTable<object, string> Versions = [];
+
+    /// <summary>Names the object that a read sees. Readers share it, and Orleans copies it for each writer.</summary>
+    public static string VersionOf(object value) => Versions.GetValue(value, _ => $"{Guid.NewGuid():N}");
 
     /// <summary>Removes all reports from the participants of a call that has returned.</summary>
     public static List<ReadReport> TakeFrom(TransactionInfo call)

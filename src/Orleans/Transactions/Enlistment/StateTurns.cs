@@ -104,7 +104,7 @@ internal sealed class StateTurns<TState>(IGrainContext grain, string name)
         {
             isPostponed = driver.HasPredecessor(info.TransactionId, isExclusive);
             hasRun = _isInFunction = !isPostponed;
-            version = hasRun && isReported ? driver.GetVersion(info.TransactionId) : null;
+            version = hasRun && isReported ? ReadReport.VersionOf(state!) : null;
             try
             {
                 return isPostponed ? default! : function(state);

@@ -13,7 +13,6 @@ internal sealed class UsedStates
     private readonly Dictionary<ParticipantId, AccessCounter> _counts = new(ParticipantId.Comparer);
     private readonly HashSet<ParticipantId> _enlisted = new(ParticipantId.Comparer);
     private readonly Dictionary<ParticipantId, Exception> _undone = new(ParticipantId.Comparer);
-    private readonly HashSet<ReadReport> _dropped = [];
     private readonly Dictionary<ParticipantId, HashSet<ReadReport>> _reads = new(ParticipantId.Comparer);
     private Exception? _failure;
     private Exception? _lostRead;
@@ -30,12 +29,6 @@ internal sealed class UsedStates
 
     /// <summary>Whether all calls are joined, and have only read, without an exclusive lock.</summary>
     public bool HasOnlyRead => !HasEnlisted && !_hasJoinedWriter;
-
-    /// <summary>
-    /// The reads that have lost their locks when a failed call was undone. The work may still use their values, so its
-    /// changes commit only if these states still have those versions.
-    /// </summary>
-    public IReadOnlyCollection<ReadReport> Unconfirmed => _hasJoinedWriter ? _dropped : [];
 
     /// <summary>The failure of a joined call after which the states no longer match <see cref="Counts"/>.</summary>
     public Exception? Loss { get; private set; }
@@ -105,11 +98,13 @@ internal sealed class UsedStates
     /// <param name="call">Its accesses.</param>
     /// <param name="cause">Why it must have no effect.</param>
     /// <param name="isComplete">Whether it has certainly ended, and reported all its accesses.</param>
-    /// <returns>The states to abort.</returns>
-    public List<ParticipantId> Undo(TransactionInfo call, Exception cause, bool isComplete)
+    /// <returns>The states to abort, and the earlier reads that lose their locks by that.</returns>
+    public (List<ParticipantId> Written, List<ReadReport> Dropped) Undo(
+        TransactionInfo call, Exception cause, bool isComplete)
     {
         Loss ??= isComplete ? null : cause;
         List<ParticipantId> written = [];
+        List<ReadReport> dropped = [];
         foreach (var (state, count) in call.Participants)
         {
             if (count.Writes == 0)
@@ -123,14 +118,36 @@ internal sealed class UsedStates
             var reads = _reads.GetValueOrDefault(state) ?? [];
             if (TryRelease(state, loss: null))
             {
-                _dropped.UnionWith(reads);
+                dropped.AddRange(reads);
             }
 
             Loss ??= _counts.ContainsKey(state) ? cause : null;
         }
 
         Time = Time > call.TimeStamp ? Time : call.TimeStamp;
-        return written;
+        return (written, dropped);
+    }
+
+    /// <summary>
+    /// Adds the call that has locked dropped reads again. The work may still use their values, so no joined call may
+    /// write unless the states have the same versions.
+    /// </summary>
+    /// <param name="call">Its accesses.</param>
+    /// <param name="dropped">The reads that <see cref="Undo"/> has returned.</param>
+    /// <param name="hasSucceeded">Whether the call has reported all its accesses.</param>
+    /// <param name="conflict">Why the transaction cannot commit otherwise.</param>
+    public void Regain(TransactionInfo call, List<ReadReport> dropped, bool hasSucceeded, Exception conflict)
+    {
+        var reads = ReadReport.TakeFrom(call);
+        foreach (var (state, count) in call.Participants)
+        {
+            _counts[state] = _counts.GetValueOrDefault(state) + count;
+        }
+
+        AddReads(reads, hasSucceeded);
+        Loss ??= hasSucceeded ? null : conflict;
+        _lostRead ??= dropped.All(old => reads.Any(read => read.Version == old.Version)) ? null : conflict;
+        Time = Time > call.TimeStamp ? Time : call.TimeStamp;
     }
 
     private void Count(ParticipantId state, AccessCounter count)
