@@ -312,17 +312,61 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Fact]
-    public async Task Entity_that_a_middleware_has_loaded_does_not_hide_the_earlier_calls()
+    public async Task Later_call_is_refused_if_a_middleware_has_loaded_a_tracked_entity()
     {
         await StartAsync();
-        Assert.Equal("200 old=2", await CallAsync("add/old?early=read"));
-        Assert.Equal("200 old=3", await CallAsync("add/old?early=read"));
+        Assert.Equal("200 old=2", await CallAsync("add/old?early=tracked"));
+        Assert.Equal("200 old=3", await CallAsync("add/old?early=untracked"));
 
-        var refusal = await _order.CallAsync(() => SendAsync(Stock, "add/old?early=change", hasErrors: true));
+        var refusal = await _order.CallAsync(() => SendAsync(Stock, "add/old?early=tracked", hasErrors: true));
 
-        Assert.StartsWith("500 CartStore has an unsaved change of a CartLine from before its endpoint", refusal);
+        Assert.StartsWith("500 CartStore tracks a CartLine from before its endpoint", refusal);
         await _order.CommitOrThrowAsync();
         Assert.Equal("old=3", await Stock.ReadAsync(_cart));
+    }
+
+    [Fact]
+    public async Task Response_that_arrives_after_its_call_has_ended_does_not_count()
+    {
+        await StartAsync();
+        var (sending, arrived) = (Task.CompletedTask, new TaskCompletionSource());
+        await using var late = new JoiningService(shop, server.ConnectString, StoreKind.Postgres);
+        await late.StartAsync(app => app.MapPost("/", async (Cart cart) =>
+        {
+            await cart.SaveAsync("late");
+            arrived.SetResult();
+            await _entered.Task;
+        }).JoinTransaction<CartStore>());
+        await _order.CallAsync(() =>
+        {
+            sending = late.Http.PostAsync($"/?cart={_cart}", null);
+            return arrived.Task;
+        });
+        _entered.SetResult();
+
+        var refusal = await Assert.ThrowsAsync<InvalidOperationException>(() => sending);
+
+        Assert.Contains("await all requests in the call", refusal.Message, StringComparison.Ordinal);
+        await _order.CommitOrThrowAsync();
+        Assert.Equal(Unchanged, await late.ReadAsync(_cart));
+    }
+
+    [Fact]
+    public async Task Call_with_too_many_branches_has_no_effect()
+    {
+        await StartAsync();
+
+        var refusal = await Record.ExceptionAsync(() => _order.CallAsync(async () =>
+        {
+            for (var i = 0; i <= BranchVote.MaxBranches; i++)
+            {
+                await SendAsync(Stock, "empty");
+            }
+        }));
+
+        Assert.Equal(BranchVote.TooMany().Message, refusal.Message);
+        await _order.CommitOrThrowAsync();
+        Assert.Equal(Unchanged, await Stock.ReadAsync(_cart));
     }
 
     [Fact]
@@ -362,15 +406,16 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Fact]
-    public async Task Request_that_goes_on_after_its_response_does_not_delay_the_commit()
+    public async Task Branch_prepares_only_when_its_last_request_no_longer_reads()
     {
         await StartAsync();
         await CallAsync("linger");
 
-        var outcome = await _order.CommitAsync();
+        var committing = _order.CommitAsync();
 
+        await Task.WhenAny(committing, Task.Delay(500));
         _entered.SetResult();
-        Assert.IsType<TransactionOutcome.Committed>(outcome);
+        Assert.IsType<TransactionOutcome.Committed>(await committing);
         Assert.Equal("a=1 old=1", await Stock.ReadAsync(_cart));
     }
 
@@ -439,7 +484,10 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
                 http.JoinTransactionAsync(database, (_, own, _) => own.ExecuteAsync(sql), Continues));
             app.MapPost("linger", async (HttpContext http, int cart) =>
             {
-                await http.JoinTransactionAsync(database, (_, own, _) => AddAsync(own, cart, "a", null), Continues);
+                DbConnection used = null!;
+                await http.JoinTransactionAsync(
+                    database, (_, own, _) => AddAsync(used = own, cart, "a", null), Continues);
+                await using var reader = await used.ExecuteReaderAsync("SELECT 1");
                 await http.Response.CompleteAsync();
                 await _entered.Task;
             });
@@ -470,8 +518,8 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
         {
             if (http.Request.Query["early"] is [{ } early])
             {
-                var line = await http.RequestServices.GetRequiredService<Cart>().Lines.SingleAsync();
-                line.N += early == "change" ? 10 : 0;
+                var lines = http.RequestServices.GetRequiredService<Cart>().Lines;
+                await (early == "tracked" ? lines : lines.AsNoTracking()).SingleAsync();
             }
 
             await next(http);

@@ -240,37 +240,48 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         Assert.Equal(Unchanged, await service.ReadAsync(cart));
     }
 
-    [Fact]
-    public async Task Redirect_to_another_joined_endpoint_fails_the_call()
+    [Theory]
+    [InlineData(302)]
+    [InlineData(409)]
+    public async Task Redirect_to_another_joined_endpoint_fails_the_call(int status)
     {
         await using var service = Create(StoreKind.Postgres);
         await service.StartAsync(app =>
         {
+            app.UseStatusCodePagesWithRedirects("/lines");
             var group = app.MapGroup(string.Empty).JoinTransaction<CartStore>();
             group.MapGet("/lines", () => "shown");
-            group.MapPost("/", async (Cart cart) => Results.Redirect($"/lines?saved={await cart.SaveAsync("a")}"));
+            group.MapPost("/", async (Cart cart) =>
+                await cart.SaveAsync("a") > 0 && status == 302 ? Results.Redirect("/lines") : Results.Conflict());
         });
 
         Assert.StartsWith("200 shown", (await service.PostAsync("/", commits: null)).Response);
         Assert.Equal(("500", JoiningService.Unchanged), await service.PostAsync("/", commits: true));
     }
 
-    [Fact]
-    public async Task Output_cache_does_not_store_the_response_of_a_branch()
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Cache_does_not_store_the_response_of_a_branch(bool isOutputCache)
     {
         await using var service = Create(StoreKind.Postgres);
         var runs = 0;
         await service.StartAsync(
             app =>
             {
-                app.UseOutputCache();
-                app.MapGet("/", () => $"{++runs}").CacheOutput().JoinTransaction<CartStore>();
+                _ = isOutputCache ? app.UseOutputCache() : app.UseResponseCaching();
+                app.MapGet("/", (HttpResponse response) =>
+                {
+                    response.Headers.CacheControl = "public,max-age=600";
+                    return $"{++runs}";
+                }).CacheOutput().JoinTransaction<CartStore>();
             },
-            builder => builder.Services.AddOutputCache());
+            builder => builder.Services.AddOutputCache().AddResponseCaching());
         await using var transaction = await service.Keeper.Transactions.BeginAsync();
 
-        Assert.Equal("1", await transaction.CallAsync(() => service.Http.GetStringAsync("/")));
+        using var joined = await transaction.CallAsync(() => service.Http.GetAsync("/"));
 
+        Assert.Equal(("1", "no-store"), (await joined.Content.ReadAsStringAsync(), $"{joined.Headers.CacheControl}"));
         Assert.Equal(("2", "2"), (await service.Http.GetStringAsync("/"), await service.Http.GetStringAsync("/")));
     }
 
@@ -302,6 +313,26 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
                 $"SELECT * FROM line WHERE cart IN ({from}, {cart}) ORDER BY cart FOR UPDATE");
             var failure = await Record.ExceptionAsync(() => lines.ToListAsync());
             await (failure is null ? own.CommitAsync() : own.RollbackAsync());
+        }
+    }
+
+    [Fact]
+    public async Task Caught_lock_wait_of_another_context_of_the_same_type_does_not_fail_the_call()
+    {
+        await using var service = Create(StoreKind.PooledPostgres);
+        await service.StartAsync(
+            app => app.MapPost("/", ProbeAsync).JoinTransaction<CartStore>(),
+            builder => builder.Services.ConfigureDbContext<CartStore>(shared => shared.EnableServiceProviderCaching()));
+
+        Assert.Equal(("200 busy text/plain; charset=utf-8", "old=2"), await service.PostAsync("/", commits: true));
+
+        static async Task<string> ProbeAsync(Cart cart, IServiceScopeFactory scopes)
+        {
+            await cart.Store.Database.ExecuteSqlAsync($"UPDATE line SET n = 2 WHERE cart = {cart.Id}");
+            await using var scope = scopes.CreateAsyncScope();
+            var lines = scope.ServiceProvider.GetRequiredService<CartStore>().Set<CartLine>()
+                .FromSql($"SELECT * FROM line WHERE cart = {cart.Id} FOR UPDATE NOWAIT");
+            return await Record.ExceptionAsync(() => lines.ToListAsync()) is null ? "free" : "busy";
         }
     }
 
@@ -365,26 +396,6 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         await transaction.CommitOrThrowAsync();
 
         Assert.Equal((A, 0), (await service.ReadAsync(cart), await shop.CountPreparedAsync()));
-    }
-
-    [Fact]
-    public async Task Branch_does_not_finish_on_its_connection_while_the_request_disposes_of_its_services()
-    {
-        await using var service = Create(StoreKind.PooledPostgres);
-        var disposal = new SlowDisposal();
-        await service.StartAsync(
-            app => app.MapPost("/", (Cart cart, SlowDisposal _) => cart.SaveAsync("a")).JoinTransaction<CartStore>(),
-            builder => builder.Services.AddScoped(_ => disposal));
-        var cart = await service.CreateCartAsync();
-        await using var transaction = await service.Keeper.Transactions.BeginAsync();
-        await transaction.CallAsync(() => service.Http.PostAsync($"/?cart={cart}", null));
-        await Eventually.Is(() => disposal.HasBegun, "the end of the request", 10_000);
-
-        await transaction.CommitOrThrowAsync();
-        var prepared = await shop.CountPreparedAsync();
-        disposal.SetResult();
-
-        Assert.Equal((1, A, 0), (prepared, await service.ReadAsync(cart), await shop.CountPreparedAsync()));
     }
 
     [Fact]
@@ -579,17 +590,6 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         public bool HasHappened { get; private set; }
 
         public void Dispose() => HasHappened = true;
-    }
-
-    private sealed class SlowDisposal : TaskCompletionSource, IAsyncDisposable
-    {
-        public bool HasBegun { get; private set; }
-
-        public async ValueTask DisposeAsync()
-        {
-            HasBegun = true;
-            await Task;
-        }
     }
 
     private sealed class Envelope : IExceptionFilter

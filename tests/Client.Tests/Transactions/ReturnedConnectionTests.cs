@@ -24,6 +24,7 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
     private const int Patience = 500;
     private readonly string _user = "u" + Guid.NewGuid().ToString("N")[..16];
     private readonly List<int> _rows = [];
+    private readonly TaskCompletionSource _mayRead = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private JoiningService _service = null!;
     private GrainKeeperClient _caller = null!;
     private TransactionBuilder _order = null!;
@@ -93,6 +94,49 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
     }
 
     [Theory]
+    [InlineData(false, true)]
+    [InlineData(false, false)]
+    [InlineData(true, true)]
+    [InlineData(true, false)]
+    public async Task Outcome_does_not_disturb_a_request_that_still_reads(bool isMySql, bool commits)
+    {
+        await StartAsync(isMySql);
+        _rows.Add(shop.NextOrder());
+        using var request = new HttpRequestMessage(HttpMethod.Post, $"/open-reader?row={_rows[0]}");
+        using var response = await _order.CallAsync(
+            () => _service.Http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead));
+
+        await (commits ? _order.CommitOrThrowAsync() : _order.DisposeAsync().AsTask());
+        await (isMySql
+            ? Task.Delay(Patience)
+            : Eventually.Is(async () => await shop.CountPreparedAsync() == 0, "the outcome", 10_000));
+        _mayRead.SetResult();
+
+        Assert.Equal("7", await response.Content.ReadAsStringAsync());
+        await RequireFinishedAsync(commits);
+        await ReturnedAsync();
+    }
+
+    [Fact]
+    public async Task Branch_does_not_wait_for_the_end_of_a_request_without_a_server()
+    {
+        await StartAsync(isMySql: true);
+        _rows.Add(shop.NextOrder());
+        await _order.CallServiceAsync<int>(async token =>
+        {
+            var http = new DefaultHttpContext { RequestServices = _service.App.Services };
+            http.Request.Headers["GrainKeeper-Transaction"] = token;
+            var count = await http.JoinTransactionAsync(
+                _source, (_, at, _) => at.ExecuteAsync($"INSERT INTO taken VALUES ({_rows[0]})"));
+            return (count, http.Response.Headers["GrainKeeper-Vote"].ToString());
+        });
+
+        await _order.CommitOrThrowAsync();
+
+        await RequireFinishedAsync(true).WaitAsync(TimeSpan.FromSeconds(15));
+    }
+
+    [Theory]
     [InlineData("without HTTP")]
     [InlineData("open before")]
     [InlineData("PgBouncer")]
@@ -106,7 +150,7 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
             settings: proxy is null ? string.Empty : ShopDatabases.SettingsOf(proxy) + ";Password=secret");
         await _order.CallServiceAsync<bool>(async token =>
         {
-            var options = new BranchOptions { Use = reason == "without HTTP" ? null : new(Task.CompletedTask) };
+            var options = new BranchOptions { Unused = reason == "without HTTP" ? null : Task.CompletedTask };
             var branch = await _service.Keeper.Transactions.JoinAsync(
                 token, new BranchDatabase<DbConnection>(CreateAsync), WorkAsync, options);
             return (branch.Result, branch.Vote);
@@ -326,6 +370,14 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
                 _source, (_, at, _) => at.ExecuteAsync($"SET ROLE {_user}_own; INSERT INTO taken VALUES ({row})")));
             app.MapPost("/lazy", (HttpContext http, int row) =>
                 http.JoinTransactionAsync(_source, async (_, at, _) => ReadAsync(at, await InsertAsync(at, row))));
+            app.MapPost("/open-reader", async (HttpContext http, int row) =>
+            {
+                await http.JoinTransactionAsync(_source, (_, at, _) => InsertAsync(at, row));
+                await using var reader = await _used.ExecuteReaderAsync("SELECT 7");
+                await http.Response.Body.FlushAsync();
+                await _mayRead.Task;
+                await http.Response.WriteAsync($"{(await reader.ReadAsync() ? reader[0] : null)}");
+            });
         }
 
         Task<int> InsertAsync(DbConnection at, int row) =>

@@ -33,7 +33,6 @@ internal sealed class BranchStartupFilter : IStartupFilter
         services.TryAddEnumerable(ServiceDescriptor.Singleton<IStartupFilter, BranchStartupFilter>());
         services.TryAddEnumerable(ServiceDescriptor.Singleton<MatcherPolicy, JoinAttributePolicy>());
         services.TryAddScoped(_ => new RequestEnd());
-        services.TryAddTransient(_ => new RequestEnding());
         services.TryAddEnumerable(ServiceDescriptor.Singleton<IConfigureOptions<MvcOptions>, ExceptionObserver>());
     }
 

@@ -50,8 +50,11 @@ internal sealed class EndpointBranch
 
     public static async Task RunAsync(HttpContext http, IJoinMetadata join, RequestDelegate endpoint)
     {
+        var routed = http.GetEndpoint();
+        http.Response.OnStarting(() => RefuseRedirect(http, routed));
+
         // The metadata are ordered from the group to the action, except for conventions of all controllers.
-        var nearest = http.GetEndpoint()?.Metadata.GetOrderedMetadata<IJoinMetadata>()
+        var nearest = routed?.Metadata.GetOrderedMetadata<IJoinMetadata>()
             .Where(other => other.ContextType == join.ContextType).OrderBy(other => other is Attribute).LastOrDefault();
         var branch = new EndpointBranch(http, join.ContextType);
         var buffer = new ResponseBuffer();
@@ -80,8 +83,7 @@ internal sealed class EndpointBranch
     private async Task JoinAsync(RequestDelegate endpoint, ResponseBuffer buffer, BranchOptions options)
     {
         // The context returns the connection before the branch prepares, but another service may have taken it.
-        var use = new RequestUse(_http.RequestServices.GetService<RequestEnd>()?.Task ?? Task.CompletedTask);
-        options = options with { Use = use };
+        options = options with { Unused = _http.RequestServices.GetService<RequestEnd>()?.Task ?? Task.CompletedTask };
         if (options.Continues)
         {
             options = options with { Request = HttpBranches.RequestOf(_http) with { EndsWithWork = true } };
@@ -115,14 +117,12 @@ internal sealed class EndpointBranch
         {
             // The other branches of the endpoint must not commit either, if a handler answers with a status 2xx.
             _ = hasJoined || _http.Response.HasStarted || _http.Response.Headers.Remove(TransactionHeaders.Vote);
-            _http.RequestServices.GetService<RequestEnding>()?.Use = use;
         }
 
         async Task WorkAsync(TransactionBuilder branch, DbConnection connection, CancellationToken token)
         {
             // The endpoint is one call, so that its requests join too.
             await branch.CallAsync(() => RunBufferedAsync(endpoint, buffer, token), token).ConfigureAwait(false);
-            RequireNoRedirect();
             if (_http.Response.StatusCode is < 200 or > 299 || _handled is not null)
             {
                 throw new FailedStatusException();
@@ -137,15 +137,18 @@ internal sealed class EndpointBranch
     }
 
     // A client follows it unseen, and would commit with the vote of its target, but without this endpoint's changes.
-    private void RequireNoRedirect()
+    private static Task RefuseRedirect(HttpContext http, Endpoint? endpoint)
     {
-        if (_http.Response.StatusCode is >= 300 and <= 399 && _http.Response.Headers.Remove(HeaderNames.Location))
+        if (http.Response.StatusCode is >= 300 and <= 399 && http.Response.Headers.Remove(HeaderNames.Location))
         {
-            _http.Response.StatusCode = StatusCodes.Status500InternalServerError;
-            throw new InvalidOperationException(
-                $"{_http.GetEndpoint()} has answered with a redirect, which cannot carry a vote: in a transaction, "
-                + "answer with a status 2xx");
+            http.Response.StatusCode = StatusCodes.Status500InternalServerError;
+            http.RequestServices.GetService<ILogger<EndpointBranch>>()?.LogError(
+                "{Endpoint} or a middleware has answered with a redirect, which cannot carry a vote, so the call "
+                    + "fails: in a transaction, answer with a status 2xx",
+                endpoint);
         }
+
+        return Task.CompletedTask;
     }
 
     private async Task RunBufferedAsync(RequestDelegate endpoint, ResponseBuffer buffer, CancellationToken token)

@@ -1,6 +1,7 @@
 using System.Data.Common;
 using GrainKeeper.Client.Transactions.Continuing;
 using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.Features;
 using Microsoft.AspNetCore.Http.HttpResults;
 using Microsoft.AspNetCore.Mvc.Infrastructure;
 using Microsoft.AspNetCore.OutputCaching;
@@ -110,10 +111,13 @@ public static class HttpBranches
         try
         {
             var token = http.Request.Headers[TransactionHeaders.Token];
+
+            // A DefaultHttpContext without a server, as in a unit test, never reports the end of its response.
+            var hasServer = http.Features.Get<IHttpResponseFeature>()?.GetType() != typeof(HttpResponseFeature);
             options = (options ?? new()) with
             {
                 Request = options?.Request ?? RequestOf(http),
-                Use = options?.Use ?? new(responded.Task),
+                Unused = options?.Unused ?? (hasServer ? responded.Task : null),
             };
             branch = await join((client.Unwrap() ?? client).Transactions, token, options).ConfigureAwait(false);
         }
@@ -197,6 +201,7 @@ public static class HttpBranches
     private static void AddVote(HttpContext http, string vote, Action abandon)
     {
         var (response, isSent) = (http.Response, false);
+        response.Headers.CacheControl = "no-store";
 
         // Some proxies pass on only one line of a repeated header.
         var all = Sent() is { Length: > 0 } earlier ? $"{earlier},{vote}" : vote;

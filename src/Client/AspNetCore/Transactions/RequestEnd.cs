@@ -9,17 +9,3 @@ internal sealed class RequestEnd()
 {
     public void Dispose() => TrySetResult();
 }
-
-/// <summary>
-/// A transient service that is created after an endpoint, and so is disposed of before the endpoint's services. It
-/// keeps them from closing a connection on which the branch is finishing.
-/// </summary>
-internal sealed class RequestEnding : IAsyncDisposable, IDisposable
-{
-    public RequestUse? Use { get; set; }
-
-    public ValueTask DisposeAsync() => new(Use?.TakeTurnAsync(Use.Ended) ?? Task.CompletedTask);
-
-    // ASP.NET Core does not call this, but a synchronous disposal of the scope would fail without it.
-    public void Dispose() => _ = Use?.TakeTurnAsync(Use.Ended);
-}

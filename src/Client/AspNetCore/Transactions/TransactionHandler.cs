@@ -52,6 +52,9 @@ internal sealed class TransactionHandler : DelegatingHandler
         var own = call.Calls.BeginRequest();
         request.Headers.Remove(TransactionHeaders.Request);
         request.Headers.Add(TransactionHeaders.Request, own.Header);
+
+        // A stored response has no vote of this request.
+        request.Headers.CacheControl = new() { NoCache = true, NoStore = true };
         HttpResponseMessage? response = null;
         var hasVotes = false;
         try

@@ -145,11 +145,12 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
         {
             if (needsSetup)
             {
+                RequireNoLoadedEntity();
+
                 // An interceptor may set the tenant or the role of this request.
                 await context.GetService<IRelationalConnectionDiagnosticsLogger>().ConnectionOpenedAsync(
                     context.GetService<IRelationalConnection>(), DateTimeOffset.UtcNow, TimeSpan.Zero)
                     .ConfigureAwait(false);
-                await ReloadAsync().ConfigureAwait(false);
             }
 
             await work().ConfigureAwait(false);
@@ -161,21 +162,15 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
         }
     }
 
-    /// <summary>Entities that were loaded outside of the branch would hide the changes of its earlier calls.</summary>
-    private async Task ReloadAsync()
+    // It would hide the changes of the earlier calls. A reload would miss new children, and replace a checked version.
+    private void RequireNoLoadedEntity()
     {
-        foreach (var entry in context.ChangeTracker.Entries().ToList())
+        if (context.ChangeTracker.Entries().FirstOrDefault(entry => entry.State != EntityState.Added) is { } loaded)
         {
-            if (entry.State is EntityState.Modified or EntityState.Deleted)
-            {
-                throw new InvalidOperationException(
-                    $"{context.GetType().Name} has an unsaved change of a {entry.Metadata.DisplayName()} from before "
-                    + "its endpoint, which would miss the earlier calls of its branch: make that change in the "
-                    + "endpoint, or in a filter of actions or endpoints");
-            }
-
-            await (entry.State == EntityState.Unchanged ? entry.ReloadAsync() : Task.CompletedTask)
-                .ConfigureAwait(false);
+            throw new InvalidOperationException(
+                $"{context.GetType().Name} tracks a {loaded.Metadata.DisplayName()} from before its endpoint, which "
+                + "misses the earlier calls of its branch: load it with AsNoTracking, or in the endpoint, or in a "
+                + "filter of actions or endpoints");
         }
     }
 
@@ -212,6 +207,7 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
     internal sealed class FailureObserver : DbCommandInterceptor, IObserver<KeyValuePair<string, object?>>
     {
         private readonly ConditionalWeakTable<DiagnosticListener, IDisposable> _subscriptions = [];
+        private readonly ConditionalWeakTable<Exception, object?> _intercepted = [];
         private readonly AsyncLocal<ImmutableStack<(Type Context, SavepointScope Scope)>> _scopes = new();
 
         public static FailureObserver Instance { get; } = new();
@@ -231,6 +227,7 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
         public void OnNext(KeyValuePair<string, object?> value)
         {
             if (value.Key == CoreEventId.QueryIterationFailed.Name && value.Value is DbContextTypeErrorEventData error
+                && !_intercepted.TryGetValue(error.Exception.GetBaseException(), out _)
                 && !DatabaseOutages.IsOutage(error.Exception))
             {
                 _scopes.Value?.FirstOrDefault(each => each.Context == error.ContextType).Scope?.Note(error.Exception);
@@ -245,9 +242,12 @@ internal sealed class InjectedContext(DbContext context) : IInjectedContext
         {
         }
 
-        public override void CommandFailed(DbCommand command, CommandErrorEventData eventData) =>
+        public override void CommandFailed(DbCommand command, CommandErrorEventData eventData)
+        {
+            _intercepted.AddOrUpdate(eventData.Exception.GetBaseException(), null);
             (eventData.Context is { } failed ? BranchTransactionManager.Of(failed) : null)?.Scope
                 ?.Note(eventData.Exception);
+        }
 
         public override Task CommandFailedAsync(
             DbCommand command, CommandErrorEventData eventData, CancellationToken cancellationToken = default)

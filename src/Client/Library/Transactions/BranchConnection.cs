@@ -8,12 +8,15 @@ namespace GrainKeeper.Client.Transactions;
 /// <summary>The connection that a branch has created, and the object through which its work uses it.</summary>
 /// <param name="context">That object: the connection, or a context of EF Core.</param>
 /// <param name="run">Enlists it.</param>
-/// <param name="use">See <see cref="BranchOptions.Use"/>.</param>
-internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run, RequestUse? use)
+/// <param name="unused">See <see cref="BranchOptions.Unused"/>.</param>
+internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run, Task? unused)
 {
     private static readonly TimeSpan BusyPause = TimeSpan.FromMilliseconds(20);
     private static readonly TimeSpan RequestGrace = TimeSpan.FromMilliseconds(100);
+    private static readonly TimeSpan LockedWait = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan FinishedWait = TimeSpan.FromMinutes(10);
     private readonly TaskCompletionSource _ended = new();
+    private Task? _lateRequest;
     private Lease? _lease;
     private int _isEnding;
 
@@ -37,7 +40,7 @@ internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run
         branch.AcceptsConnections = false;
 
         // A connection that was open may belong to the program.
-        if (use is not null && enlistment.OwnsSession
+        if (unused is not null && enlistment.OwnsSession
             && branch.Enlisted!.Resources is [IDetachableResource resource] && resource.FindSource() is { } source)
         {
             var pools = branch.Session!.Branches.Finishers;
@@ -55,11 +58,9 @@ internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run
     /// <param name="decided">Ends the wait for these conditions.</param>
     public async Task ReturnAsync(Task decided)
     {
-        if (use is not null && await Task.WhenAny(use.Ended, decided).OnPool() == decided)
+        if (unused is not null && await Task.WhenAny(unused, decided).OnPool() == decided)
         {
-            // The request is about to end, and may then dispose of the connection.
-            await use.Ended.WaitAsync(RequestGrace).EndedOnPool();
-            await use.TakeTurnAsync(_ended.Task).OnPool();
+            await AvoidRequestAsync(unused).OnPool();
         }
 
         if (_lease is not { } lease || decided.IsCompleted)
@@ -106,6 +107,7 @@ internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run
 
         try
         {
+            await (_lateRequest?.WaitAsync(FinishedWait)).OrCompleted().EndedOnPool();
             await using var end = context.OnPool();
             await run.EndAsync(hasCommitted).OnPool();
         }
@@ -114,6 +116,20 @@ internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run
             _ended.SetResult();
             _lease?.Pools.Return(_lease.Source);
         }
+    }
+
+    /// <summary>A connection is not thread-safe, and a running request may read on it, or dispose of it.</summary>
+    private async Task AvoidRequestAsync(Task request)
+    {
+        await request.WaitAsync(RequestGrace).EndedOnPool();
+        if (!request.IsCompleted && _lease is { Resource.UsesSessionToDetach: false } lease
+            && await lease.Resource.TryDetachAsync(lease.Pool).OnPool())
+        {
+            _lateRequest = request;
+            return;
+        }
+
+        await request.WaitAsync(LockedWait).EndedOnPool();
     }
 
     private sealed record Lease(

@@ -95,7 +95,7 @@ public static class ServiceTransactions
         async Task<T> WorkAsync(TransactionBuilder branch, CancellationToken end)
         {
             var (context, run) = await database.Create(end).OnPool();
-            await (own = new(context, run, options.Use)).EnlistAsync(branch, options.IsolationLevel, end).OnPool();
+            await (own = new(context, run, options.Unused)).EnlistAsync(branch, options.IsolationLevel, end).OnPool();
             options.Request?.AdmitSeparate(branch);
             Task<T> result = null!;
             await run.WorkAsync(() => result = work(branch, context, end), end).OnPool();
@@ -109,7 +109,7 @@ public static class ServiceTransactions
                 ? await database.Create(cancellationToken).OnPool()
                 : throw new NotSupportedException(
                     $"a factory of contexts cannot continue a branch: use JoinTransaction<{typeof(TContext).Name}>");
-            var spare = new BranchConnection(context, run, new RequestUse(Task.CompletedTask));
+            var spare = new BranchConnection(context, run, unused: Task.CompletedTask);
             return await ContinuedBranch.JoinAsync(client, caller, options, spare, CallAsync, cancellationToken)
                 .OnPool();
 
@@ -226,10 +226,10 @@ public sealed record BranchOptions
     internal IncomingRequest? Request { get; init; }
 
     /// <summary>
-    /// Ends when the request can no longer read on the connection, as for a lazy result. A prepared branch then
+    /// Completes when the request can no longer read on the connection, as for a lazy result. A prepared branch then
     /// returns the connection to its pool. Null if the transport does not tell, so that the branch keeps it.
     /// </summary>
-    internal RequestUse? Use { get; init; }
+    internal Task? Unused { get; init; }
 
     /// <summary>The <see cref="IsolationLevel"/> that the program has set, or null.</summary>
     internal IsolationLevel? ChosenIsolation { get; private init; }

@@ -38,6 +38,8 @@ internal sealed class MySqlResource(
 
     public string? Server => database.Server;
 
+    public bool UsesSessionToDetach => true;
+
     /// <summary>The server refuses COMMIT in a branch. But statements after a rollback commit by themselves.</summary>
     public bool MayHaveCommitted { get; private set; }
 

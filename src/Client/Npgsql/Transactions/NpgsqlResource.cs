@@ -72,6 +72,8 @@ internal sealed class NpgsqlResource : IClaimableResource, IPoolerResource, IEnd
 
     public bool HoldsPlace => _holdsPlace;
 
+    public bool UsesSessionToDetach => false;
+
     public bool MayHaveCommitted { get; private set; }
 
     public bool IsBroken => _connection.FullState == ConnectionState.Broken;

@@ -37,12 +37,6 @@ internal sealed class ContinuedBranch : IDisposable
     private long _lastEnded;
     private volatile object? _holder;
     private volatile string? _key;
-
-    // The call that has the turn only for the rest of its response, or 0.
-    private volatile int _responding;
-
-    // Ends when the branch has the turn for ever.
-    private Task _taken = Task.CompletedTask;
     private bool _hasEndedEarly;
 
     private ContinuedBranch(
@@ -113,7 +107,7 @@ internal sealed class ContinuedBranch : IDisposable
             {
                 Continues = true,
                 CleanUp = _connection is null ? null : _connection.EndAsync,
-                ReturnConnection = _connection is null ? null : ReturnConnectionAsync,
+                ReturnConnection = _connection is null ? null : _connection.ReturnAsync,
             };
             prepared = await run.JoinAsync((branch, token) => ServeAsync(branch, service, first, token), default)
                 .OnPool();
@@ -143,10 +137,6 @@ internal sealed class ContinuedBranch : IDisposable
         static bool IsFinal(Exception e) => e is not OperationCanceledException && !EnlistedRun.CanPass(e);
     }
 
-    private async Task ReturnConnectionAsync(Task decided) =>
-        await (await Task.WhenAny(_taken, decided).OnPool() == _taken ? _connection!.ReturnAsync(decided) : decided)
-            .OnPool();
-
     /// <summary>Lets calls run until the caller commits, and keeps those that count.</summary>
     private async Task<bool> ServeAsync(
         TransactionBuilder branch, string service, CancellationToken first, CancellationToken end)
@@ -167,11 +157,7 @@ internal sealed class ContinuedBranch : IDisposable
             // The turn is never returned, so no call uses the connection after this.
             _client.Branches.Close(_address, this);
             await ProgramContext.CancelAsync(_closing).EndedOnPool();
-            _taken = _turn.Writer.WriteAsync(true, CancellationToken.None).AsTask();
-
-            // After the response to a call that counts, its request may continue. Its writes fail, as in any branch.
-            var isKept = counted is [.., var last] && last == _responding;
-            await (isKept ? Task.CompletedTask : _taken).OnPool();
+            await _turn.Writer.WriteAsync(true, CancellationToken.None).OnPool();
             if (counted is null)
             {
                 await StepAsync(new OpenBranchInput.Broken()).OnPool();
@@ -233,7 +219,6 @@ internal sealed class ContinuedBranch : IDisposable
                 ?? throw new JoinFailedException(JoinFailure.Closed);
             var result = await CallAsync(call, work, limit.Token).OnPool();
             keepsTurn = !incoming.EndsWithWork;
-            _responding = keepsTurn ? call.Number : 0;
             return new(result, new BranchVote(_record, []) { Call = call }.ToString(), keepsTurn ? EndTurn : null);
         }
         finally
@@ -263,7 +248,7 @@ internal sealed class ContinuedBranch : IDisposable
 
     private void EndTurn()
     {
-        (_holder, _responding, _lastEnded) = (null, 0, Stopwatch.GetTimestamp());
+        (_holder, _lastEnded) = (null, Stopwatch.GetTimestamp());
         _turn.Reader.TryRead(out _);
     }
 

@@ -5,6 +5,9 @@ namespace GrainKeeper.Client.Transactions.Detaching;
 /// <summary>A connection whose prepared transaction another session can finish.</summary>
 internal interface IDetachableResource : ITransactionResource
 {
+    /// <summary>Whether <see cref="TryDetachAsync"/> sends a statement, so that the connection must be idle.</summary>
+    bool UsesSessionToDetach { get; }
+
     /// <summary>Returns how to open such sessions; null if they are of no use. Call it before the work.</summary>
     IFinishingSource? FindSource();
 
