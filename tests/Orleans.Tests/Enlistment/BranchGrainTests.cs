@@ -111,6 +111,44 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
         await AssertBalancesAsync(0, 0);
     }
 
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Caught_failure_aborts_if_a_concurrent_call_has_read_its_change(bool isReadLast)
+    {
+        var (written, read, seen) = (NewSignal(), NewSignal(), 0);
+        await Assert.ThrowsAsync<CommitAbortedException>(() => RunAsync(commits: true, async _ =>
+        {
+            var failing = Plain.RunTransaction(TransactionOption.Join, Task () => WriteAndFailAsync());
+            await written.Task;
+            await Plain.RunTransaction(TransactionOption.Join, async () =>
+            {
+                seen = await _bob.Read();
+                await (isReadLast ? FailAsync() : Task.CompletedTask);
+            });
+            await FailAsync();
+
+            Task FailAsync()
+            {
+                read.TrySetResult();
+                return Task.WhenAny(failing);
+            }
+        }));
+
+        Assert.Equal(100, seen);
+        await AssertBalancesAsync(0, 0);
+
+        static TaskCompletionSource NewSignal() => new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        async Task WriteAndFailAsync()
+        {
+            await _bob.Add(100);
+            written.SetResult();
+            await read.Task;
+            throw new OverflowException();
+        }
+    }
+
     [Fact]
     public async Task Caught_failure_aborts_if_a_concurrent_call_changes_the_same_state()
     {

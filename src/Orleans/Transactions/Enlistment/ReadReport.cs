@@ -8,7 +8,7 @@ namespace GrainKeeper.Orleans.Enlistment;
 /// returns nothing else through nested calls. Silos up to 0.9.0 pass it on, but send none.
 /// </summary>
 /// <param name="State">The state.</param>
-/// <param name="IsExclusive">Whether the read has locked it exclusively.</param>
+/// <param name="IsExclusive">Whether the read has locked it exclusively, or has seen its transaction's update.</param>
 /// <param name="Version">See <see cref="VersionOf"/>.</param>
 internal sealed record ReadReport(ParticipantId State, bool IsExclusive, string Version)
 {

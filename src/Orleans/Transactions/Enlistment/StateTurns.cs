@@ -11,6 +11,7 @@ internal sealed class StateTurns<TState>(IGrainContext grain, string name)
 {
     // The last unfinished access of each transaction. Its next one must not overtake it.
     private readonly Dictionary<Guid, Task> _last = [];
+    private (Guid Transaction, object? Copy) _updated;
     private bool _isInFunction;
 
     /// <summary>Passes a function to Orleans' <c>PerformRead</c> or <c>PerformUpdate</c>.</summary>
@@ -61,7 +62,7 @@ internal sealed class StateTurns<TState>(IGrainContext grain, string name)
     {
         var (since, hasRun, isPostponed) = (Environment.TickCount64, false, false);
         var isExclusive = isUpdate || info.UseExclusiveLock;
-        var (isReported, version) = (!isUpdate && EnlistmentFilter.HasJoined(info), (string?)null);
+        var (isReported, report) = (!isUpdate && EnlistmentFilter.HasJoined(info), (ReadReport?)null);
         for (long? began = null; ;)
         {
             (var wasPostponed, isPostponed) = (isPostponed, false);
@@ -90,10 +91,7 @@ internal sealed class StateTurns<TState>(IGrainContext grain, string name)
                     driver.OnTurn(info.TransactionId, record, isExclusive, since);
                 }
 
-                if (version is not null)
-                {
-                    new ReadReport(new(name, grain.GrainReference, default), isExclusive, version).AddTo(info);
-                }
+                report?.AddTo(info);
             }
 
             began ??= Environment.TickCount64;
@@ -104,7 +102,8 @@ internal sealed class StateTurns<TState>(IGrainContext grain, string name)
         {
             isPostponed = driver.HasPredecessor(info.TransactionId, isExclusive);
             hasRun = _isInFunction = !isPostponed;
-            version = hasRun && isReported ? ReadReport.VersionOf(state!) : null;
+            report = hasRun && isReported ? Describe(state!, info.TransactionId, isExclusive) : null;
+            _updated = hasRun && isUpdate ? (info.TransactionId, state) : _updated;
             try
             {
                 return isPostponed ? default! : function(state);
@@ -115,6 +114,12 @@ internal sealed class StateTurns<TState>(IGrainContext grain, string name)
             }
         }
     }
+
+    // The update may belong to a concurrent call that fails. The transaction must then abort, as after any change.
+    private ReadReport Describe(object seen, Guid reader, bool isExclusive) => new(
+        new(name, grain.GrainReference, default),
+        isExclusive || (_updated.Transaction == reader && _updated.Copy == seen),
+        ReadReport.VersionOf(seen));
 
     // Orleans compares these counts with those of the lock, so any other access under the broken lock still aborts.
     private void Uncount(TransactionInfo info, bool isUpdate)
