@@ -336,6 +336,26 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         }
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Statement_that_the_endpoint_does_not_await_fails_the_call_and_leaves_no_lock(bool continues)
+    {
+        await using var service = Create(StoreKind.Postgres);
+        await service.StartAsync(app => Handle(app, 500).MapPost("/", async (Cart cart) =>
+        {
+            var own = cart.Store.Database.GetDbConnection();
+            await own.ExecuteAsync($"UPDATE line SET n = 2 WHERE cart = {cart.Id}");
+            await Task.WhenAny(own.QueryAsync("SELECT pg_sleep(0.5)::text"), Task.Delay(50));
+        }).JoinTransaction<CartStore>(new() { Continues = continues }));
+
+        var (response, lines) = await service.PostAsync("/", commits: false).WaitAsync(TimeSpan.FromSeconds(20));
+
+        Assert.Equal(("500", Unchanged), (response[..3], lines));
+        await ShopDatabases.RunAsync(
+            shop.Stock, "SELECT FROM line WHERE cart = (SELECT max(cart) FROM line) FOR UPDATE NOWAIT");
+    }
+
     [Fact]
     public async Task Save_whose_lock_wait_the_endpoint_takes_for_a_duplicate_fails_the_call()
     {
