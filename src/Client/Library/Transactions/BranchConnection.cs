@@ -97,7 +97,7 @@ internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run
         await command.ExecuteNonQueryAsync().OnPool();
     }
 
-    /// <summary>Disposes of the connection, unless that has begun.</summary>
+    /// <summary>Disposes of the connection, unless that has begun. Does not wait for a late request.</summary>
     public async Task EndAsync(bool hasCommitted)
     {
         if (Interlocked.Exchange(ref _isEnding, 1) == 1)
@@ -105,6 +105,12 @@ internal sealed class BranchConnection(IAsyncDisposable context, EnlistedRun run
             return;
         }
 
+        var closing = CloseAsync(hasCommitted);
+        await (_lateRequest is null ? closing : Task.CompletedTask).OnPool();
+    }
+
+    private async Task CloseAsync(bool hasCommitted)
+    {
         try
         {
             await (_lateRequest?.WaitAsync(FinishedWait)).OrCompleted().EndedOnPool();
