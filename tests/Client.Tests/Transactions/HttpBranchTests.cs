@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using System.Data;
 using System.Data.Common;
 using System.Diagnostics;
 using System.Net;
@@ -38,6 +39,7 @@ public sealed class HttpBranchTests(ShopDatabases shop, GrainKeeperTestServer se
     private GrainKeeperClient _caller = null!;
     private WebApplication _service = null!;
     private HttpClient _http = null!;
+    private DbConnection? _used;
     private int _requests;
 
     private string Insert => $"INSERT INTO taken VALUES ({_order})";
@@ -140,6 +142,7 @@ public sealed class HttpBranchTests(ShopDatabases shop, GrainKeeperTestServer se
         });
 
         await AssertEndAsync(isTaken: false, requests: 1);
+        await Eventually.Is(() => _used?.State != ConnectionState.Open, "the closing of the connection", 10_000);
     }
 
     [Theory]
@@ -426,7 +429,7 @@ public sealed class HttpBranchTests(ShopDatabases shop, GrainKeeperTestServer se
         shop.Stock,
         async (branch, connection, _) =>
         {
-            await connection.ExecuteAsync(Insert);
+            await (_used = connection).ExecuteAsync(Insert);
             await (more?.Invoke(branch) ?? Task.CompletedTask);
         },
         new() { Timeout = TimeSpan.FromHours(1) });

@@ -108,6 +108,7 @@ public static class HttpBranches
         http.Features.Get<IOutputCacheFeature>()?.Context.AllowCacheStorage = false;
         PreparedBranch<T> branch;
         var responded = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        http.Response.OnCompleted(() => Task.FromResult(responded.TrySetResult()));
         try
         {
             var token = http.Request.Headers[TransactionHeaders.Token];
@@ -145,7 +146,6 @@ public static class HttpBranches
             }
 
             RequireNotStarted(http.Response);
-            http.Response.OnCompleted(() => Task.FromResult(responded.TrySetResult()));
             AddVote(http, branch.Vote, branch.Abandon);
             if (options.Request.SeparateKey is { } key
                 && !http.Response.Headers.GetCommaSeparatedValues(TransactionHeaders.Separate).Contains(key))
