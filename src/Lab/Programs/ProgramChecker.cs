@@ -11,9 +11,6 @@ internal sealed class ProgramChecker(ProgramWorld world)
     /// <summary>A known defect: grains that are restored as prepared take a missing record for an abort.</summary>
     public const string LostGrains = "restored grains keep their commit";
 
-    /// <summary>A known defect: a promotion brings back a commit that the operator aborted after a restore.</summary>
-    public const string LostResolution = "the operator's decision outlasts a promotion";
-
     public const string Ends = "every run ends";
 
     private const string Named = "the record names a database first";
@@ -91,7 +88,7 @@ internal sealed class ProgramChecker(ProgramWorld world)
 
     public void OnReported(ModelTransaction transaction) => Require(
         transaction.Reported != (transaction.IsDecided ? "aborted" : "committed"),
-        transaction is { IsDecided: true, Parts: [{ LostBy: LostPart }] } ? LostPart : Reported,
+        Reported,
         transaction.Id,
         $"is reported as {transaction.Reported}");
 
@@ -130,8 +127,7 @@ internal sealed class ProgramChecker(ProgramWorld world)
             var hasCommitted = all.Exists(t => t.Parts.Exists(p => p.State == PartState.Committed));
             var isDecided = part.Transaction.Root.IsDecided && !all.Exists(t => t.IsAbortedByOperator);
             var commits = part.Transaction.Counts && (hasCommitted || (isDecided && part.LostBy is null));
-            var isReplaced = all.Exists(t => t is { IsDecided: true, IsAbortedByOperator: true });
-            var property = commits ? part.LostBy ?? (isReplaced ? LostResolution : Atomic) : Atomic;
+            var property = commits ? part.LostBy ?? Atomic : Atomic;
             Require(part.State == PartState.Committed == commits, property, part, $"ends as {part.State}");
         }
 

@@ -66,9 +66,8 @@ internal sealed class ProgramRun : IProgramEnvironment
     }
 
     /// <summary>Whether docs/use/guarantees.md names the violation.</summary>
-    public static bool IsKnown(string property, Deviations taken) => taken.HasFlag(Deviations.Restore)
-        && (property is ProgramChecker.LostPart or ProgramChecker.LostGrains
-            || (property is ProgramChecker.LostResolution && taken.HasFlag(Deviations.Promotion)));
+    public static bool IsKnown(string property, Deviations taken) =>
+        property is ProgramChecker.LostPart or ProgramChecker.LostGrains && taken.HasFlag(Deviations.Restore);
 
     public void Send(ModelMessage message, Action deliver) => Loop.After(EventLoop.Millisecond, () =>
     {
