@@ -16,8 +16,10 @@ internal static class ModelOperator
             if (found.State == EnlistedTransactionState.InDoubt)
             {
                 // The services' logs show which calls have failed.
-                var commits = transaction.Counts && world.Transactions.Where(t => t.Root == transaction.Root)
-                    .SelectMany(t => t.Parts).Any(p => p.State == PartState.Committed);
+                var parts = world.Transactions.Where(t => t.Root == transaction.Root).SelectMany(t => t.Parts).ToList();
+                var isCommitShown = transaction.Root is { IsDecided: true, IsDecisionLost: false };
+                var commits = transaction.Counts && (parts.Exists(p => p.State == PartState.Committed)
+                    || (isCommitShown && parts.TrueForAll(p => !p.Transaction.Counts || p.HoldsLocks)));
                 var decision = commits ? EnlistedTransactionRecord.Commit : EnlistedTransactionRecord.Abort;
                 transaction.IsAbortedByOperator |= !commits;
                 done.Add($"gk tx resolve {found.Id} {decision}");

@@ -112,7 +112,8 @@ internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, Prog
         loop.Known = [.. ended.Select(f => f.Id)];
         loop.IsSettled &= loop.Known.All(known.Contains);
         ended.RemoveAll(f => remaining.Contains(f.Id));
-        foreach (var found in ended.Where(f => !f.IsFinished && known.Contains(f.Id)))
+        foreach (var found in ended.Where(f => !f.IsFinished && known.Contains(f.Id)
+            && !RecordLifetime.AwaitsOperator(f.Record, f.State, lineage.MayHaveLost(f.Node.Created.Epoch.Value))))
         {
             loop.IsSettled &= await UpdateAsync(loop.Database, found);
         }
@@ -121,6 +122,13 @@ internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, Prog
         {
             loop.IsSettled = false;
             _ = (await CallAsync(Tree.Delete(found.Id, found.Node.Version))).IsAnswered && _finished.Remove(found.Id);
+        }
+
+        // It reads the others again after their usual lifetime. That only matters for those that have changed.
+        foreach (var found in ended.Where(f => AgeOf(f).ByWorker > RecordLifetime.OfOutcome
+            && !ReferenceEquals(Tree.Find(f.Id), f.Node)))
+        {
+            loop.IsSettled &= !_finished.Remove(found.Id);
         }
 
         return true;

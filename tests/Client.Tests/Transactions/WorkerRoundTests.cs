@@ -61,6 +61,60 @@ public sealed class WorkerRoundTests : RecipeTest
     }
 
     [Fact]
+    public async Task Commit_that_a_restore_has_put_in_doubt_keeps_its_record_until_an_operator_decides()
+    {
+        await StartAsync();
+        var id = await RecordAsync("commit");
+        await RoundsAsync(2);
+        (Orders.Prepared, Orders.IsRestored) = ([id + "/1"], true);
+        await RoundsAsync(1);
+        Orders.Prepared = [];
+
+        await RoundsAsync(3);
+
+        var found = await Store.ReadAsync(id, default);
+        Assert.Equal(EnlistedTransactionState.InDoubt, found?.State);
+        await Store.WriteAsync(id, found!.Record with { Decision = "commit" });
+        await RoundsAsync(2);
+        _clock.Advance(2 * RecordLifetime.OfOutcome);
+        await RoundsAsync(1);
+        Assert.Null(await Store.ReadAsync(id, default));
+    }
+
+    [Fact]
+    public async Task Transaction_that_ends_while_the_database_is_asked_about_it_is_not_reported()
+    {
+        await StartAsync();
+        var id = await RecordAsync("abort");
+        await Store.RemoveAsync(id);
+        Orders.Prepared = [id + "/1"];
+        Orders.Asked = () => (Orders.Prepared, Orders.IsRestored) = ([], true);
+
+        await RoundsAsync(1);
+
+        Assert.Null(await Store.ReadAsync(id, default));
+        Assert.Equal((0, 0, 0), (Orders.Prepared.Length, Orders.Calls.Count, Logged().Length));
+    }
+
+    [Fact]
+    public async Task Finished_record_that_outlasts_its_usual_lifetime_is_read_again()
+    {
+        await StartAsync();
+        var id = await RecordAsync("abort");
+        var record = (await Store.ReadAsync(id, default))!.Record with { HasUnlistedDatabases = true };
+        await Store.WriteAsync(id, record);
+        await RoundsAsync(3);
+        await Store.WriteAsync(id, record);
+        await RoundsAsync(2);
+        Assert.False((await Store.ReadAsync(id, default))!.IsFinished);
+
+        _clock.Advance(2 * RecordLifetime.OfOutcome);
+        await RoundsAsync(2);
+
+        Assert.True((await Store.ReadAsync(id, default))!.IsFinished);
+    }
+
+    [Fact]
     public async Task Open_transaction_is_left_alone()
     {
         await StartAsync();
@@ -314,6 +368,9 @@ public sealed class WorkerRoundTests : RecipeTest
 
         public bool IsRestored { get; set; }
 
+        /// <summary>Runs before it answers whether a transaction may have reappeared.</summary>
+        public Action? Asked { get; set; }
+
         /// <summary>Runs after each list.</summary>
         public Action? Listed { get; set; }
 
@@ -331,8 +388,11 @@ public sealed class WorkerRoundTests : RecipeTest
             return list;
         }
 
-        public Task<bool> MayHaveReappearedAsync(string branch, CancellationToken cancellationToken) =>
-            Task.FromResult(IsRestored);
+        public Task<bool> MayHaveReappearedAsync(string branch, CancellationToken cancellationToken)
+        {
+            Asked?.Invoke();
+            return Task.FromResult(IsRestored);
+        }
 
         public Task CommitAsync(string branch, CancellationToken cancellationToken) => RunAsync("commit " + branch);
 

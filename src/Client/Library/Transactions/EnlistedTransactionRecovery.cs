@@ -32,7 +32,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     private readonly WorkerCoverage _coverage = client.Unwrap()?.Workers ?? new();
 
     // The transactions that all databases have finished, and when this worker learned this. Their records are read
-    // again only if a database lists them, because under load there are thousands.
+    // again only if a database lists them, or after their usual lifetime, because under load there are thousands.
     private readonly ConcurrentDictionary<string, (EnlistedTransaction Transaction, long Since)> _finished = new(StringComparer.Ordinal);
     private readonly TimeProvider _time = BootTimeProvider.For(time);
 
@@ -149,7 +149,8 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         var records = await ReadRecordsAsync(prepared, ended, cancellationToken).OnPool();
         var remaining = await finisher.FinishAsync(prepared, records, ids, cancellationToken).OnPool();
         var finished = ended.Values.Where(t => !remaining.Contains(t.Id) && (isUnique || t.State == EnlistedTransactionState.Aborted)).ToLookup(t => t.IsFinished);
-        var changed = finished[false].Where(t => known.Contains(t.Id)).ToList();
+        var changed = finished[false].Where(t => known.Contains(t.Id)
+            && !RecordLifetime.AwaitsOperator(t.Record, t.State, lineage.MayHaveLost(t.Epoch))).ToList();
         known.Clear();
         known.UnionWith(ended.Keys);
         try
@@ -176,11 +177,13 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
         var epochs = all.GroupBy(t => t.ChangedIn, t => t.Changed)
             .Select(g => (Number: g.Key, First: g.Min(), Last: g.Max())).ToList();
         var latest = all.Select(t => t.Changed).DefaultIfEmpty().Max();
-        var outdated = finished.Where(t => RecordLifetime.HasEnded(t.Record, t.State, new RecordAge(
+        var ages = finished.Select(t => (Transaction: t, Age: new RecordAge(
             _finished.TryGetValue(t.Id, out var known) ? _time.GetElapsedTime(known.Since) : TimeSpan.Zero,
             epochs.Where(e => e.Number >= t.ChangedIn)
                 .Max(e => e.Last - (e.Number == t.ChangedIn ? t.Changed : e.First)),
-            latest - t.Changed)));
+            latest - t.Changed))).ToList();
+        var outdated = ages.Where(a => RecordLifetime.HasEnded(a.Transaction.Record, a.Transaction.State, a.Age))
+            .Select(a => a.Transaction);
         foreach (var some in outdated.Chunk(DeleteBatchSize))
         {
             await Task.WhenAll(some.Select(t => _store.DeleteAsync(t.Id, t.Version, cancellationToken))).OnPool();
@@ -189,6 +192,12 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
                 // If the record was changed and so was not deleted, the next round reads it again.
                 _finished.TryRemove(transaction.Id, out _);
             }
+        }
+
+        // A record with unlisted databases stays for weeks, in which grains may put it in doubt again.
+        foreach (var (transaction, _) in ages.Where(a => a.Age.ByWorker > RecordLifetime.OfOutcome))
+        {
+            _finished.TryRemove(transaction.Id, out _);
         }
     }
 

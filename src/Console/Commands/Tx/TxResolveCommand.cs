@@ -149,9 +149,10 @@ internal static class TxResolveCommand
             ? "Its program can then no longer commit"
             : callerId is not null
             ? $"It is a branch of {callerId}: see 'gk tx show {callerId}'. Commit only if that transaction has "
-                + "committed in any database, and only one attempt of a repeated call. Otherwise abort, or the "
-                + "databases stay inconsistent permanently"
-            : "Commit only if a database has its changes, and otherwise abort, or they stay inconsistent permanently");
+                + "committed in any database, or had committed and is prepared in all. Commit only one attempt of a "
+                + "repeated call. Otherwise abort, or the databases stay inconsistent permanently"
+            : "Commit only if a database has its changes, or if it had committed and is prepared in all its databases. "
+                + "Otherwise abort, or they stay inconsistent permanently");
         if (!await Confirmation.AskAsync(context.Terminal, arguments.IsSure, what, token))
         {
             return ExitCode.Failed;

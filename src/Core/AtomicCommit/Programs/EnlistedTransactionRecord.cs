@@ -74,6 +74,10 @@ internal sealed record EnlistedTransactionRecord
     [JsonIgnore]
     public bool IsRolledBack => Decision is null && Databases.Count > 0 && !HasUnlistedDatabases && !Unfinished.Any();
 
+    /// <summary>Whether a worker has created it. Then it names no program, and only the databases in doubt.</summary>
+    [JsonIgnore]
+    public bool IsOfWorker => this is { Program: "", Transaction: null };
+
     /// <summary>Returns the state of a record. The client, the servers and <c>gk</c> all ask this method.</summary>
     /// <param name="record">Its content; null if that cannot be read.</param>
     /// <param name="hasOwner">Whether its owner exists.</param>
@@ -91,11 +95,9 @@ internal sealed record EnlistedTransactionRecord
         };
 
     /// <summary>Whether it has a decision, and states that a database has carried that out.</summary>
-    /// <remarks>A record that a worker has created names no program, and only the databases in doubt.</remarks>
     public bool HasCarriedOut(string database) => Decision is not null
         && (Databases.Any(d => d.Id == database && d.IsFinished)
-            || (this is { Decision: not Lost, Program: "", Transaction: null, Databases.Count: > 0 }
-                && !Unfinished.Any()));
+            || (this is { Decision: not Lost, IsOfWorker: true, Databases.Count: > 0 } && !Unfinished.Any()));
 
     /// <summary>Returns the record after some databases have finished.</summary>
     public EnlistedTransactionRecord WithFinished(IEnumerable<string> ids) =>

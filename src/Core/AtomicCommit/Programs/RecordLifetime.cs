@@ -17,6 +17,17 @@ internal static class RecordLifetime
     // The same for a scope with a database that its record does not list: no worker can know when that has finished.
     private static readonly TimeSpan OfUnlisted = TimeSpan.FromDays(30);
 
+    /// <summary>
+    /// Whether a record stays as it is until an operator decides, even if nothing is prepared any longer. The restore
+    /// of a database has turned its decision into a doubt, and its program would take a missing record for an abort.
+    /// </summary>
+    /// <param name="record">The record.</param>
+    /// <param name="state">Its state.</param>
+    /// <param name="mayLackDecision">Whether the tree has had a loss since its creation, which programs see.</param>
+    public static bool AwaitsOperator(
+        EnlistedTransactionRecord record, EnlistedTransactionState state, bool mayLackDecision) =>
+        state == EnlistedTransactionState.InDoubt && !mayLackDecision && !record.IsOfWorker;
+
     /// <summary>Notes that a transaction has finished in a database, and that a commit there is durable.</summary>
     /// <param name="record">Its record.</param>
     /// <param name="state">Committed, aborted or in doubt.</param>

@@ -14,6 +14,7 @@ internal sealed class WorkerDecision
 
     private readonly FoundTransaction _found;
     private readonly ListedLineage _listed;
+    private bool _mayHaveReappeared;
 
     /// <param name="found">The transaction.</param>
     /// <param name="listed">What the worker has noted about the lists of this database.</param>
@@ -23,7 +24,7 @@ internal sealed class WorkerDecision
         var isYoung = found.Age >= TimeSpan.Zero && found.Age < Grace;
         State = isYoung || found.State is EnlistedTransactionState.Open or EnlistedTransactionState.Unknown
             ? WorkerState.Wait
-            : found.State is null || found.Record!.HasCarriedOut(found.DatabaseId) ? WorkerState.ListingAgain
+            : found.State is null || found.Record!.HasCarriedOut(found.DatabaseId) ? WorkerState.AskingDatabase
             : Recorded();
     }
 
@@ -34,12 +35,15 @@ internal sealed class WorkerDecision
     {
         switch (State, input)
         {
-            case (WorkerState.ListingAgain, WorkerInput.Listed listed):
-                return State = listed.IsPrepared ? WorkerState.AskingDatabase : WorkerState.Gone;
             case (WorkerState.AskingDatabase, WorkerInput.DatabaseAnswered database):
+                // A database may also say yes because the transaction has just finished, so the list comes second.
+                _mayHaveReappeared = database.MayHaveReappeared;
+                return State = WorkerState.ListingAgain;
+            case (WorkerState.ListingAgain, WorkerInput.Listed listed):
                 // A restored database may be at a moment at which its other databases had committed already, or had
                 // not prepared yet. So even a known decision may split the transaction.
-                return State = database.MayHaveReappeared ? WorkerState.Report
+                return State = !listed.IsPrepared ? WorkerState.Gone
+                    : _mayHaveReappeared ? WorkerState.Report
                     : _found.State is null ? JudgeMissingRecord()
                     : Recorded();
             case (WorkerState.AskingHistory, WorkerInput.HistoryAnswered history):
@@ -69,11 +73,11 @@ internal sealed class WorkerDecision
 /// <summary>The states of a <see cref="WorkerDecision"/>: four questions, and five verdicts.</summary>
 internal enum WorkerState
 {
-    /// <summary>The tree expects nothing of it in this database. Is it still prepared?</summary>
-    ListingAgain,
-
-    /// <summary>May a restore or a failover of the database have brought it back?</summary>
+    /// <summary>The tree expects nothing of it in this database. May a restore have brought it back?</summary>
     AskingDatabase,
+
+    /// <summary>Is it still prepared?</summary>
+    ListingAgain,
 
     /// <summary>Does the tree's history lack the zxid in its id?</summary>
     AskingHistory,

@@ -31,6 +31,16 @@ public sealed class RecordLifetimeTests
         Assert.Equal(stays ? expected.Encode() : null, next?.Encode());
     }
 
+    [Theory]
+    [InlineData(State.InDoubt, "shop", false, true)]
+    [InlineData(State.InDoubt, "shop", true, false)]
+    [InlineData(State.InDoubt, "", false, false)]
+    [InlineData(State.Committed, "shop", false, false)]
+    [InlineData(State.Aborted, "shop", false, false)]
+    internal void Only_a_doubt_that_its_program_cannot_see_in_the_lineage_awaits_an_operator(
+        State state, string program, bool isLost, bool awaits) =>
+        Assert.Equal(awaits, RecordLifetime.AwaitsOperator(new() { Program = program }, state, isLost));
+
     [Fact]
     public void Record_in_doubt_stays_for_unlisted_databases()
     {

@@ -32,10 +32,14 @@ public sealed class WorkerDecisionTests
         Assert.Equal([next], Run(Found(State.Committed) with { Age = TimeSpan.FromMilliseconds(age) }));
 
     [Theory]
-    [InlineData(null)]
-    [InlineData(State.Committed)]
-    internal void Unexpected_transaction_needs_nothing_if_it_has_finished_since_the_list(State? state) => Assert.Equal(
-        [ListingAgain, Gone], Run(Found(state, isFinished: true), new WorkerInput.Listed(IsPrepared: false)));
+    [InlineData(null, false)]
+    [InlineData(null, true)]
+    [InlineData(State.Committed, false)]
+    [InlineData(State.Committed, true)]
+    internal void Unexpected_transaction_needs_nothing_if_it_has_finished_since_the_list(State? state, bool answer) =>
+        Assert.Equal(
+            [AskingDatabase, ListingAgain, Gone],
+            Run(Found(state, true), new WorkerInput.DatabaseAnswered(answer), new WorkerInput.Listed(false)));
 
     [Theory]
     [InlineData(null)]
@@ -43,15 +47,15 @@ public sealed class WorkerDecisionTests
     [InlineData(State.Aborted)]
     internal void Transaction_that_a_restore_of_its_database_may_have_brought_back_is_reported(State? state) =>
         Assert.Equal(
-            [ListingAgain, AskingDatabase, Report],
-            Run(Found(state, isFinished: true), StillPrepared, new WorkerInput.DatabaseAnswered(true)));
+            [AskingDatabase, ListingAgain, Report],
+            Run(Found(state, isFinished: true), new WorkerInput.DatabaseAnswered(true), StillPrepared));
 
     [Theory]
     [InlineData(State.Committed, Commit)]
     [InlineData(State.Aborted, RollBack)]
     internal void Finished_record_applies_to_a_database_that_was_never_restored(State state, WorkerState verdict) =>
         Assert.Equal(
-            [ListingAgain, AskingDatabase, verdict], Run(Found(state, isFinished: true), StillPrepared, NeverRestored));
+            [AskingDatabase, ListingAgain, verdict], Run(Found(state, isFinished: true), NeverRestored, StillPrepared));
 
     [Theory]
     [InlineData(false, RollBack)]
@@ -61,8 +65,8 @@ public sealed class WorkerDecisionTests
         _listed.Note(default, [Name]);
 
         Assert.Equal(
-            [ListingAgain, AskingDatabase, ReadingLineage, verdict],
-            Run(Found(null), StillPrepared, NeverRestored, new WorkerInput.LineageRead(isLost ? Promoted : default)));
+            [AskingDatabase, ListingAgain, ReadingLineage, verdict],
+            Run(Found(null), NeverRestored, StillPrepared, new WorkerInput.LineageRead(isLost ? Promoted : default)));
     }
 
     [Fact]
@@ -71,7 +75,7 @@ public sealed class WorkerDecisionTests
         _listed.Note(Promoted, [Name]);
         _listed.Note(Promoted, []);
 
-        Assert.Equal([ListingAgain, AskingDatabase, Report], Run(Found(null), StillPrepared, NeverRestored));
+        Assert.Equal([AskingDatabase, ListingAgain, Report], Run(Found(null), NeverRestored, StillPrepared));
     }
 
     [Fact]
@@ -81,8 +85,8 @@ public sealed class WorkerDecisionTests
         _listed.Note(Promoted, ["other/1", Name]);
 
         Assert.Equal(
-            [ListingAgain, AskingDatabase, ReadingLineage, RollBack],
-            Run(Found(null), StillPrepared, NeverRestored, new WorkerInput.LineageRead(Promoted)));
+            [AskingDatabase, ListingAgain, ReadingLineage, RollBack],
+            Run(Found(null), NeverRestored, StillPrepared, new WorkerInput.LineageRead(Promoted)));
     }
 
     [Fact]
@@ -102,8 +106,8 @@ public sealed class WorkerDecisionTests
     [InlineData(true, Report)]
     internal void Missing_record_is_reported_if_the_history_lacks_the_zxid_of_its_id(bool isLost, WorkerState next) =>
         Assert.Equal(
-            [ListingAgain, AskingDatabase, AskingHistory, next],
-            Run(Begun(5), StillPrepared, NeverRestored, new WorkerInput.HistoryAnswered(isLost)));
+            [AskingDatabase, ListingAgain, AskingHistory, next],
+            Run(Begun(5), NeverRestored, StillPrepared, new WorkerInput.HistoryAnswered(isLost)));
 
     [Theory]
     [InlineData(4, ReadingLineage)]
@@ -112,7 +116,7 @@ public sealed class WorkerDecisionTests
     {
         _listed.Note(Promoted, []);
 
-        Assert.Equal([ListingAgain, AskingDatabase, next], Run(Begun(epoch), StillPrepared, NeverRestored));
+        Assert.Equal([AskingDatabase, ListingAgain, next], Run(Begun(epoch), NeverRestored, StillPrepared));
     }
 
     [Theory]
@@ -125,7 +129,7 @@ public sealed class WorkerDecisionTests
     {
         WorkerInput[] answers =
         [
-            StillPrepared, NeverRestored, new WorkerInput.HistoryAnswered(false), new WorkerInput.LineageRead(default),
+            NeverRestored, StillPrepared, new WorkerInput.HistoryAnswered(false), new WorkerInput.LineageRead(default),
         ];
 
         Assert.All(answers.Where((_, i) => i != steps), wrong =>
