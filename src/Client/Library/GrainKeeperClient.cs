@@ -121,6 +121,12 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
         GrainKeeperClientOptions options, IServerDialer dialer, Random random, CancellationToken cancellationToken)
     {
         options.Validate();
+        return await OpenAsync(options, dialer, random, cancellationToken).OnPool();
+    }
+
+    private static async Task<GrainKeeperClient> OpenAsync(
+        GrainKeeperClientOptions options, IServerDialer dialer, Random random, CancellationToken cancellationToken)
+    {
         var client = Start(options, dialer, random, ProgramContext.Active?.Scheduler);
         try
         {
@@ -380,15 +386,16 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
 
     internal string Tree => _options.Tree;
 
-    internal ILogger? Logger => _options.Logger;
+    internal ILogger? Logger => field ??= _options.Logger is { } logger ? new GuardedLogger(logger) : null;
 
     internal JsonCodec Json => _transactions.Json;
 
     /// <summary>Opens another session with the same options and identities.</summary>
     internal async Task<GrainKeeperClient> ReopenAsync(CancellationToken cancellationToken)
     {
+        // A file of the options may be invalid during its renewal. That only fails an attempt to connect.
         var options = _options with { RenewSession = false, StateChanged = null };
-        var client = await ConnectAsync(options, _dialer, ProgramContext.Random, cancellationToken).OnPool();
+        var client = await OpenAsync(options, _dialer, ProgramContext.Random, cancellationToken).OnPool();
         try
         {
             foreach (var identity in _session.GetTransactionCredentials())

@@ -61,6 +61,32 @@ public sealed class LostDecisionTests : RecipeTest
         }
     }
 
+    [Theory]
+    [InlineData("abort", "roll back")]
+    [InlineData("commit", "commit")]
+    public async Task Decision_of_an_operator_ends_the_doubt(string decision, string call)
+    {
+        var client = await ConnectAsync(LoopbackReplica.Options() with { RenewSession = true });
+        await using var commit = new EnlistedCommit(client, "root:7:1", TimeSpan.FromSeconds(60));
+        commit.Enlist(_resource);
+        var decider = new CallerDecider(_ =>
+        {
+            Replica.BecomeFormerStandby(isPromoted: true);
+            return Task.FromResult(true);
+        });
+        AssertOutcome(isInDoubt: true, await commit.CommitAsync(decider, default));
+        AssertOutcome(isInDoubt: true, await commit.CommitAsync(decider, default));
+        var store = (await ConnectAsync()).EnlistedTransactions;
+        var found = (await store.ReadAsync(await commit.GetIdAsync(), default))!;
+
+        await store.WriteAsync(found.Id, found.Record with { Decision = decision });
+
+        Assert.IsType(
+            decision == "commit" ? typeof(TransactionOutcome.Committed) : typeof(TransactionOutcome.Aborted),
+            await commit.CommitAsync(decider, default));
+        Assert.Equal(["prepare", call], _resource.Calls);
+    }
+
     [Fact]
     public async Task Record_that_is_missing_after_a_rollback_of_the_servers_is_in_doubt()
     {

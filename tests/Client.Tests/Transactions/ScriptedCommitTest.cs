@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
@@ -57,7 +58,7 @@ public abstract class ScriptedCommitTest : RecipeTest
     internal async Task<string> ReadTreeAsync()
     {
         var record = await Client.EnlistedTransactions.ReadAsync(await Commit.GetIdAsync(), default);
-        var queue = Held is null ? [] : (await Client.GetChildrenAsync("/lock")).Names;
+        var queue = Held is null ? [] : await ListQueueAsync();
         return string.Join(' ', [
             record is null ? "missing" : $"{record.State}",
             .. record?.Unfinished.Select(d => d.Id) ?? [],
@@ -72,6 +73,19 @@ public abstract class ScriptedCommitTest : RecipeTest
 
     internal string[] Logged(string part) => [.. Logger.Collector.GetSnapshot()
         .Select(r => r.Message).Where(m => m.Contains(part, StringComparison.Ordinal))];
+
+    private async Task<IReadOnlyList<string>> ListQueueAsync()
+    {
+        try
+        {
+            return (await Client.GetChildrenAsync("/lock")).Names;
+        }
+        catch (NoNodeException)
+        {
+            // The servers remove an empty container.
+            return [];
+        }
+    }
 }
 
 /// <summary>A database connection that records its calls, and then runs a script.</summary>
@@ -79,7 +93,7 @@ internal class Participant(string name, ConcurrentQueue<string> calls) : ITransa
 {
     public string Name { get; } = name;
 
-    public string DatabaseId { get; init; } = name;
+    public string DatabaseId { get; set; } = name;
 
     public string? Server { get; init; }
 

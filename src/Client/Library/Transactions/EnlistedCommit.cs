@@ -65,6 +65,12 @@ internal sealed class EnlistedCommit : IAsyncDisposable
     /// <inheritdoc cref="ProgramCommit.IsForgotten"/>
     public bool IsForgotten => _core.IsForgotten;
 
+    /// <inheritdoc cref="ProgramCommit.MayStayInDoubt"/>
+    public bool MayStayInDoubt => _core.MayStayInDoubt;
+
+    /// <inheritdoc cref="ProgramCommit.Outcome"/>
+    public Decision? Outcome => _core.Outcome;
+
     /// <inheritdoc cref="ProgramCommit.HaveAllCommitted"/>
     public bool HaveAllCommitted => _core.HaveAllCommitted;
 
@@ -121,11 +127,10 @@ internal sealed class EnlistedCommit : IAsyncDisposable
     public void Enlist(ITransactionResource resource)
     {
         ThrowIfDisposed();
-        Participants.Add(resource);
-        AddDatabase(new EnlistedDatabase(resource.Name, resource.DatabaseId));
+        Record.Add(new EnlistedDatabase(resource.Name, resource.DatabaseId), resource);
     }
 
-    /// <inheritdoc cref="RecordWriter.Add"/>
+    /// <summary>Begins to add a database to the record.</summary>
     public void AddDatabase(EnlistedDatabase database) => Record.Add(database);
 
     /// <inheritdoc cref="RecordWriter.Ensure"/>
@@ -255,6 +260,7 @@ internal sealed class EnlistedCommit : IAsyncDisposable
 
     private async Task<TransactionOutcome> BeginCommitAsync(IDecider decider)
     {
+        Record.Close();
         var request = new CommitInput.Commit(
             decider.Kind,
             [.. Resources.Select(r => new CommitParticipant(r.DatabaseId, r is IOrderingResource))],
@@ -274,6 +280,11 @@ internal sealed class EnlistedCommit : IAsyncDisposable
         try
         {
             return await RunAsync(request, decider).OnPool();
+        }
+        catch (Exception) when (_core.State is ProgramCommitState.Recording or ProgramCommitState.Preparing)
+        {
+            await RunAsync(new CommitInput.Refused(), decider).OnPool();
+            throw;
         }
         finally
         {
@@ -296,8 +307,7 @@ internal sealed class EnlistedCommit : IAsyncDisposable
                     input = Explain(await Preparation.RunAsync(this, prepare, decider).OnPool());
                     break;
                 case CommitEffect.Decide decide:
-                    Record.Trace?.Enter("Decide");
-                    input = Explain(await decider.DecideAsync(this, decide).OnPool());
+                    input = Explain(await DecideAsync(decider, decide).OnPool());
                     break;
                 case CommitEffect.Resolve resolve:
                     input = await OwnerDeletion.ResolveAsync(this, resolve.MayBeLocked).OnPool();
@@ -313,6 +323,19 @@ internal sealed class EnlistedCommit : IAsyncDisposable
                     EndTrace(nameof(TransactionOutcome.InDoubt));
                     return _explained.AsDoubt(this);
             }
+        }
+    }
+
+    private async Task<Answer> DecideAsync(IDecider decider, CommitEffect.Decide request)
+    {
+        try
+        {
+            Record.Trace?.Enter("Decide");
+            return await decider.DecideAsync(this, request).OnPool();
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            return new(new CommitInput.Unanswered(MayBeLocked: true), e.Message) { Cause = e };
         }
     }
 

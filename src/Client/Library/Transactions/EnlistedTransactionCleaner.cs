@@ -1,4 +1,3 @@
-using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using Microsoft.Extensions.Logging;
 
@@ -54,7 +53,7 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
         {
             await change(client.EnlistedTransactions, id, CancellationToken.None).OnPool();
         }
-        catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
+        catch (Exception e) when (e is not OutOfMemoryException)
         {
             Add(id, change);
         }
@@ -156,7 +155,7 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
                         .FirstOrDefault(f => f is not null) ?? failure;
                 }
             }
-            catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException or OperationCanceledException)
+            catch (Exception e) when (e is not OutOfMemoryException)
             {
                 failure = e.Message;
             }
@@ -200,7 +199,7 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
         {
             await change(other.EnlistedTransactions, id, _disposing.Token).OnPool();
         }
-        catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException or OperationCanceledException)
+        catch (Exception e) when (e is not OutOfMemoryException)
         {
             return e.Message;
         }

@@ -41,7 +41,11 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
 
     internal TransactionClient(GrainKeeperClientOptions options, IRpcClientPool servers, Func<TransactionProof[]> proofs, GrainKeeperClient? session = null)
     {
-        options.Validate();
+        if (session is null)
+        {
+            options.Validate();
+        }
+
         (_options, _servers, _proofs, _session) = (options, servers, proofs, session);
         Json = new(options.JsonOptions, options.Logger);
     }

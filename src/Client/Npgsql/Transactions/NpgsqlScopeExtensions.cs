@@ -4,6 +4,7 @@ using System.Transactions;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Transactions.Committing;
+using GrainKeeper.Core.AtomicCommit;
 using Microsoft.Extensions.Logging;
 using Npgsql;
 
@@ -288,7 +289,8 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         _active.TryRemove(_transaction, out _);
         ScopeGuard.EndCounting(Statements);
         var outcome = Task.Run(CommitAsync).GetAwaiter().GetResult();
-        while (outcome is TransactionOutcome.InDoubt && !_coordinator.IsForgotten)
+        while (outcome is TransactionOutcome.InDoubt && !_coordinator.IsForgotten
+            && !Task.Run(HasEndedWithoutRecordAsync).GetAwaiter().GetResult())
         {
             // Pause between attempts, because some causes persist, such as a record in a format that this version does not know.
             Thread.Sleep(Pause);
@@ -508,8 +510,26 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
-            // The commit decision was not sent, so the transaction is aborted.
-            return new TransactionOutcome.Aborted(_id.ToString(), [], e.Message);
+            return _coordinator.Outcome switch
+            {
+                Decision.Commit => new TransactionOutcome.Committed(_id.ToString()),
+                Decision.Abort => new TransactionOutcome.Aborted(_id.ToString(), [], e.Message),
+                _ => new TransactionOutcome.InDoubt(_id.ToString(), e.Message),
+            };
         }
+    }
+
+    /// <summary>Whether the outcome will stay in doubt, and Npgsql's rollback would change nothing.</summary>
+    private async Task<bool> HasEndedWithoutRecordAsync()
+    {
+        if (!_coordinator.MayStayInDoubt || _coordinator.HasUnlistedDatabases)
+        {
+            return false;
+        }
+
+        using var limit = new CancellationTokenSource(FinishLimit);
+        var asking = Task.WhenAll(_resources.Select(r => r.IsPreparedAsync(_id, limit.Token)));
+        await ((Task)asking).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return asking.IsCompletedSuccessfully && !(await asking.ConfigureAwait(false)).Contains(true);
     }
 }

@@ -110,6 +110,11 @@ internal sealed class NpgsqlScopeResource : IClaimableResource, IEndableResource
         return results[0].Count > 0;
     }
 
+    /// <summary>Returns whether a scope has a prepared transaction on this server.</summary>
+    public async Task<bool> IsPreparedAsync(Guid id, CancellationToken token) =>
+        (await UseAsync(observer => ListAsync(observer, $"{id}/", token), token).ConfigureAwait(false))
+            .Prepared.Count > 0;
+
     /// <summary>
     /// Cancels the COPY that a request of a known size has just begun outside of any transaction, if there is one. The
     /// caller keeps it from sending data. A COPY of this host with the same size and state is cancelled too.

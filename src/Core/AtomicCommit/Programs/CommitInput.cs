@@ -61,7 +61,11 @@ internal abstract record CommitInput
     /// <param name="State">The state of the record after that; null without a record.</param>
     /// <param name="Lineage">Read after the record, if that is missing or states an abort.</param>
     /// <param name="IsRolledBack">Whether the tree's history lacks the creation of a missing record.</param>
-    public sealed record Resolved(EnlistedTransactionState? State, Lineage Lineage, bool IsRolledBack) : CommitInput;
+    public sealed record Resolved(EnlistedTransactionState? State, Lineage Lineage, bool IsRolledBack) : CommitInput
+    {
+        /// <summary>After a loss: whether the record has an operator's abort, and not only no decision.</summary>
+        public bool IsAbortedByOperator { get; init; }
+    }
 
     /// <summary>The outcome is known, and the participants are free for a round of commits or the rollback.</summary>
     public sealed record Finish : CommitInput;

@@ -34,6 +34,12 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
     /// <summary>Whether the outcome can no longer be read, because workers have deleted the record.</summary>
     public bool IsForgotten { get; private set; }
 
+    /// <summary>
+    /// In doubt: whether the last read has found no record that an operator could decide. A worker creates one only if
+    /// a participant is still prepared.
+    /// </summary>
+    public bool MayStayInDoubt { get; private set; }
+
     /// <summary>Whether all participants of this program have committed.</summary>
     public bool HaveAllCommitted => _rounds?.HaveAllCommitted == true;
 
@@ -148,11 +154,13 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
         var mayBeLost = resolved.Lineage.MayHaveLost(_decidedIn.Value);
         var isMissing = resolved.State is null && !mayBeLost && !resolved.IsRolledBack;
         IsForgotten = isMissing && now - _decidedAt >= RecordLifetime.OfOutcome.TotalMilliseconds / 2;
+        MayStayInDoubt = resolved.State is null or EnlistedTransactionState.Aborted;
         if (resolved.State == EnlistedTransactionState.Committed)
         {
             Commit(effects);
         }
-        else if ((resolved.State == EnlistedTransactionState.Aborted && !mayBeLost) || (isMissing && !IsForgotten))
+        else if ((resolved.State == EnlistedTransactionState.Aborted && !mayBeLost) || (isMissing && !IsForgotten)
+            || resolved.IsAbortedByOperator)
         {
             Abort(effects);
         }

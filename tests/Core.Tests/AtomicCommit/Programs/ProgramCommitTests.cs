@@ -208,6 +208,30 @@ public sealed class ProgramCommitTests
     }
 
     [Fact]
+    public void Abort_by_an_operator_applies_after_a_loss()
+    {
+        _commit.Reach(Resolving);
+
+        ExpectOutcome(
+            new(EnlistedTransactionState.Aborted, LossBefore(PreparedIn + 1), false) { IsAbortedByOperator = true },
+            Decision.Abort);
+    }
+
+    [Theory]
+    [InlineData(null, true)]
+    [InlineData(EnlistedTransactionState.Aborted, true)]
+    [InlineData(EnlistedTransactionState.InDoubt, false)]
+    [InlineData(EnlistedTransactionState.Unknown, false)]
+    internal void Doubt_may_stay_if_no_record_waits_for_an_operator(EnlistedTransactionState? state, bool mayStay)
+    {
+        _commit.Reach(Resolving);
+
+        ExpectOutcome(new(state, LossBefore(PreparedIn + 1), false), null);
+
+        Assert.Equal(mayStay, _commit.Core.MayStayInDoubt);
+    }
+
+    [Fact]
     public void Record_that_is_missing_after_a_rollback_of_the_servers_is_in_doubt()
     {
         _commit.Reach(Resolving);

@@ -13,7 +13,7 @@ internal interface IDecider
     /// <summary>Waits for a good moment to decide. Until then, the disposal still aborts the transaction.</summary>
     Task WaitForTurnAsync(EnlistedCommit commit) => Task.CompletedTask;
 
-    /// <summary>Sends the write, or passes it on, and reports the result.</summary>
+    /// <summary>Sends the write, or passes it on, and reports the result. An exception counts as no answer.</summary>
     Task<Answer> DecideAsync(EnlistedCommit commit, CommitEffect.Decide request);
 
     /// <summary>After a commit: returns whether the servers' participants apply it in time.</summary>
@@ -85,10 +85,6 @@ internal sealed class ServerDecider(
         {
             // An earlier submission, whose outcome was in doubt, may have committed, or may still run.
             return new(new CommitInput.Unanswered(MayBeLocked: request.IsRepeated), e.Message) { Rejection = e };
-        }
-        catch (Exception e) when (e is not OutOfMemoryException)
-        {
-            return new(new CommitInput.Unanswered(MayBeLocked: true), e.Message) { Cause = e };
         }
     }
 

@@ -1,4 +1,3 @@
-using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Core.AtomicCommit.Programs;
 
@@ -37,7 +36,7 @@ internal static class OwnerDeletion
                     var store = (other ?? commit.Client).EnlistedTransactions;
                     return await ReadAsync(store, commit.Record, limit.Token).OnPool();
                 }
-                catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException)
+                catch (Exception e) when (e is not OutOfMemoryException)
                 {
                     await Task.Delay(pause, ProgramContext.Time, limit.Token).OnPool();
                 }
@@ -64,6 +63,12 @@ internal static class OwnerDeletion
             ? await store.ReadLineageAsync(token).OnPool()
             : default;
         var isRolledBack = state is null && await store.IsRolledBackAsync(record.Created, token).OnPool();
-        return new CommitInput.Resolved(state, lineage, isRolledBack);
+        var found = state == EnlistedTransactionState.Aborted && lineage.MayHaveLost(0)
+            ? await store.ReadAsync(record.Id!, token).OnPool()
+            : null;
+        return new CommitInput.Resolved(state, lineage, isRolledBack)
+        {
+            IsAbortedByOperator = found?.Record.Decision == EnlistedTransactionRecord.Abort,
+        };
     }
 }

@@ -20,6 +20,7 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
     private Task _writing = Task.CompletedTask;
     private Task<Answer>? _storing;
     private int _storedDatabases;
+    private bool _isClosed;
 
     /// <summary>The creation, which returns the name; null before it has begun.</summary>
     public Task<string>? Creating { get; private set; }
@@ -42,10 +43,24 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
     private EnlistedTransactionStore Store => commit.Client.EnlistedTransactions;
 
     /// <summary>Begins to add a database to the record. It may name one that never gets a connection.</summary>
-    public void Add(EnlistedDatabase database)
+    /// <param name="database">The database.</param>
+    /// <param name="participant">A new participant in it, or null.</param>
+    public void Add(EnlistedDatabase database, ITransactionResource? participant = null)
     {
         lock (_lock)
         {
+            if (_isClosed)
+            {
+                // A write of the record could now replace its decision.
+                throw new InvalidOperationException(
+                    $"the commit has begun, so {database.Name} cannot join it: await each enlistment before that");
+            }
+
+            if (participant is not null)
+            {
+                commit.Participants.Add(participant);
+            }
+
             if (commit.Disposing.IsCancellationRequested || _record.Databases.Any(d => d.Id == database.Id))
             {
                 return;
@@ -96,7 +111,20 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
     }
 
     /// <summary>Answers <see cref="CommitEffect.Record"/>. A scope calls it earlier too.</summary>
-    public Task<Answer> StoreAsync() => _storing ??= StoreOnceAsync();
+    public Task<Answer> StoreAsync()
+    {
+        Close();
+        return _storing ??= StoreOnceAsync();
+    }
+
+    /// <summary>Refuses further databases and participants.</summary>
+    public void Close()
+    {
+        lock (_lock)
+        {
+            _isClosed = true;
+        }
+    }
 
     /// <inheritdoc cref="CommitEffect.DeleteOwner"/>
     public void DeleteOwner(bool mayBeLocked)
