@@ -14,6 +14,7 @@ public sealed class LostDecisionTests : RecipeTest
 
     [Theory]
     [InlineData("record", true, false)]
+    [InlineData("storing", true, true)]
     [InlineData("vote", true, true)]
     [InlineData("vote", false, false)]
     [InlineData("answer", false, true)]
@@ -24,6 +25,8 @@ public sealed class LostDecisionTests : RecipeTest
         await PromoteAsync("record");
         await using var commit = new EnlistedCommit(client, "root:7:1", TimeSpan.FromSeconds(60));
         commit.Enlist(_resource);
+        await commit.GetIdAsync();
+        await PromoteAsync("storing");
         await commit.StoreAsync();
         await PromoteAsync("vote");
 

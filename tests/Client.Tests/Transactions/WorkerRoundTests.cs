@@ -351,7 +351,7 @@ public sealed class WorkerRoundTests : RecipeTest
     private string[] Logged() => [.. _log.Collector.GetSnapshot()
         .Where(r => r.Level >= LogLevel.Information).Select(r => $"{r.Level} {r.Message}")];
 
-    private sealed class Database : IRecoverableDatabase
+    internal sealed class Database : IRecoverableDatabase
     {
         public string Name => "orders";
 
