@@ -15,11 +15,12 @@ public sealed class WorkerRaceTests : RecipeTest
 
     private readonly HashSet<string> _known = [];
     private readonly AdvanceableTimeProvider _clock = new();
-    private readonly WorkerRoundTests.Database _orders = new();
     private GrainKeeperClient _client = null!;
     private Interceptor _server = null!;
     private EnlistedTransactionRecovery _worker = null!;
     private string _id = "";
+
+    private WorkerRoundTests.Database Orders { get; } = new();
 
     private EnlistedTransactionStore Store => _client.EnlistedTransactions;
 
@@ -27,11 +28,11 @@ public sealed class WorkerRaceTests : RecipeTest
     public async Task Record_that_a_lagging_server_lacks_is_not_taken_for_an_abort()
     {
         await StartAsync(InDoubt with { Decision = "commit" });
-        (_orders.Prepared, _server.IsLagging) = ([_id + "/1"], true);
+        (Orders.Prepared, _server.IsLagging) = ([_id + "/1"], true);
 
         await RoundAsync();
 
-        Assert.Equal([$"commit {_id}/1"], _orders.Calls);
+        Assert.Equal([$"commit {_id}/1"], Orders.Calls);
         var state = await new EnlistedTransactionStore((IGrainKeeperClient)_server).EndAsync(_id, default);
         Assert.Equal(EnlistedTransactionState.Committed, state);
     }
@@ -43,10 +44,10 @@ public sealed class WorkerRaceTests : RecipeTest
     {
         await StartAsync(InDoubt);
         await Store.RemoveAsync(_id);
-        _orders.Prepared = isListed ? [_id + "/1"] : [];
-        _orders.Answering = async () =>
+        Orders.Prepared = isListed ? [_id + "/1"] : [];
+        Orders.Answering = async () =>
         {
-            (_orders.Prepared, _orders.Answering) = ([_id + "/1"], () => Task.CompletedTask);
+            (Orders.Prepared, Orders.Answering) = ([_id + "/1"], () => Task.CompletedTask);
             Replica.BecomeFormerStandby(isPromoted: true);
             await Eventually.Is(
                 async () => await Record.ExceptionAsync(() => _client.SetDataAsync("/", "new")) is null,
@@ -56,7 +57,7 @@ public sealed class WorkerRaceTests : RecipeTest
         await RoundAsync();
         await RoundAsync();
 
-        Assert.Empty(_orders.Calls);
+        Assert.Empty(Orders.Calls);
         Assert.Equal(EnlistedTransactionState.InDoubt, (await Store.ReadAsync(_id, default))?.State);
     }
 
@@ -80,7 +81,7 @@ public sealed class WorkerRaceTests : RecipeTest
         await RoundAsync();
         _clock.Advance(2 * RecordLifetime.OfOutcome);
         var changed = InDoubt with { Databases = [new("stock", "2")] };
-        _orders.Answering = () => Store.WriteAsync(_id, changed);
+        Orders.Answering = () => Store.WriteAsync(_id, changed);
 
         await RoundAsync();
 
@@ -109,7 +110,7 @@ public sealed class WorkerRaceTests : RecipeTest
         await _client.MultiAsync(EnlistedTransactionStore.CommitEncoded(_id, record.Encode()));
     }
 
-    private Task RoundAsync() => _worker.RecoverAsync(_orders, _known, default);
+    private Task RoundAsync() => _worker.RecoverAsync(Orders, _known, default);
 
     public class Interceptor : DispatchProxy
     {
