@@ -15,6 +15,7 @@ public sealed class ExplorationTests(ITestOutputHelper output)
     [InlineData("Service", 36_000)]
     [InlineData("Cart", 14_000)]
     [InlineData("Founding", 200)]
+    [InlineData("FirstStart", 300)]
     [InlineData("Election", 6_000, 0, 3)]
     [InlineData("Election", 6_000, 1, 3)]
     [InlineData("Election", 6_000, 2, 3)]

@@ -34,7 +34,7 @@ public sealed record RunnerOptions
           --applications counters, invoices and leaders that commit under locks with the .NET client
           --restores     orders in two databases, which crash and are restored from a backup
           --explore W    all runs of a small world: TwoPhase, ThreePhase, PaxosCommit, Program, Service, Cart,
-                         Founding, Election or Failover
+                         Founding, FirstStart, Election or Failover
           --deviations N with --explore: the most deviations from the normal run (default: as in the gate)
           --sample N     with --explore: try only about one of N runs
           --part P       with --sample N: which of the N samples, from 1. Together they have every run once

@@ -323,6 +323,9 @@ public sealed class ReplicaCore : IZabApplication
 
     bool IZabApplication.HasRecordedLoss(Epoch epoch) => _lineage.HasRecordedLoss(epoch);
 
+    bool IZabApplication.WasQuorum(IReadOnlyCollection<ServerId> servers) =>
+        !_options.Membership.IsEmpty && PublishedList.IsQuorum(_state, _self, servers);
+
     OriginEvidence IZabApplication.FindEvidence() => _lineage.Evidence;
 
     bool IZabApplication.MayPromise(Epoch epoch) => _standby.Member?.Promotion.MayPromise(epoch) != false;

@@ -9,12 +9,16 @@ namespace GrainKeeper.Core.Zab;
 /// <remarks>
 /// A quorum of promises ends discovery if the servers with data include a member of every quorum, so they have
 /// everything that was committed; or at the operator's order, when all connected voters have promised. Without
-/// <see cref="ZabOptions.ExplicitFounding"/>, it also does if no server has a trace of a history, or if all voters have
-/// promised; but never while another connected server has more data. An empty voter that joins later is synchronized
+/// <see cref="ZabOptions.ExplicitFounding"/>, it also does if no server has a trace of a history. It does too when all
+/// voters have promised, if none has a transaction, or if the copies are a quorum of the list under which they were
+/// written; but never while another connected server has more data. An empty voter that joins later is synchronized
 /// only after a quorum without it has confirmed the leader, because it may have promised a later epoch to another one.
 /// </remarks>
 internal sealed class EmptyVoters
 {
+    private const string OrderAdvice = ". That command needs a secret, and this ensemble has none: stop all servers, "
+        + "set secretFile on each (docs/use/security.md#the-secret), start them, and pass gk the option --secret-file";
+
     private readonly ZabPeer _peer;
     private readonly EpochNegotiation _choice;
     private readonly SortedSet<ServerId> _empty = [];
@@ -22,6 +26,7 @@ internal sealed class EmptyVoters
     private ServerId? _emptyWitness;
     private bool _historyExists;
     private bool _epochExists;
+    private bool _dataExists;
 
     public EmptyVoters(ZabPeer peer, EpochNegotiation choice)
     {
@@ -50,7 +55,14 @@ internal sealed class EmptyVoters
 
     private bool MayLackCommits => _empty.Count > 0 && !HaveAllCommits([.. _choice.Promised.Except(_empty)]);
 
-    private bool NeedsOrder => _peer.Options.ExplicitFounding && !_peer.IsCopy();
+    private bool NeedsOrder => (_peer.Options.ExplicitFounding || (_dataExists && !HasOnlyGrown)) && !_peer.IsCopy();
+
+    /// <summary>
+    /// Whether the empty voters were added after the data was written. A transaction that is not applied yet may be
+    /// the one that publishes a later list.
+    /// </summary>
+    private bool HasOnlyGrown => _peer.LastLogged != Zxid.Zero && _peer.LastLogged == _peer.History.LastApplied
+        && _peer.Application.WasQuorum([.. _choice.Promised.Except(_empty)]);
 
     private IEnumerable<ServerId> Missing =>
         _peer.History.Configurations.Voters.Except(_choice.Promised).Where(v => v != _emptyWitness);
@@ -63,6 +75,7 @@ internal sealed class EmptyVoters
     /// <returns>Whether the server is a voter that may have lost its data.</returns>
     public bool NoteHistory(ServerId server, HistoryOrigin? origin, Epoch current, Zxid last)
     {
+        _dataExists |= last != Zxid.Zero;
         _historyExists |= last != Zxid.Zero;
         _epochExists |= last != Zxid.Zero || current != Epoch.None;
         _empty.Remove(server);
@@ -115,7 +128,8 @@ internal sealed class EmptyVoters
 
     private string DescribeWait(ServerId[] missing)
     {
-        const string Recover = "'gk recover' (docs/use/recovery.md)";
+        var advice = _peer.Options.TakesOrders ? null : OrderAdvice;
+        var recover = $"'gk recover' (docs/use/recovery.md){advice}";
         var empty = string.Join(", ", _empty);
         return FindPeerWithMore() switch
         {
@@ -123,14 +137,14 @@ internal sealed class EmptyVoters
                 $"server {string.Join(", ", missing.Where(IsAwaitedByOrder))} runs, but does not vote: "
                 + "check its log, or stop it",
             { Condition: ReplicaCondition.Unknown } other => $"server {other.Server} has not reported its data yet",
-            { } other => $"server {other.Server} has data that the voting servers lack: run {Recover}",
+            { } other => $"server {other.Server} has data that the voting servers lack: run {recover}",
             _ when !_historyExists && !_peer.Options.AdoptsConfigurations =>
                 $"server {empty} has no data: run 'gk init' if the ensemble is new; otherwise mount the volumes, and "
-                + "start all servers. If all data is lost, run 'gk restore'",
+                + $"start all servers. If all data is lost, run 'gk restore'{advice}",
             _ when missing.Length == 0 =>
-                $"server {empty} has no data and may have lost writes: mount its volume, or run {Recover}",
+                $"server {empty} has no data and may have lost writes: mount its volume, or run {recover}",
             _ => $"server {empty} has no data and may have lost writes that only server {string.Join(", ", missing)} "
-                + $"has: start all voting servers. If one is lost permanently, run {Recover}",
+                + $"has: start all voting servers. If one is lost permanently, run {recover}",
         };
     }
 

@@ -43,6 +43,10 @@ public interface IZabApplication
     /// <summary>Whether the applied state has the transaction of the <see cref="LossRecord"/> with an epoch.</summary>
     bool HasRecordedLoss(Epoch epoch) => false;
 
+    /// <summary>Whether servers are a quorum of the list under which the applied state was last written.</summary>
+    /// <returns>False if the state does not show that list.</returns>
+    internal bool WasQuorum(IReadOnlyCollection<ServerId> servers) => false;
+
     /// <summary>Reads from the applied state what it shows of its origin.</summary>
     internal OriginEvidence FindEvidence() => default;
 

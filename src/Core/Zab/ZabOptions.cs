@@ -73,10 +73,11 @@ public sealed record ZabOptions
     /// </summary>
     public HistoryId NewHistoryId { get; init; }
 
-    /// <summary>
-    /// Whether empty servers found a history, or accept a loss, only at the operator's order. Default false.
-    /// </summary>
+    /// <summary>Whether empty servers found a history only at the operator's order. Default false.</summary>
     public bool ExplicitFounding { get; init; }
+
+    /// <summary>Whether an operator can authorize an order, by a secret or as the administrator.</summary>
+    internal bool TakesOrders { get; init; } = true;
 
     /// <summary>Whether the state is hashed and compared with other servers (digest.enabled). Default true.</summary>
     public bool Digest { get; init; } = true;

@@ -16,6 +16,9 @@ public sealed class LossChainTests
 
     private readonly TestEnsemble _ensemble = new(3);
 
+    /// <summary>An empty disk after <c>grainkeeper accept-loss</c>.</summary>
+    private static DiskImage Accepted => new() { EmptyReason = EmptyReason.LossAccepted };
+
     [Fact]
     [Trait("Tier", "Full")]
     public void Tokens_rise_through_any_chain_of_restores_recoveries_switches_and_migrations()
@@ -243,11 +246,11 @@ public sealed class LossChainTests
     }
 
     [Fact]
-    public void Servers_accept_no_loss_by_themselves_while_the_clock_precedes_their_data()
+    public void Accepted_loss_waits_while_the_clock_precedes_the_data()
     {
         Token();
         _ensemble.Jump(-LossEpoch.ClockTolerance);
-        Start(_ensemble[3].Image.Copy(), null, null);
+        Start(_ensemble[3].Image.Copy(), Accepted, Accepted);
 
         Elect(new(1));
 
@@ -256,7 +259,7 @@ public sealed class LossChainTests
     }
 
     [Fact]
-    public void Servers_accept_no_loss_by_themselves_with_an_unfinished_copy()
+    public void Accepted_loss_does_not_cover_an_unfinished_copy()
     {
         var (client, names) = (new TestClient(_ensemble[3]).Connect(), 0);
         while (names < 4)
@@ -268,7 +271,7 @@ public sealed class LossChainTests
         _ensemble[3].SaveSnapshot(() => client.Create($"/{names++}"));
         var unfinished = _ensemble[3].Image.Copy();
         unfinished.Truncate(begun);
-        Start(unfinished, null, null);
+        Start(unfinished, Accepted, Accepted);
 
         Elect(new(1));
 
@@ -290,7 +293,7 @@ public sealed class LossChainTests
             switch (kind)
             {
                 case 0 when !isAhead:
-                    Start(copy, null, null);
+                    Start(copy, Accepted, Accepted);
                     Elect(new(1));
                     Elect(new(1));
                     break;

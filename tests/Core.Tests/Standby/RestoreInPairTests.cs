@@ -30,7 +30,7 @@ public class RestoreInPairTests
         foreach (var server in _ensemble.Servers.Skip(1))
         {
             _ensemble.Kill(server);
-            server.Empty(EmptyReason.Unknown);
+            server.Empty(EmptyReason.LossAccepted);
         }
 
         _ensemble.Servers.ForEach(s => s.Restart());
@@ -76,7 +76,7 @@ public class RestoreInPairTests
         foreach (var server in ensemble.Servers.Skip(1))
         {
             ensemble.Kill(server);
-            server.Empty(EmptyReason.Unknown);
+            server.Empty(EmptyReason.LossAccepted);
         }
 
         ensemble.Heal(survivor, leader);

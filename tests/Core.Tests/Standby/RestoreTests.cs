@@ -50,7 +50,7 @@ public class RestoreTests
         _ensemble[2].Empty(reason);
         _ensemble[3].Empty(reason);
 
-        var (lineage, epoch) = Lead(1);
+        var (lineage, epoch) = Lead(1, order: reason == EmptyReason.Unknown ? new(new ServerId(1)) : null);
 
         Assert.True(lineage.MayHaveLost(_last.Epoch.Value + 1_000));
         Assert.False(lineage.MayHaveLost(epoch.Value));
@@ -75,7 +75,7 @@ public class RestoreTests
         _ensemble[2].Empty(EmptyReason.Unknown);
         _ensemble[3].Empty(EmptyReason.Unknown);
 
-        Lead(1);
+        Lead(1, order: new(new ServerId(1)));
 
         Assert.Equal(0, Attach(_program, _copied));
         var later = new TestClient(_ensemble[3]).Connect();
@@ -226,7 +226,7 @@ public class RestoreTests
     [InlineData(true)]
     public void Epoch_of_a_finished_migration_neither_shows_nor_hides_a_loss(bool isLost)
     {
-        _ensemble.Servers.Where(s => isLost && s != _ensemble[3]).ToList().ForEach(s => s.Empty(EmptyReason.Unknown));
+        _ensemble.Servers[..(isLost ? 2 : 0)].ForEach(s => s.Empty(EmptyReason.LossAccepted));
 
         var (lineage, _) = Lead(3, accepted: new Epoch(Core.Migration.MigrationRules.EpochsOfMigration + 1));
 
@@ -238,7 +238,7 @@ public class RestoreTests
     [InlineData(60_000, "the machines' clocks differ")]
     public void Restore_waits_while_the_clock_of_an_emptied_server_differs(long ahead, string? obstacle)
     {
-        _ensemble.Servers[1..].ForEach(s => s.Empty(EmptyReason.Unknown));
+        _ensemble.Servers[1..].ForEach(s => s.Empty(EmptyReason.LossAccepted));
         _ensemble.Servers.ForEach(s => s.Restart());
         foreach (var (id, clock) in new[] { (2, _ensemble.Now.Wall + ahead), (3, 0) })
         {
@@ -262,7 +262,7 @@ public class RestoreTests
         BeginTransaction(program, 2);
 
         _ensemble.Servers[1..].ForEach(_ensemble.Kill);
-        _ensemble.Servers[1..].ForEach(s => s.Empty(EmptyReason.Unknown));
+        _ensemble.Servers[1..].ForEach(s => s.Empty(EmptyReason.LossAccepted));
         _ensemble.Servers[1..].ForEach(s => s.Restart());
         _ensemble[1].Run(new ReplicaInput.Tick());
 

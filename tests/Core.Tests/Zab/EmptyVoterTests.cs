@@ -24,6 +24,33 @@ public sealed class EmptyVoterTests
         Assert.Equal(loss / 2, leader.Messages.OfType<LossInfo>().Count());
     }
 
+    [Theory]
+    [InlineData(false, false, Discovering)]
+    [InlineData(true, false, Synchronizing)]
+    [InlineData(true, true, Discovering)]
+    public void Too_few_copies_continue_without_an_order_only_if_the_list_has_grown(
+        bool hasGrown, bool isExplicit, string state)
+    {
+        var leader = Grown("ppp", new() { ExplicitFounding = isExplicit });
+        leader.Application.HasGrown = hasGrown;
+
+        Assert.Equal(Discovering, PromiseEmpty(leader, 2).State);
+        Assert.Equal(state, PromiseEmpty(leader, 3).State);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Reason_for_waiting_says_how_to_get_a_secret_if_no_order_can_be_authorized(bool takesOrders)
+    {
+        var options = new ZabOptions { TakesOrders = takesOrders, ExplicitFounding = true };
+        ZabProbe[] leaders = [Started("ppp", options), Emptied(options: options)];
+
+        Assert.All(leaders, leader => Assert.Equal(
+            !takesOrders,
+            PromiseEmpty(leader, 2).Wait(250).Awaited!.Reason.Contains("set secretFile", StringComparison.Ordinal)));
+    }
+
     [Fact]
     public void No_loss_is_recorded_if_the_servers_with_data_meet_every_quorum()
     {
@@ -123,7 +150,7 @@ public sealed class EmptyVoterTests
     {
         var report = Report(4) with { LastZxid = Z(1, last) };
 
-        Assert.Equal(state, PromiseEmpty(PromiseEmpty(Started("pppo").Survey(report), 2), 3, reason).State);
+        Assert.Equal(state, PromiseEmpty(PromiseEmpty(Grown("pppo").Survey(report), 2), 3, reason).State);
         Assert.Equal(Synchronizing, Started("pppo").Survey(report).Discover(2).Promise(2, Z(1, 3)).State);
     }
 
@@ -140,7 +167,7 @@ public sealed class EmptyVoterTests
     public void Witness_counts_as_empty_only_by_an_answer_to_the_present_wait()
     {
         var empty = new ZabInput.WitnessIsEmpty(new(3), new(2));
-        var leader = PromiseEmpty(Started("ppw").Step(empty), 2);
+        var leader = PromiseEmpty(Grown("ppw").Step(empty), 2);
 
         Assert.Equal(Discovering, leader.Step(empty).Wait(250).Step(empty with { Epoch = new(1) }).State);
         Assert.Equal(empty.Witness, leader.Awaited!.Witness);
@@ -226,6 +253,13 @@ public sealed class EmptyVoterTests
     }
 
     private static ZabInput.RecoveryOrdered Order() => new(new ServerId(1));
+
+    private static ZabProbe Grown(string roles, ZabOptions? options = null)
+    {
+        var server = Started(roles, options);
+        server.Application.HasGrown = true;
+        return server;
+    }
 
     private static ZabProbe Losing(ZabProbe server)
     {

@@ -44,6 +44,11 @@ internal sealed class FakeApplication : IZabApplication
 
     public Func<bool, Epoch?> EpochAfterLoss { get; set; } = _ => Epoch.None;
 
+    /// <summary>Whether any servers count as a quorum of the list under which the state was written.</summary>
+    public bool HasGrown { get; set; }
+
+    public bool WasQuorum(IReadOnlyCollection<ServerId> servers) => HasGrown;
+
     public OriginEvidence FindEvidence() => Evidence;
 
     public Epoch? FindEpochAfterLoss(bool isStated) => EpochAfterLoss(isStated);

@@ -49,7 +49,7 @@ public sealed class HistoryOriginTests
     }
 
     [Fact]
-    public void Waiting_leader_names_the_servers_and_continues_when_all_have_promised()
+    public void Waiting_leader_names_the_servers_and_needs_an_order_even_when_all_have_promised()
     {
         var net = Start(3);
         net.Lead(1).Propose("in the copy");
@@ -64,7 +64,17 @@ public sealed class HistoryOriginTests
             net[1].Peer.LeadershipObstacle,
             StringComparison.Ordinal);
 
-        Assert.Null(net.Lead(1, 3).Peer.LeadershipObstacle);
+        net.Elect(1, 3);
+        net.Settle();
+        net.Advance(1_000);
+        Assert.Equal(
+            "server 2, 3 has no data and may have lost writes: mount its volume, or run 'gk recover' "
+                + "(docs/use/recovery.md)",
+            net[1].Peer.LeadershipObstacle);
+
+        net[1].Step(new ZabInput.RecoveryOrdered(net[1].Id));
+        net.Settle();
+        Assert.Null(net[1].Peer.LeadershipObstacle);
         Assert.All(net.Nodes.Values, n => Assert.Equal(["in the copy"], n.Application.Applied.Select(Text)));
     }
 

@@ -20,6 +20,7 @@ internal sealed record SmallWorld(string Name, int Bound, Action<Schedule, Actio
         new("Service", 2, ProgramRun.OfService) { IsKnown = ProgramRun.IsKnown },
         new("Cart", 2, ProgramRun.OfCart),
         new("Founding", 1, (schedule, listener) => new ElectionRun(schedule, new(), listener).Found()),
+        new("FirstStart", 1, FirstStartRun.Run),
         new("Election", 2, (schedule, listener) => new ElectionRun(schedule, new(), listener).Restart()),
         new("Failover", 2, (schedule, listener) => new ElectionRun(schedule, new(), listener).FailOver()),
     ];

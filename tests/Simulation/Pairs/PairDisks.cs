@@ -110,11 +110,7 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
             server.Release();
         }
 
-        if (world.Has(Features.ExplicitFounding))
-        {
-            world.Recovery.Recover(ensemble);
-        }
-
+        world.Recovery.Recover(ensemble);
         world.Await("a restored ensemble serves", () => world.KnownTrees.All(t => t[0].IsHealthy));
         AwaitCommonEpoch();
         Return(ensemble.Servers[_victim], lost);
@@ -127,6 +123,13 @@ public sealed class PairDisks(PairSimulation world, SimRandom random)
         var ensemble = world.Ensembles[0];
         var late = StopAll(ensemble).Skip(random.Below(2)).Select(s => (Server: s, s.Data)).ToList();
         late.ForEach(l => l.Server.Empty());
+        if (!world.Has(Features.ExplicitFounding))
+        {
+            // An empty majority that reaches no data founds an ensemble.
+            ensemble.Servers.Except(late.Select(l => l.Server)).ToList().ForEach(s => s.Release());
+            world.RunUntil(world.Loop.Now + EventLoop.Second);
+        }
+
         StartInAnyOrder(ensemble);
         world.RunUntil(world.Loop.Now + (2 * Second));
         foreach (var (server, data) in late)

@@ -201,11 +201,7 @@ public sealed class PairMaintenance(PairSimulation world, SimRandom random)
         voters[..((voters.Count / 2) + 1)].ForEach(s => s.Start());
         Await("a restored server waits for the others", () => voters[0].Status!.LeadershipObstacle is not null);
         PairOperator.StartAll(active);
-        if (world.Has(Features.ExplicitFounding))
-        {
-            world.Recovery.Recover(active);
-        }
-
+        world.Recovery.Recover(active);
         Await("a restored active ensemble serves", () => Active == active);
         var lineage = LineageOf(active);
         if (!lineage.MayHaveLost(epoch)
