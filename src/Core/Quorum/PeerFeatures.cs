@@ -33,8 +33,12 @@ public enum PeerFeature
     /// <summary>Since 0.7.0: as a leader, it refuses learners whose last recovery or restore is another one.</summary>
     Branches = 128,
 
+    /// <summary>Since 0.11.0: without a secret, it derives session passwords from a key in the tree.</summary>
+    SessionKeys = 256,
+
     /// <summary>The features of this version.</summary>
-    All = Extensions | LoggedAttaches | PackedRoles | Inspection | GrainWatermarks | Losses | LockOrder | Branches,
+    All = Extensions | LoggedAttaches | PackedRoles | Inspection | GrainWatermarks | Losses | LockOrder | Branches
+        | SessionKeys,
 }
 
 /// <summary>The other servers' features at one moment, and which servers prevent the use of each. Immutable.</summary>
@@ -88,6 +92,9 @@ public sealed class PeerFeatures
 
         // A server that is down runs grains when it returns.
         PeerFeature.GrainWatermarks => peer.HasTrees,
+
+        // A server that is down checks passwords when it returns.
+        PeerFeature.SessionKeys => peer.HasTrees,
 
         // It is used with each server that has it.
         PeerFeature.Losses or PeerFeature.Branches => true,

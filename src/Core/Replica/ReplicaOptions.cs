@@ -93,6 +93,12 @@ public sealed record ReplicaOptions
     /// <summary>The ensemble's secret, at least 16 bytes. Session passwords are HMACs with this key.</summary>
     public ReadOnlyMemory<byte> Secret { get; init; }
 
+    /// <summary>If anyone can guess the secret: random bytes for a tree's <see cref="State.SessionKey"/>.</summary>
+    internal ReadOnlyMemory<byte> NewSessionKey { get; init; }
+
+    /// <summary>Whether a signature or a password from <see cref="Secret"/> proves nothing.</summary>
+    internal bool IsSecretGuessable => !NewSessionKey.IsEmpty;
+
     /// <summary>The digest (<c>user:base64(sha1(user:password))</c>) that bypasses all ACLs, or null.</summary>
     public string? SuperDigest { get; init; }
 

@@ -20,22 +20,27 @@ internal static class SystemPaths
     /// <summary>The node that holds the server list.</summary>
     public static ReadOnlySpan<byte> Config => "/zookeeper/config"u8;
 
+    /// <summary>The node with the key of session passwords. Only an ensemble without a secret has it.</summary>
+    public static ReadOnlySpan<byte> SessionKey => "/zookeeper/config/sessions"u8;
+
+    /// <summary>Whether a node may have a child that <see cref="IsHidden"/>.</summary>
+    public static bool HidesChild(ReadOnlySpan<byte> path) =>
+        path.SequenceEqual("/zookeeper"u8) || path.SequenceEqual(Config);
+
     /// <summary>
-    /// Whether the path is <c>/zookeeper</c>, whose list of children and stat omit <see cref="Trees"/>. That child is hidden because some programs
-    /// expect the same nodes below <c>/zookeeper</c> as in ZooKeeper. It can still be read by its path.
+    /// Whether the list of children and the stat of its parent omit a node. Some programs expect the same nodes below
+    /// <c>/zookeeper</c> as in ZooKeeper, and must be able to read them all. The node can still be read by its path.
     /// </summary>
-    public static bool HidesChild(ReadOnlySpan<byte> path) => path.Length == 10 && path.SequenceEqual("/zookeeper"u8);
+    public static bool IsHidden(ReadOnlySpan<byte> path) => path.SequenceEqual(Trees) || path.SequenceEqual(SessionKey);
 
-    /// <summary>Whether a child of <c>/zookeeper</c> is the hidden node <see cref="Trees"/>.</summary>
-    public static bool IsHidden(ReadOnlySpan<byte> name) => name.SequenceEqual("trees"u8);
-
-    /// <summary>The stat of a node as clients see it.</summary>
-    public static Stat WithoutHidden(in Stat stat, ReadOnlySpan<byte> path) => HidesChild(path) ? stat with { NumChildren = stat.NumChildren - 1 } : stat;
+    /// <summary>The stat of a node without the child <see cref="Trees"/>, which every tree has.</summary>
+    public static Stat WithoutHidden(in Stat stat, ReadOnlySpan<byte> path) =>
+        path.SequenceEqual("/zookeeper"u8) ? stat with { NumChildren = stat.NumChildren - 1 } : stat;
 
     /// <summary>Whether the node may never be deleted.</summary>
     public static bool IsPermanent(ReadOnlySpan<byte> path) =>
         path.SequenceEqual("/"u8) || path.SequenceEqual("/zookeeper"u8) || path.SequenceEqual("/zookeeper/quota"u8)
-        || path.SequenceEqual(Config) || path.SequenceEqual(Trees);
+        || path.SequenceEqual(Config) || IsHidden(path);
 
     /// <summary>Whether the node lists a tree: a child of <see cref="Trees"/>.</summary>
     public static bool IsTree(ReadOnlySpan<byte> path) =>

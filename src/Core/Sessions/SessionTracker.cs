@@ -18,6 +18,9 @@ public sealed class SessionTracker(int tick)
     /// <summary>The number of sessions, including those that are being closed.</summary>
     public int Count => _sessions.Count;
 
+    /// <summary>The ids of these sessions.</summary>
+    internal IEnumerable<long> Ids => _sessions.Keys;
+
     /// <summary>The number of sessions of earlier leaders that their clients have attached again.</summary>
     internal int ReattachedCount { get; private set; }
 

@@ -23,7 +23,7 @@ internal sealed class TreeRestorePlan(ImportedTree wanted, DataTree present, int
     private static readonly string[] _ownNodes =
     [
         "/zookeeper/config", "/zookeeper/trees", Lineage.StoredPath, EpochFloor.Path, DeletedTreeFloor.Path,
-        SystemPaths.RestoreMark,
+        SystemPaths.RestoreMark, Encoding.ASCII.GetString(SystemPaths.SessionKey),
     ];
 
     private readonly List<KeyValuePair<string, ImportedNode>> _kept =

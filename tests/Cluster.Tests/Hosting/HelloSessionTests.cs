@@ -42,7 +42,7 @@ public sealed class HelloSessionTests
 
     [Theory]
     [InlineData((byte)PeerFeature.Extensions, 2)]
-    [InlineData((byte)PeerFeature.All, null)]
+    [InlineData(byte.MaxValue, null)]
     public async Task Peer_that_does_not_pack_roles_is_remembered_while_it_is_down(byte flags, int? expected)
     {
         await using var peers = Peers();
@@ -65,7 +65,7 @@ public sealed class HelloSessionTests
 
     [Theory]
     [InlineData((byte)PeerFeature.Extensions, false)]
-    [InlineData((byte)PeerFeature.All, true)]
+    [InlineData(byte.MaxValue, true)]
     public async Task Connections_may_be_held_only_after_every_server_has_announced_it(byte flags, bool mayHold)
     {
         await using var peers = Peers(MemberRole.Witness);

@@ -45,7 +45,7 @@ internal sealed class KeeperListReader(ReplicaState state, ConnectedClients conn
         // Reserve the whole size at once, because a buffer that grows step by step would need twice the memory.
         output.GetSpan((int)size);
         WriteNames(parent, request, count, writer);
-        SystemPaths.WithoutHidden(parent.Stat, request.Path).Write(writer);
+        ReadProcessor.StatOf(parent, request.Path).Write(writer);
         if (type == OpCode.FilteredListWithStatsAndData)
         {
             WriteStats(parent, request, request.WithStat ? count : 0, writer);
@@ -75,7 +75,7 @@ internal sealed class KeeperListReader(ReplicaState state, ConnectedClients conn
         for (var node = Store.FirstChildOf(top); node != NodeStore.None && count < request.Limit;)
         {
             var path = Store.PathOf(node);
-            var isListed = MayRead(client, Store.AclOf(node)) && !path.SequenceEqual(SystemPaths.Trees);
+            var isListed = MayRead(client, Store.AclOf(node)) && !SystemPaths.IsHidden(path);
             if (isListed)
             {
                 count++;
@@ -95,7 +95,7 @@ internal sealed class KeeperListReader(ReplicaState state, ConnectedClients conn
 
     private static bool IsListed(in FilteredListRequest request, NodeRef child) =>
         (request.Filter == ChildFilter.All || (request.Filter == ChildFilter.Ephemeral) == (child.Kind == NodeKind.Ephemeral))
-        && !(SystemPaths.HidesChild(request.Path) && SystemPaths.IsHidden(child.Name));
+        && !SystemPaths.IsHidden(child.Path);
 
     /// <summary>Counts the children to list, and the approximate size of their names, stats and data in the reply.</summary>
     private static (int Count, long Size) Measure(NodeList children, in FilteredListRequest request)
@@ -169,7 +169,7 @@ internal sealed class KeeperListReader(ReplicaState state, ConnectedClients conn
     {
         foreach (var child in children)
         {
-            if (!MayRead(client, child.Acl))
+            if (!MayRead(client, child.Acl) && !SystemPaths.IsHidden(child.Path))
             {
                 return false;
             }

@@ -64,7 +64,7 @@ internal sealed class PagedNodeReader(ReplicaState state, bool skipAcl)
         for (var child = order.At(ref place); child != NodeStore.None; child = order.At(ref place))
         {
             var name = Store.NameOf(child);
-            var passed = name.SequenceEqual(request.After) || (hides && SystemPaths.IsHidden(name));
+            var passed = name.SequenceEqual(request.After) || (hides && SystemPaths.IsHidden(Store.PathOf(child)));
             if (!name.StartsWith(request.Prefix) || (!passed && !page.Add(name)))
             {
                 break;
@@ -99,8 +99,20 @@ internal sealed class PagedNodeReader(ReplicaState state, bool skipAcl)
         {
             var walk = new SubtreeWalk(Store, acl => MayRead(client, acl));
             walk.Begin(node, prefix, request.After.IsEmpty ? default : request.After[above..]);
-            for (var next = walk.Next(prefix); next != NodeStore.None && page.Add(Store.PathOf(next)); next = walk.Next(prefix))
+            for (var next = walk.Next(prefix); next != NodeStore.None; next = walk.Next(prefix))
             {
+                // A recursive change of ACLs, or an export, must not reach the key.
+                var path = Store.PathOf(next);
+                if (path.SequenceEqual(SystemPaths.SessionKey))
+                {
+                    continue;
+                }
+
+                if (!page.Add(path))
+                {
+                    break;
+                }
+
                 if (walk.NeedsSteps)
                 {
                     page.Interrupt();

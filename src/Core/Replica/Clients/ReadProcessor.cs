@@ -280,7 +280,7 @@ internal sealed class ReadProcessor(
     private static void WriteChildren(NodeRef node, bool hidesChild, JuteWriter writer)
     {
         var children = node.Children;
-        writer.WriteInt(hidesChild ? children.Count - 1 : children.Count);
+        writer.WriteInt(children.Count - (hidesChild ? CountHidden(node) : 0));
         if (!hidesChild && node.FindEncodedChildren() is { IsEmpty: false } encoded)
         {
             writer.WriteRaw(encoded);
@@ -289,7 +289,7 @@ internal sealed class ReadProcessor(
 
         foreach (var child in children)
         {
-            if (!hidesChild || !SystemPaths.IsHidden(child.Name))
+            if (!hidesChild || !SystemPaths.IsHidden(child.Path))
             {
                 writer.WriteBuffer(child.Name);
             }
@@ -297,7 +297,25 @@ internal sealed class ReadProcessor(
     }
 
     /// <summary>The stat of a node as clients see it: hidden children are not counted.</summary>
-    internal static Stat StatOf(NodeRef node, ReadOnlySpan<byte> path) => SystemPaths.HidesChild(path) ? SystemPaths.WithoutHidden(node.Stat, path) : node.Stat;
+    internal static Stat StatOf(NodeRef node, ReadOnlySpan<byte> path) => SystemPaths.HidesChild(path)
+        ? node.Stat with { NumChildren = node.Children.Count - CountHidden(node) }
+        : node.Stat;
+
+    private static int CountHidden(NodeRef parent)
+    {
+        var count = 0;
+        foreach (var child in parent.Children)
+        {
+            count += SystemPaths.IsHidden(child.Path) ? 1 : 0;
+        }
+
+        return count;
+    }
+
+    private int CountIfBelow(ReadOnlySpan<byte> hidden, ReadOnlySpan<byte> path) =>
+        (path.Length == 1 || NodeStore.IsBelow(hidden, path)) && state.Tree.TryFind(hidden, out var node)
+            ? 1 + state.Tree.CountDescendants(node)
+            : 0;
 
     private ErrorCode GetAcl(ConnectedClient client, ReadOnlySpan<byte> path, JuteWriter writer)
     {
@@ -507,7 +525,7 @@ internal sealed class ReadProcessor(
         var error = Find(client, path, Permissions.Read, out var node);
         if (error == ErrorCode.Ok)
         {
-            var hidden = (path.Length == 1 || SystemPaths.HidesChild(path)) && state.Tree.TryFind(SystemPaths.Trees, out var trees) ? 1 + state.Tree.CountDescendants(trees) : 0;
+            var hidden = CountIfBelow(SystemPaths.Trees, path) + CountIfBelow(SystemPaths.SessionKey, path);
             writer.WriteInt(state.Tree.CountDescendants(node) - hidden);
         }
 

@@ -20,7 +20,7 @@ internal sealed class SessionPasswordPolicy(ReplicaOptions options, ReplicaState
 
     /// <summary>Whether a client's password is valid for its session. For a session that ZooKeeper has created, ZooKeeper's password is valid too.</summary>
     public bool Accepts(long sessionId, ReadOnlySpan<byte> password) =>
-        SessionPassword.Matches(options.Secret.Span, sessionId, password)
+        SessionPassword.Matches(KeyOf(sessionId), sessionId, password)
         || (!state.PairSessionKey.IsEmpty && SessionPassword.Matches(state.PairSessionKey.Span, sessionId, password))
         || ((Current != ZooKeeperPasswordUse.Refused || state.Sessions.IsImported(sessionId)) && ZooKeeperSessionPassword.Matches(sessionId, password));
 
@@ -36,9 +36,15 @@ internal sealed class SessionPasswordPolicy(ReplicaOptions options, ReplicaState
         }
         else
         {
-            SessionPassword.Derive(state.IssuesPairPasswords ? state.PairSessionKey.Span : options.Secret.Span, sessionId, password);
+            var key = state.IssuesPairPasswords ? state.PairSessionKey.Span : KeyOf(sessionId);
+            SessionPassword.Derive(key, sessionId, password);
         }
     }
+
+    private ReadOnlySpan<byte> KeyOf(long sessionId) =>
+        options.IsSecretGuessable && SessionKey.Find(state.Tree, sessionId) is { IsEmpty: false } key
+            ? key
+            : options.Secret.Span;
 
     private ZooKeeperPasswordUse Current => _hasPolicy && state.Tree.TryFind(SystemPaths.Trees, out var node) ? ZooKeeperPasswords.Parse(node.Data) : ZooKeeperPasswordUse.Refused;
 }

@@ -55,6 +55,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
 
     // The last proposal after which postponed requests continue: it trims a closing session, or keeps a placeholder.
     private Zxid _retryAfter;
+    private ReadOnlyMemory<byte> _newSessionKey;
 
     public LeaderRequestProcessor(
         ServerId self, ReplicaOptions options, ReplicaState state, ZabPeer peer, ILeaderResponseHandler clients,
@@ -64,6 +65,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         _state = state;
         _peer = peer;
         _since = now.Monotonic;
+        _newSessionKey = options.NewSessionKey;
 
         // A client relies on its session for two thirds of the timeout after its last reply. That reply may come from a server that has not noticed yet
         // that it is cut off from the leader. So a session must not expire until two thirds of its timeout after that server has stopped serving. A
@@ -419,6 +421,12 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
                 return;
             }
 
+            if (TryCreateSessionKey())
+            {
+                _waiters.Postpone(held);
+                return;
+            }
+
             var reader = new JuteReader(request.Body.Span);
             var keepsResults = request.Body.Length > sizeof(int);
             _sessions.Track(request.SessionId, reader.ReadInt(), server, _proposals.Now.Monotonic, keepsResults ? 0 : null);
@@ -487,6 +495,30 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         {
             _proposals.AddWork(_changes.Work - work);
         }
+    }
+
+    /// <summary>
+    /// Proposes the <see cref="SessionKey"/> before a new session, once all servers can use it. A tree without sessions
+    /// needs none, and so stays without transactions.
+    /// </summary>
+    private bool TryCreateSessionKey()
+    {
+        if (_newSessionKey.IsEmpty || !_host.Peers.Allows(PeerFeature.SessionKeys))
+        {
+            return false;
+        }
+
+        // If the servers are too full for the node, the next leader tries again.
+        var key = _newSessionKey.Span;
+        _newSessionKey = default;
+        if (_changes.TryGet(SystemPaths.SessionKey, out _))
+        {
+            return false;
+        }
+
+        Prepare(new QueuedRequest(null, SessionKey.Create(key, _sessions.Ids)));
+        _retryAfter = _proposals.LastProposed;
+        return true;
     }
 
     /// <summary>Whether a request needs a locked path. If so, the request is queued, or refused if it has waited for too long.</summary>

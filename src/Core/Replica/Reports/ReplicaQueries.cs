@@ -235,7 +235,7 @@ public sealed class ReplicaQueries
         {
             place.Index++;
             var node = new NodeRef(store, child);
-            if ((!after.IsEmpty && node.Name.SequenceEqual(after)) || (hides && SystemPaths.IsHidden(node.Name)))
+            if ((!after.IsEmpty && node.Name.SequenceEqual(after)) || (hides && SystemPaths.IsHidden(node.Path)))
             {
                 continue;
             }
