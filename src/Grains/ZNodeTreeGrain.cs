@@ -109,7 +109,6 @@ internal sealed class ZNodeTreeGrain(
             IncompleteTrees = trees.Incomplete,
             EncodedSummary = summary.Encode(),
             EncodedProblems = LocalProblems.Encode(ServiceProvider),
-            SecurityWarning = options.SecurityWarning,
             ServerListWarning = options.FindServerListWarning?.Invoke(),
             SetAsideWarning = trees.SetAsideWarning,
         });

@@ -68,8 +68,10 @@ public sealed class ServerStartTests(StandaloneServerFixture other) : IClassFixt
         Assert.Contains($"ReadWritePaths={(name == "used" ? folder.Below(name) : folder.Path)},", server.Output, StringComparison.Ordinal);
     }
 
-    [Fact]
-    public async Task Data_directory_in_private_tmp_of_a_systemd_unit_causes_a_warning()
+    [Theory]
+    [InlineData("$$", 2)]
+    [InlineData("1", 0)]
+    public async Task Data_directory_in_private_tmp_is_an_error_for_the_service_itself(string service, int exitCode)
     {
         using var folder = new TemporaryDirectory();
         Directory.CreateDirectory(folder.Below("systemd-private-1/tmp"));
@@ -77,10 +79,12 @@ public sealed class ServerStartTests(StandaloneServerFixture other) : IClassFixt
         using var check = ServerProgram.Start(
             "unshare",
             [
-                "--user", "--map-root-user", "--mount", "sh", "-c", "mount --bind \"$1\" \"$2\" && shift 2 && exec \"$@\"", "sh", folder.Below("systemd-private-1/tmp"), folder.Below("tmp"),
+                "--user", "--map-root-user", "--mount", "sh", "-c",
+                $"mount --bind \"$1\" \"$2\" && shift 2 && SYSTEMD_EXEC_PID={service} exec \"$@\"",
+                "sh", folder.Below("systemd-private-1/tmp"), folder.Below("tmp"),
                 ServerProgram.Executable, "check", "--set", "dataDir=" + folder.Below("tmp/zookeeper"), "--set", "clientPort=2181",
             ]);
-        Assert.Equal(0, await check.WaitForExitAsync(TimeSpan.FromSeconds(90)));
+        Assert.Equal(exitCode, await check.WaitForExitAsync(TimeSpan.FromSeconds(90)));
         Assert.Contains("which systemd deletes with all data when the server stops", check.Output, StringComparison.Ordinal);
     }
 

@@ -33,37 +33,12 @@ public sealed class ClientTlsTests : IDisposable
     [Fact]
     public void Gateway_port_requires_TLS_without_port_unification()
     {
-        Assert.False(_temporaryConfiguration.Load(With()).Clients.GatewayRequiresTls);
-        Assert.True(_temporaryConfiguration.Load(With("gateway.portUnification=false")).Clients.GatewayRequiresTls);
+        Assert.False(_temporaryConfiguration.Load(With("clientPort=2181")).Clients.GatewayRequiresTls);
+        var closed = _temporaryConfiguration.Load(With("clientPort=2181", "gateway.portUnification=false"));
+        Assert.True(closed.Clients.GatewayRequiresTls);
         Assert.Equal(
             "command line: gateway.portUnification = 'false': needs the certificates of secureClientPort; set secureClientPort and ssl.keyStore.location, or remove the line",
             Assert.Single(_temporaryConfiguration.Errors(["gateway.portUnification=false"])).ToString());
-    }
-
-    [Theory]
-    [InlineData("clientPort=", true)]
-    [InlineData("clientPort=2181", false)]
-    [InlineData("gateway.portUnification=false", false)]
-    [InlineData("gateway.portUnification=true", false)]
-    [Trait("Tier", "Full")]
-    public void Plaintext_gateway_of_a_server_with_only_a_secure_client_port_warns_unless_it_is_chosen(
-        string setting, bool warns)
-    {
-        using var file = new TemporaryConfiguration("id=1\nserver.1=127.0.0.1:11:12\n");
-        var configuration = file.Load(With($"dataDir={file.Directory}", setting));
-        const string Warning = "gateway.portUnification: is not set, so the gateway port accepts clients without TLS "
-            + "and without a certificate; set gateway.portUnification=false to require TLS, or true to accept this";
-        Assert.Equal(warns ? [Warning] : [], configuration.Warnings.Select(w => w.ToString()));
-        Assert.Equal(warns ? Warning : null, TlsKeys.FindPlaintextWarning(configuration)?.ToString());
-    }
-
-    [Theory]
-    [InlineData("127.0.0.1", true)]
-    [InlineData("0.0.0.0", false)]
-    public void Plaintext_gateway_warns_if_the_plaintext_client_port_is_local(string address, bool warns)
-    {
-        var configuration = _temporaryConfiguration.Load(With("clientPort=2181", $"clientPortAddress={address}"));
-        Assert.Equal(warns, TlsKeys.FindPlaintextWarning(configuration) is not null);
     }
 
     [Theory]

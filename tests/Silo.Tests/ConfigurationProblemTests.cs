@@ -99,10 +99,6 @@ public sealed class ConfigurationProblemTests
     [InlineData("requireClientAuthScheme=sasl", "requireClientAuthScheme: without effect: no client is rejected, as in ZooKeeper; to reject unauthenticated clients, set sessionRequireClientSASLAuth=true")]
     [InlineData("superUser.1=admin", "superUser.1 = 'admin': has no effect without sasl.jaasFile; set sasl.jaasFile, or remove the line")]
     [InlineData("enforce.auth.schemes=digest", "enforce.auth.schemes = 'digest': has no effect without enforce.auth.enabled=true; set enforce.auth.enabled=true, or remove the line")]
-    [InlineData(
-        "enforce.auth.enabled=true",
-        "enforce.auth.enabled = 'true': without enforce.auth.schemes, clients are served if they authenticate by "
-        + "sasl, digest or x509; set enforce.auth.schemes to the schemes that you use")]
     [InlineData("authProvider.sasl=x", "authProvider.sasl: without effect: the schemes are world, ip, digest, x509 and sasl; use one of these")]
     [InlineData("authProvider.27=x", "authProvider.27: without effect: the schemes are world, ip, digest, x509 and sasl; use one of these")]
     [InlineData("sasl.something=x", "sasl.something: not supported by this version; remove the line after you have checked that you do not need this protection or provider")]

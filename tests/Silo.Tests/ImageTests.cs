@@ -58,10 +58,10 @@ public sealed class ImageTests : IDisposable
     }
 
     [Theory]
-    [InlineData("secureClientPort=2281", "NOTHING=", null, null)]
+    [InlineData("secureClientPort=2281", "NOTHING=", null, "false")]
     [InlineData("clientPort=2182\nsecureClientPort=2281", "NOTHING=", "2182", null)]
     [InlineData("tickTime=2000", "NOTHING=", "2181", null)]
-    [InlineData("tickTime=2000", "JVMFLAGS=-Dzookeeper.secureClientPort=2281", null, null)]
+    [InlineData("tickTime=2000", "JVMFLAGS=-Dzookeeper.secureClientPort=2281", null, "false")]
     [InlineData("secureClientPort=2281\nserver.1=a:1:2", "NOTHING=", null, "false")]
     [InlineData("secureClientPort=2281\nserver.1=a:1:2", "GRAINKEEPER_GATEWAY_PORTUNIFICATION=true", null, "true")]
     [InlineData("secureClientPort=2281\nserver.1=a:1:2;3", "NOTHING=", null, null)]

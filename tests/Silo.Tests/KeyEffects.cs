@@ -89,6 +89,7 @@ internal static class KeyEffects
             ["gateway.orleansClients"] = ("false", c => c.Clients.AcceptsOrleansClients, false),
             ["digest.enabled"] = ("false", c => c.Replica.Zab.Digest, false),
             ["explicitFounding"] = ("true", c => c.Replica.Zab.ExplicitFounding, true),
+            ["db.autocreate"] = ("false", c => c.Replica.Zab.ExplicitFounding, true),
             ["enforceQuota"] = ("true", c => c.Replica.EnforceQuota, true),
             ["audit.enable"] = ("true", c => c.Replica.Audit, true),
             ["X509AuthenticationProvider.superUser"] = ("CN=admin,O=Beans", c => c.Replica.SuperCertificate, "CN=admin,O=Beans"),
@@ -116,7 +117,7 @@ internal static class KeyEffects
         "ssl.quorum.hostnameVerification", "secureClientPort", "ssl.keyStore.location", "ssl.keyStore.password", "ssl.keyStore.passwordPath",
         "ssl.trustStore.location", "ssl.trustStore.password", "ssl.trustStore.passwordPath", "ssl.clientAuth", "gateway.portUnification", "sasl.jaasFile", "java.security.auth.login.config",
         "sasl.serverconfig", "SASLAuthenticationProvider.superPassword", "kerberos.removeHostFromPrincipal", "kerberos.removeRealmFromPrincipal", "sessionRequireClientSASLAuth", "enforce.auth.enabled", "enforce.auth.schemes", "clustering", "clustering.connectionString",
-        "ssl.crl", "ssl.ciphersuites", "ssl.quorum.crl", "ssl.quorum.ciphersuites",
+        "ssl.crl", "ssl.ciphersuites", "ssl.quorum.crl", "ssl.quorum.ciphersuites", "datadir.autocreate",
         "server.N", "weight.N", "group.N", "superUser.N", "transactions.postgres.NAME", "transactions.postgres.NAME.file", "transactions.postgres.NAME.allow", "transactions.postgres.NAME.logTree",
     };
 }

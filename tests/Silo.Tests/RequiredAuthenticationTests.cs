@@ -8,16 +8,15 @@ namespace GrainKeeper.Silo.Tests;
 public sealed class RequiredAuthenticationTests
 {
     [Theory]
-    [InlineData("enforce.auth.enabled=true", true)]
-    [InlineData("enforce.auth.enabled=true\nenforce.auth.schemes=sasl", false)]
-    [InlineData("enforce.auth.enabled=true\nenforce.auth.schemes=world,kerberos", false)]
-    [InlineData("sessionRequireClientSASLAuth=true", false)]
-    public void Server_starts_and_refuses_anonymous_clients(string settings, bool admitsDigests)
+    [InlineData("enforce.auth.enabled=true\nenforce.auth.schemes=sasl")]
+    [InlineData("enforce.auth.enabled=true\nenforce.auth.schemes=world,kerberos")]
+    [InlineData("sessionRequireClientSASLAuth=true")]
+    public void Server_starts_and_refuses_anonymous_clients(string settings)
     {
         using var file = TemporaryConfiguration.With(settings + "\n");
         var policy = new AccessPolicy(file.Load().Replica);
         var anonymous = policy.Identify(IPAddress.Loopback, certificate: null);
         Credentials[] callers = [anonymous, policy.Authenticate(anonymous, "digest", "a:b"u8)!, Credentials.Server];
-        Assert.Equal([false, admitsDigests, true], callers.Select(policy.Admits));
+        Assert.Equal([false, false, true], callers.Select(policy.Admits));
     }
 }

@@ -36,9 +36,6 @@ public sealed record GrainKeeperServerOptions
     /// <summary>Whether the root tree is loaded before the host is built. This requires exclusive access to the data directory.</summary>
     internal bool LoadsAtOnce { get; init; }
 
-    /// <summary>See <see cref="ServerStatus.SecurityWarning"/>.</summary>
-    internal string? SecurityWarning { get; init; }
-
     /// <summary>The checklist for production; null if the host has not configured the server.</summary>
     internal IProductionChecklist? Checklist { get; init; }
 

@@ -23,7 +23,7 @@ internal static class LocalProblems
         var machine = services.GetService<IMachineMonitor>();
         return Of(new ServerTrees([], machine?.Problem) { Problems = machine?.Problems })
             .Concat(ServerProblem.OfWarnings(
-                options?.SecurityWarning,
+                security: null,
                 options?.FindServerListWarning?.Invoke(),
                 services.GetService<TreeHosts>()?.SetAsideWarning))
             .Concat(services.GetService<TreeHosts>() is { } trees

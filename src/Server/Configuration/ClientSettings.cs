@@ -23,8 +23,14 @@ public sealed record ClientSettings
     /// <summary>Whether the gateway port closes connections without TLS (<c>gateway.portUnification=false</c>); needs <see cref="Tls"/>. Default false.</summary>
     public bool GatewayRequiresTls { get; init; }
 
-    /// <summary>Whether the gateway accepts Orleans' protocol (<c>gateway.orleansClients</c>). Default true.</summary>
-    public bool AcceptsOrleansClients { get; init; } = true;
+    /// <summary>
+    /// Whether the gateway accepts Orleans' protocol (<c>gateway.orleansClients</c>). Unless you set it, a server that
+    /// requires authentication does not, because Orleans clients bypass that check.
+    /// </summary>
+    public bool AcceptsOrleansClients { get => OrleansClients ?? true; init => OrleansClients = value; }
+
+    /// <summary>The chosen value of <see cref="AcceptsOrleansClients"/>, or null.</summary>
+    internal bool? OrleansClients { get; init; }
 
     /// <summary>SASL settings; null if SASL is disabled.</summary>
     public SaslSettings? Sasl { get; init; }

@@ -69,11 +69,6 @@ internal sealed record IgnoredZooKeeperKeys(string ActualBehavior, string Altern
         new("a flush includes all pending transactions, without delay", Nothing, "flushDelay", "maxWriteQueuePollTime", "maxBatchSize"),
         new("log files have a fixed size", "set log.segmentBytes and snapCount", "preAllocSize", "snapSizeLimitInKb", "txnLogSizeLimitInKb", "snapshotSizeFactor"),
         new("snapshots are not compressed; an empty directory means a new server", Nothing, "snapshot.compression.method", "snapshot.trust.empty"),
-        new(
-            "a missing data directory is created",
-            "set explicitFounding=true, so that empty servers wait",
-            "datadir.autocreate",
-            "db.autocreate"),
         new("observers also write logs and snapshots", Nothing, "syncEnabled", "observer.syncEnabled"),
         new("see the metric fsynctime", Nothing, "fsync.warningthresholdms"),
         new("this is not configurable", Nothing, "initialConfig", "version"),

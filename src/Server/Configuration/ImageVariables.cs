@@ -19,9 +19,6 @@ internal sealed class ImageVariables(ConfigurationSources sources, List<Configur
 
     private static readonly string[] Lists = ["ZOO_SERVERS", "ZOO_CFG_EXTRA"];
 
-    private static readonly string[] Enforcing =
-        ["enforce.auth.enabled", "enforce.auth.schemes", "sessionRequireClientSASLAuth"];
-
     private static readonly string[] Prefixes = ["ZOO_", "ZOOKEEPER_", "ZK_", "ALLOW_ANONYMOUS_LOGIN"];
 
     private static readonly Dictionary<string, string> Keys = new(StringComparer.Ordinal)
@@ -106,8 +103,8 @@ internal sealed class ImageVariables(ConfigurationSources sources, List<Configur
             }
         }
 
-        var line = all[$"server.{ServerIdReader.Find(values, data)?.Value}"];
-        var lineHasPort = line?.Value.Contains(';', StringComparison.Ordinal) == true;
+        var defaults = new DependentDefaults(all, Default);
+        var lineHasPort = defaults.OwnLine?.Contains(';', StringComparison.Ordinal) == true;
         var hasTls = _replacesDefaultLine && _settings[ClientKeys.SecurePort] is not null
             && ClientKeys.SecurePort.Read(values) > 0;
         if (defaultPort is not null && all[ClientKeys.Port] == defaultPort && (lineHasPort || hasTls))
@@ -115,31 +112,24 @@ internal sealed class ImageVariables(ConfigurationSources sources, List<Configur
             all.Remove(defaultPort);
         }
 
-        var isClosed = !lineHasPort && ClientKeys.Port.Read(values) is null or 0;
-        var address = values.Text("clientPortAddress") ?? (lineHasPort ? line!.Value.Split(';')[1] : string.Empty);
-        var isLocal = ClientKeys.IsLoopback(address);
-        var isOptedOut = values.Has(TlsKeys.GatewayPortUnification) && TlsKeys.GatewayPortUnification.Read(values);
-        if (!hasTls || !(isClosed || isLocal) || isOptedOut)
+        // Unlike in other configurations, neither the lines of other servers nor this server's host matter.
+        if (!hasTls || !defaults.MayRequireTls || !(defaults.IsPlainPortClosed || defaults.IsPlainPortLocal))
         {
             return;
         }
 
-        // ZooKeeper serves no nodes at its election and admin ports, so here they must not admit more clients.
-        if (servers > 0 && !values.Has(TlsKeys.GatewayPortUnification))
+        if (servers > 0)
         {
-            all.Put([new Setting(TlsKeys.GatewayPortUnification, "false", Default)], plain: true);
+            defaults.RequireTlsAtGateway();
         }
 
-        if (values.Text("ssl.clientAuth")?.ToUpperInvariant() is null or "NEED" && !Enforcing.Any(k => values.Has(k)))
+        if (defaults.IsPlainPortClosed)
         {
-            if (isClosed)
-            {
-                all.Put([new(Enforcing[0], "true", Default), new(Enforcing[1], "x509", Default)], plain: true);
-            }
-            else if (!values.Has(AdminKeys.RemoteReads) && !AdminKeys.RequiresCertificates(values))
-            {
-                all.Put([new Setting(AdminKeys.RemoteReads, "false", Default)], plain: true);
-            }
+            defaults.RequireCertificates();
+        }
+        else if (defaults.AdmitsOnlyCertificates)
+        {
+            defaults.HideRemoteReads();
         }
     }
 

@@ -40,7 +40,11 @@ internal static class SaslKeys
 
     private static readonly BooleanKey RequireSasl = new("sessionRequireClientSASLAuth", false, "serves only clients authenticated by SASL") { IsLenient = true };
 
-    private static readonly BooleanKey RequireAuthentication = new("enforce.auth.enabled", false, "serves only authenticated clients") { IsLenient = true };
+    private static readonly BooleanKey RequireAuthentication = new(
+        "enforce.auth.enabled", false, "serves only authenticated clients. Needs `enforce.auth.schemes`")
+    {
+        IsLenient = true,
+    };
 
     private static readonly TextKey Schemes = new("enforce.auth.schemes", "sasl, digest, x509, ip", "schemes accepted for it, separated by commas") { IsList = true };
 
@@ -199,11 +203,9 @@ internal static class SaslKeys
 
         if (listed.Length == 0)
         {
-            values.Warn(
-                RequireAuthentication,
-                $"without {Schemes}, clients are served if they authenticate by sasl, digest or x509",
-                $"set {Schemes} to the schemes that you use");
-            return ["digest", "x509", "sasl"];
+            // As in ZooKeeper. Any default with digest or ip would admit every client.
+            values.Error(RequireAuthentication, $"needs {Schemes}", $"set {Schemes} to x509 or sasl");
+            return [];
         }
 
         // No other scheme may replace the listed ones: any client can choose a digest identity.

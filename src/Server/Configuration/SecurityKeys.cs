@@ -37,11 +37,11 @@ internal static class SecurityKeys
         "`exists` needs the READ permission, as in ZooKeeper 3.9.2",
         (o, on) => o with { ExistsRequiresRead = on });
 
-    private static readonly BooleanKey OrleansClients = KeyFactories.Clients.Switch(
-        "gateway.orleansClients",
-        o => o.AcceptsOrleansClients,
-        "`false`: the gateway port closes the connections of Orleans clients",
-        (o, on) => o with { AcceptsOrleansClients = on });
+    private static readonly BooleanKey OrleansClients = new(
+        "gateway.orleansClients", true, "`false`: the gateway port closes the connections of Orleans clients")
+    {
+        Default = "true unless clients must authenticate",
+    };
 
     private static readonly BooleanKey RequireSecret = new(
         "siloPort.requireSecret",
@@ -59,6 +59,10 @@ internal static class SecurityKeys
         var secret = EnsembleSecret.Read(values, configuration);
         return configuration with
         {
+            Clients = configuration.Clients with
+            {
+                OrleansClients = values.Has(OrleansClients) ? OrleansClients.Read(values) : null,
+            },
             Secret = secret,
             Election = configuration.Election with { Secret = secret },
             Replica = configuration.Replica with { Secret = secret, SkipAcl = SkipsAcls(values) },

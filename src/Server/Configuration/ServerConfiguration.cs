@@ -136,6 +136,12 @@ public sealed record ServerConfiguration
     /// </summary>
     internal bool RequiresSecret => RequireSecret ?? Clustering.Kind == ClusteringKind.Static;
 
+    /// <summary>Whether no secret is configured, so that it follows from the cluster id.</summary>
+    internal bool HasGuessableSecret => Secret.Span.SequenceEqual(EnsembleSecret.Derive(ClusterId));
+
+    /// <summary>The effective value of <see cref="ClientSettings.AcceptsOrleansClients"/>.</summary>
+    internal bool AcceptsOrleansClients => Clients.OrleansClients ?? Replica.RequiredSchemes.Count == 0;
+
     /// <summary>The time in ms after which a disconnected silo is dead in the static table; 0 for never.</summary>
     internal int EvictAfter { get; init; }
 

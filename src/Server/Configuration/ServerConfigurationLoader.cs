@@ -34,6 +34,7 @@ public static class ServerConfigurationLoader
         var values = new ValueReader(settings, problems);
         var logging = LoggingSettingsReader.Read(request, problems);
         var configuration = KeyCatalogue.Tables.Aggregate(ServerConfiguration.Defaults, (c, table) => table.Apply(c, values));
+        RequiredProtections.Check(values);
         if (configuration.FindSelf() is { } own)
         {
             configuration = own.Role == MemberRole.Witness ? MakeWitness(values, configuration) : configuration;

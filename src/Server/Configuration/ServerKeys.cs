@@ -14,6 +14,9 @@ internal static class ServerKeys
 
     public static readonly TextKey DataLogDir = new("dataLogDir", "path", "directory of both logs and snapshots") { Default = "`dataDir`", Form = ValueSyntax.Path };
 
+    private static readonly BooleanKey CreatesDirectories = new(
+        "datadir.autocreate", true, "`false`: the server does not start if one of these directories is missing");
+
     private static readonly TextKey ClusterId = new(
         "clusterId", "1–64 printable ASCII characters without spaces", "name of the ensemble. Servers, data and .NET clients of others are rejected",
         (c, text) => c with { ClusterId = text })
@@ -29,6 +32,7 @@ internal static class ServerKeys
             ClusterId,
             DataDir,
             DataLogDir,
+            CreatesDirectories,
             ImageVariables.Key,
             KeyFactories.Server.Number("maxTrees", "trees", 1, GrainKeeperServerOptions.MostTrees, c => c.MaxTrees, "maximum number of trees, including `root`",
                 (c, v) => c with { MaxTrees = (int)v }),
@@ -46,6 +50,12 @@ internal static class ServerKeys
         }
 
         var logs = FullPath(values, DataLogDir) ?? data;
+        if (!CreatesDirectories.Read(values))
+        {
+            RequireDirectory(values, DataDir, data);
+            RequireDirectory(values, DataLogDir, logs == data ? null : logs);
+        }
+
         if (logs is not null && logs != data)
         {
             values.Warn(DataLogDir, "logs and snapshots are both stored in this directory", "no action needed");
@@ -53,7 +63,10 @@ internal static class ServerKeys
 
         if (logs is not null && IsDeletedBySystemd(logs))
         {
-            values.Warn(
+            // A server that another program of the unit starts, as in a test, may need no lasting data.
+            var isService = Environment.GetEnvironmentVariable("SYSTEMD_EXEC_PID") == $"{Environment.ProcessId}";
+            Action<string, string, string> report = isService ? values.Error : values.Warn;
+            report(
                 logs == data ? DataDir : DataLogDir, "is in the private temporary directory of the systemd unit, which systemd deletes with all data when the server stops",
                 "use /var/lib/grainkeeper or another persistent directory");
         }
@@ -64,6 +77,17 @@ internal static class ServerKeys
         }
 
         return configuration with { DataDirectory = data ?? string.Empty, LogDirectory = logs ?? string.Empty };
+    }
+
+    private static void RequireDirectory(ValueReader values, string key, string? directory)
+    {
+        if (directory is not null && !Directory.Exists(directory))
+        {
+            values.Error(
+                key,
+                $"does not exist, and {CreatesDirectories}=false forbids its creation",
+                "mount its volume, or create the directory if this server is new");
+        }
     }
 
     /// <summary>Whether a directory is in the private <c>/tmp</c> of a systemd unit with <c>PrivateTmp=</c>.</summary>

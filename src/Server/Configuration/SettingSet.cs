@@ -76,6 +76,7 @@ internal sealed class SettingSet : IEnumerable<Setting>
             }
         }
 
+        DependentDefaults.Add(set);
         return set;
     }
 

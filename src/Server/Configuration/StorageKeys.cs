@@ -7,6 +7,15 @@ namespace GrainKeeper.Silo.Configuration;
 /// <summary>Keys of transaction logs and snapshots.</summary>
 internal static class StorageKeys
 {
+    public static readonly BooleanKey ExplicitFounding = KeyFactories.Zab.Switch(
+        "explicitFounding",
+        o => o.ExplicitFounding,
+        "if all connected servers are empty, they [wait for `gk init`](recovery.md#founding). Set it on all servers",
+        (o, on) => o with { ExplicitFounding = on });
+
+    public static readonly BooleanKey CreatesData = new(
+        "db.autocreate", true, "`false`: `explicitFounding` is true unless you set it");
+
     private static readonly TextKey PurgeInterval = new("autopurge.purgeInterval", "any", "ignored: old files are deleted after each snapshot");
 
     private static readonly NumberKey SnapshotsToRetain = KeyFactories.Storage.Number(
@@ -35,11 +44,8 @@ internal static class StorageKeys
             KeyFactories.Zab.Switch(
                 "digest.enabled", o => o.Digest, "[compare the replicas](recovery.md#replicas-that-differ) by a hash",
                 (o, on) => o with { Digest = on }),
-            KeyFactories.Zab.Switch(
-                "explicitFounding",
-                o => o.ExplicitFounding,
-                "empty servers [wait for `gk init` or `gk recover`](recovery.md#founding). Set it on all servers",
-                (o, on) => o with { ExplicitFounding = on }),
+            ExplicitFounding,
+            CreatesData,
             SnapshotsToRetain,
             PurgeInterval,
             KeyFactories.Storage.Number("log.segmentBytes", "bytes", nameof(StorageOptions.SegmentBytes), "size of a log file", (o, v) => o with { SegmentBytes = (int)v }),
@@ -58,6 +64,9 @@ internal static class StorageKeys
     private static ServerConfiguration Read(ServerConfiguration configuration, ValueReader values)
     {
         const int Safe = 3;
+
+        // This only reports an invalid value: DependentDefaults has applied the key.
+        _ = CreatesData.Read(values);
         var count = SnapshotsToRetain.Read(values) ?? configuration.SnapshotsToRetain;
         if (count < Safe)
         {

@@ -20,7 +20,12 @@ internal static class TlsKeys
         "ssl.clientAuth", ClientCertificateRule.Need, "client certificates: not requested, optional, required");
 
     public static readonly BooleanKey GatewayPortUnification = new(
-        "gateway.portUnification", true, "`false`: the gateway port accepts only TLS, with the certificates and `ssl.clientAuth` of `secureClientPort`");
+        "gateway.portUnification",
+        true,
+        "`false`: the gateway port accepts only TLS, with the certificates and `ssl.clientAuth` of `secureClientPort`")
+    {
+        Default = "false [with only TLS](security.md#the-gateway-port), otherwise true",
+    };
 
     private static readonly TextKey SuperCertificate = new(
         "X509AuthenticationProvider.superUser",
@@ -35,7 +40,7 @@ internal static class TlsKeys
             "write, for example, CN=admin,O=Beans,C=DE"),
     };
 
-    private static readonly BooleanKey SslQuorum = new("sslQuorum", false, "mutual TLS between servers");
+    public static readonly BooleanKey SslQuorum = new("sslQuorum", false, "mutual TLS between servers");
 
     public static readonly CertificateKeys PeerCertificate = new(
         "ssl.quorum.keyStore", isOwn: true, "private key, certificate and intermediate certificates");
@@ -45,7 +50,7 @@ internal static class TlsKeys
 
     private static readonly BooleanKey VerifiesHosts = new("ssl.quorum.hostnameVerification", true, "certificates must contain the host of the server line");
 
-    private static readonly TlsRestrictionKeys ClientRestrictions = new("ssl");
+    public static readonly TlsRestrictionKeys ClientRestrictions = new("ssl");
 
     public static readonly TlsRestrictionKeys PeerRestrictions = new("ssl.quorum");
 
@@ -61,10 +66,6 @@ internal static class TlsKeys
         "TLS between servers",
         [SslQuorum, .. PeerCertificate.All, .. PeerAuthorities.All, VerifiesHosts, .. PeerRestrictions.All],
         ReadPeerTls);
-
-    /// <summary>Returns the warning that only the gateway port accepts plaintext, or null.</summary>
-    public static ConfigurationProblem? FindPlaintextWarning(ServerConfiguration configuration) =>
-        configuration.Warnings.FirstOrDefault(w => w.Key == GatewayPortUnification.Name && w.Where is null);
 
     private static ServerConfiguration ReadClientTls(ServerConfiguration configuration, ValueReader values)
     {
@@ -93,16 +94,6 @@ internal static class TlsKeys
             values,
             rule == ClientCertificateRule.None ? null : "secureClientPort, unless ssl.clientAuth=none",
             ClientRestrictions.ChecksRevocation(values) && configuration.FindSelf()?.Role != MemberRole.Witness);
-        var isOnlyLocal = ClientKeys.IsLoopback(configuration.Clients.ClientAddress)
-            && configuration.FindSelf() is { } own && !ClientKeys.IsLoopback(own.Host);
-        if ((configuration.Clients.ClientPort is null || isOnlyLocal) && !values.Has(GatewayPortUnification))
-        {
-            values.Warn(
-                GatewayPortUnification,
-                "is not set, so the gateway port accepts clients without TLS and without a certificate",
-                $"set {GatewayPortUnification}=false to require TLS, or true to accept this");
-        }
-
         var tls = new ClientTlsOptions(certificate ?? string.Empty, password, trust, trustPassword, rule)
         {
             Restrictions = ClientRestrictions.Read(values, certificate, password),

@@ -6,7 +6,9 @@ using GrainKeeper.Contracts.Certificates;
 namespace GrainKeeper.Silo.Configuration;
 
 /// <summary>Restricts the certificates and cipher suites of TLS connections.</summary>
-/// <param name="ChecksRevocation">Whether revoked certificates are refused (<c>ssl.crl</c>).</param>
+/// <param name="ChecksRevocation">
+/// Whether revocation lists are downloaded, and must be current (<c>ssl.crl</c>). The trust store's always apply.
+/// </param>
 /// <param name="CipherSuites">The permitted suites (<c>ssl.ciphersuites</c>); null for those of the system.</param>
 public readonly record struct TlsRestrictions(bool ChecksRevocation, CipherSuitesPolicy? CipherSuites);
 
@@ -14,20 +16,23 @@ public readonly record struct TlsRestrictions(bool ChecksRevocation, CipherSuite
 /// <param name="prefix"><c>ssl</c> or <c>ssl.quorum</c>.</param>
 internal sealed class TlsRestrictionKeys(string prefix)
 {
-    private readonly BooleanKey _crl = new(prefix + ".crl", false, "refuses [revoked certificates](security.md#revoke)")
-    {
-        IsLenient = true,
-    };
-
     private readonly TextKey _suites = new(prefix + ".ciphersuites", "IANA names", "permitted cipher suites")
     {
         Default = "those of the system",
         IsList = true,
     };
 
-    public ConfigurationKey[] All => [_crl, _suites];
+    public BooleanKey Crl { get; } = new(
+        prefix + ".crl",
+        false,
+        "downloads [revocation lists](security.md#revoke), and refuses certificates without a current one")
+    {
+        IsLenient = true,
+    };
 
-    public bool ChecksRevocation(ValueReader values) => _crl.IsOn(values);
+    public ConfigurationKey[] All => [Crl, _suites];
+
+    public bool ChecksRevocation(ValueReader values) => Crl.IsOn(values);
 
     /// <param name="values">The settings.</param>
     /// <param name="certificate">The server's own certificate file; null if it cannot be loaded.</param>
@@ -51,7 +56,7 @@ internal sealed class TlsRestrictionKeys(string prefix)
             }
         }
 
-        return new TlsRestrictions(_crl.Read(values), suites);
+        return new TlsRestrictions(Crl.Read(values), suites);
     }
 
     private CipherSuitesPolicy? ReadSuites(ValueReader values)

@@ -52,7 +52,7 @@ public static class ClientEndpointExtensions
     {
         Tls = server.Clients.Tls,
         GatewayRequiresTls = server.Clients.GatewayRequiresTls,
-        AcceptsOrleansClients = server.Clients.AcceptsOrleansClients,
+        AcceptsOrleansClients = server.AcceptsOrleansClients,
         HandshakeTimeout = server.Clients.HandshakeTimeout,
         MaxConnectionsPerAddress = server.Clients.MaxConnectionsPerAddress,
         MaxConnections = server.Clients.MaxConnections,

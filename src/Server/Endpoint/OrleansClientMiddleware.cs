@@ -13,7 +13,8 @@ namespace GrainKeeper.Silo.Endpoint;
 
 /// <summary>
 /// Middleware of the gateway port for Orleans clients. Closes a connection before Orleans reads a message that could
-/// disturb the server's grains. Messages for users' grains and grain services pass unchanged.
+/// disturb the server's grains. Messages for users' grains and grain services pass unchanged, unless they name a silo
+/// as their sender.
 /// </summary>
 /// <remarks>
 /// A grain call filter cannot do this. Orleans accepts any sender in a client's message, and it deactivates a grain
@@ -44,7 +45,10 @@ internal sealed partial class OrleansClientMiddleware(
     {
         if (!options.AcceptsOrleansClients)
         {
-            Report(connection, "gateway.orleansClients is false. Use GrainKeeper.Client 0.2.0 or later");
+            Report(
+                connection,
+                "gateway.orleansClients is false, which is its default if clients must authenticate. Use "
+                    + "GrainKeeper.Client, or set the key to true, which opens your own grains to every client");
             return;
         }
 
@@ -78,18 +82,23 @@ internal sealed partial class OrleansClientMiddleware(
         reader.ReadInt64();
         var sender = new GrainId(new GrainType(IdSpanCodec.ReadRaw(ref reader)), IdSpanCodec.ReadRaw(ref reader));
         var target = new GrainType(IdSpanCodec.ReadRaw(ref reader));
-        if (Array.IndexOf(_serverGrains, target) >= 0)
+        var (isRequest, isForServer) = ((flags & Direction) != Response, Array.IndexOf(_serverGrains, target) >= 0);
+        if ((isRequest || isForServer) && !ServerGrainFilter.IsGatewayClient(sender))
         {
-            return !ServerGrainFilter.IsGatewayClient(sender) ? "it calls a server's grain in the name of a silo"
-                : (flags & HasInterfaceVersion) != 0 ? "it requests an interface version that the server's grains lack"
-                : null;
+            return "it calls a grain in the name of a silo";
+        }
+
+        if (isForServer)
+        {
+            var isVersioned = (flags & HasInterfaceVersion) != 0;
+            return isVersioned ? "it requests an interface version that the server's grains lack" : null;
         }
 
         // Clients need the list of grain types. The test hooks exist only in Orleans' test cluster.
         var isInternal = target.IsSystemTarget()
             && !target.IsGrainService()
             && target.ToString() is not ("sys.svc.manifest" or "sys.svc.test.hooks");
-        return isInternal && (flags & Direction) != Response ? "it calls a system target that only silos use" : null;
+        return isInternal && isRequest ? "it calls a system target that only silos use" : null;
     }
 
     private void Report(ConnectionContext connection, string reason)

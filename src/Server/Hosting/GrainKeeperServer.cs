@@ -1,8 +1,11 @@
 using System.Globalization;
 using System.Net;
+using System.Security.Cryptography;
 using System.Text;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Sasl;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
@@ -54,9 +57,7 @@ public static class GrainKeeperServer
         silo.Services.AddSingleton<IRemoteEnsemble>(s => new RemoteEnsemble(
             configuration.Clients.Tls, s.GetRequiredService<ServerCertificates>())
         {
-            Secret = configuration.Secret.Span.SequenceEqual(EnsembleSecret.Derive(configuration.ClusterId))
-                ? default
-                : configuration.Secret,
+            Secret = configuration.HasGuessableSecret ? default : configuration.Secret,
         });
         silo.Services.AddHostedService(s =>
             new ServerListMonitor(configuration, ensemble, s.GetRequiredService<ILogger<ServerListMonitor>>()));
@@ -101,14 +102,10 @@ public static class GrainKeeperServer
         Sasl = MechanismOf(configuration.Clients.Sasl),
         HasPrivateSecret = configuration.Secret.Length >= EnsembleSecret.MinBytes
             && configuration.Secret.Span.SequenceEqual(configuration.Replica.Secret.Span)
-            && !configuration.Secret.Span.SequenceEqual(EnsembleSecret.Derive(configuration.ClusterId)),
+            && !configuration.HasGuessableSecret,
         Checklist = new ProductionChecklist(configuration),
-        SecurityWarning = TlsKeys.FindPlaintextWarning(configuration)?.ToString(),
 
-        // A standalone server publishes no member list, like ZooKeeper's standalone server.
-        Replica = configuration.Servers.Count == 1
-            ? configuration.Replica
-            : configuration.Replica with { Membership = Encoding.UTF8.GetBytes(MembershipListFormat.Format(configuration.Servers)) },
+        Replica = ReplicaOptionsOf(configuration),
         Storage = configuration.StorageOf(configuration.Replica.Tree),
         Servers =
         [
@@ -117,6 +114,21 @@ public static class GrainKeeperServer
                 s.ClientPort ?? (s.Id == configuration.Self ? configuration.Clients.ClientPort : null) ?? 0)),
         ],
     });
+
+    private static ReplicaOptions ReplicaOptionsOf(ServerConfiguration configuration)
+    {
+        var (options, isGuessable) = (configuration.Replica, configuration.HasGuessableSecret);
+        var takesOrders = !isGuessable || new ProductionChecklist(configuration).HasAdministrator;
+        return options with
+        {
+            // A standalone server publishes no member list, like ZooKeeper's standalone server.
+            Membership = configuration.Servers.Count == 1
+                ? options.Membership
+                : Encoding.UTF8.GetBytes(MembershipListFormat.Format(configuration.Servers)),
+            NewSessionKey = isGuessable ? RandomNumberGenerator.GetBytes(SessionKey.Length) : default,
+            Zab = options.Zab with { TakesOrders = takesOrders },
+        };
+    }
 
     private static ISaslMechanism? MechanismOf(SaslSettings? sasl) => sasl is null ? null : sasl.Kerberos is { } kerberos ? new KerberosMechanism(kerberos) : new DigestMd5Mechanism(sasl.Users);
 

@@ -73,6 +73,32 @@ public sealed class RecoverCommandTests
 
     [Fact]
     [Trait("Tier", "Full")]
+    public async Task Old_copy_beside_empty_servers_waits_and_says_how_to_get_a_secret()
+    {
+        await using var cluster = await Ensemble.StartAsync(3, c =>
+        {
+            var derived = EnsembleSecret.Derive(c.ClusterId);
+            return c with { Secret = derived, Replica = c.Replica with { Secret = derived, SuperDigest = null } };
+        });
+        await ExpectAsync(cluster, 0, "/kept", "create", "/kept");
+        await cluster.WaitUntilSynchronizedAsync();
+        await EmptyAsync(cluster, 2);
+        await EmptyAsync(cluster, 3);
+        await cluster.StartAsync(2);
+        await cluster.WaitForFullMeshAsync();
+        await cluster.StartAsync(3);
+
+        var reason = string.Empty;
+        await Eventually.Is(
+            async () => (reason = (await Gk.RunAsync(cluster.Address("status"))).Output).Contains(
+                "server 2, 3 has no data and may have lost writes: mount its volume", StringComparison.Ordinal),
+            () => reason,
+            Ensemble.TimeoutMilliseconds);
+        Assert.Contains("set secretFile on each", reason, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
     public async Task Damaged_observer_that_alone_has_data_is_named_and_its_copy_continues_on_a_voter()
     {
         await using var cluster = await Ensemble.StartAsync(2, c => Configure(c, isExplicit: true).WithObserver(2));

@@ -335,6 +335,8 @@ public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<
     [InlineData("sys.client/hosted-a", "management", 0x1_0000, false)]
     [InlineData("znodetree/a", "transaction", 0x1_0000, false)]
     [InlineData("sys.client/a", "account", 0x1_0020, true)]
+    [InlineData("sys.client/hosted-a", "account", 0x1_0000, false)]
+    [InlineData("znodetree/a", "account", 0x3_0000, false)]
     [InlineData("sys.client/a", "sys.svc.catalog", 0x1_0000, false)]
     [InlineData("sys.client/a", "sys.svc.clustering", 0x3_0000, false)]
     [InlineData("sys.client/a", "sys.svc.user.mine", 0x1_0000, true)]
@@ -376,11 +378,15 @@ public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<
         }
     }
 
-    [Fact]
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
     [Trait("Tier", "Full")]
-    public async Task Gateway_that_is_closed_to_Orleans_clients_still_serves_sessions_and_transactions()
+    public async Task Gateway_that_is_closed_to_Orleans_clients_still_serves_sessions_and_transactions(bool isDefault)
     {
-        await using var server = await EndpointServer.StartAsync(c => c with { AcceptsOrleansClients = false });
+        await using var server = await EndpointServer.StartAsync(
+            c => isDefault ? c : c with { AcceptsOrleansClients = false },
+            r => isDefault ? r with { RequiredSchemes = ["ip"] } : r);
         await using var orleans = await WireClient.DialAsync(server.GatewayPort);
         await orleans.SendAsync(new byte[] { 100, 0, 0, 0 });
         await orleans.ClosedAsync();

@@ -36,7 +36,12 @@ public sealed class RestrictedServer : IAsyncLifetime
 
         // A reconfiguration needs two participants. The one with the higher id leads.
         var servers = await Task.WhenAll(entries.Select(entry => EndpointServer.StartAsync(
-            c => c with { AdminPort = entry.Id.Value == 1 ? AdminPort : null, Sasl = sasl },
+            c => c with
+            {
+                AdminPort = entry.Id.Value == 1 ? AdminPort : null,
+                Sasl = sasl,
+                AcceptsOrleansClients = true,
+            },
             r => r with
             {
                 RequiredSchemes = ["digest"],

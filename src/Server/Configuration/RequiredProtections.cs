@@ -1,0 +1,38 @@
+namespace GrainKeeper.Silo.Configuration;
+
+/// <summary>
+/// Refuses a configuration that requires one of ZooKeeper's protections, which this server lacks, unless it also
+/// enables the replacement.
+/// </summary>
+internal static class RequiredProtections
+{
+    private static readonly BooleanKey QuorumSasl = Switch("quorum.auth.serverRequireSasl");
+
+    private static readonly (BooleanKey Ocsp, TlsRestrictionKeys Instead)[] Revocation =
+        [(Switch("ssl.ocsp"), TlsKeys.ClientRestrictions), (Switch("ssl.quorum.ocsp"), TlsKeys.PeerRestrictions)];
+
+    public static void Check(ValueReader values)
+    {
+        var hasSecret = values.Has(SecurityKeys.Secret) || values.Has(SecurityKeys.SecretFile);
+        if (QuorumSasl.IsOn(values) && !hasSecret && !TlsKeys.SslQuorum.IsOn(values))
+        {
+            values.Error(
+                QuorumSasl,
+                "servers do not use SASL, so any host that reaches the silo port could impersonate one",
+                "set secretFile on all servers (docs/use/security.md#the-secret), or set sslQuorum=true");
+        }
+
+        foreach (var (ocsp, instead) in Revocation)
+        {
+            if (ocsp.IsOn(values) && !instead.ChecksRevocation(values))
+            {
+                values.Error(
+                    ocsp,
+                    "OCSP is not supported, so revoked certificates would be admitted",
+                    $"set {instead.Crl}=true, and provide the authority's list (docs/use/security.md#revoke)");
+            }
+        }
+    }
+
+    private static BooleanKey Switch(string name) => new(name, false, string.Empty);
+}
