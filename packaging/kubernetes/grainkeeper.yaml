@@ -98,7 +98,7 @@ spec:
         app.kubernetes.io/name: grainkeeper
         grainkeeper/ensemble: grainkeeper
       annotations:
-        checksum/pod: be22b908a4e6c65fc391b7dc6cc4800c313030ca86074f3c71b7f7ab56c0539f
+        checksum/pod: 1a7a5a3b3edb60db58bd96143aba79029a82c973b52ad0f027b203bd969a5a50
         checksum/settings: 01b5365abeae558224b8168c786a0fea7110e53169dc1f4a6505a28c484476c8
     spec:
       enableServiceLinks: false

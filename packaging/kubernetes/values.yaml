@@ -14,8 +14,8 @@ servers: null
 founders: null
 # Whether port 2181 admits clients without TLS; true in a new ensemble.
 plaintext: null
-# Whether the servers refuse revoked certificates (ssl.crl and ssl.quorum.crl). True in a new ensemble whose Secret has
-# the ca.pem of "gk certs", but false from "helm template".
+# Whether the servers download revocation lists, and refuse certificates without a current one (ssl.crl and
+# ssl.quorum.crl). The lists in the Secret always apply. By default, an installed ensemble keeps its value.
 revocation: null
 # Whether the Services also require the label grainkeeper/ensemble, which pods of the chart of 0.6.0 lack.
 # True in a new ensemble, but false from "helm template".

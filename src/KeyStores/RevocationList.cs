@@ -20,7 +20,7 @@ namespace GrainKeeper.KeyStores;
 internal sealed class RevocationList
 {
     /// <summary>The label of a list in PEM format.</summary>
-    public const string Label = "X509 CRL";
+    public const string Label = RevocationListEncoding.Label;
 
     /// <summary>The id of the extension of a certificate that has the addresses of its lists.</summary>
     public const string AddressExtension = "2.5.29.31";

@@ -52,6 +52,24 @@ public sealed class TlsTests : IAsyncLifetime, IDisposable
     }
 
     [Fact]
+    public async Task Client_refuses_a_server_that_a_list_in_its_trust_file_names()
+    {
+        using var server = X509Certificate2.CreateFromPem(await File.ReadAllTextAsync(_files.Below("server.pem")));
+        using var other = _authority.Issue("CN=other");
+        using var stranger = new CertificateAuthority("CN=stranger");
+        var (file, expired) = (_files.Below("client.pem"), DateTimeOffset.UtcNow.AddDays(-2));
+        var options = Options(_silo.SecureClientPort, new ClientTls { TrustFile = file });
+        const string Damaged = "-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n";
+
+        await File.WriteAllTextAsync(
+            file, _authority.Pem + _authority.Revoke(expired, other) + stranger.Revoke(expired, server) + Damaged);
+        await using var served = await GrainKeeperClient.ConnectAsync(options);
+
+        await File.WriteAllTextAsync(file, _authority.Pem + _authority.Revoke(expired, other, server));
+        await ConnectFailure.HasReasonAsync(options, "certificate is not accepted: CN=localhost is revoked");
+    }
+
+    [Fact]
     public async Task Client_reports_why_the_server_refuses_its_certificate()
     {
         using var untrusted = new CertificateAuthority("CN=stranger");

@@ -65,7 +65,8 @@ public sealed class ProductionChecklistTests : IDisposable
     [InlineData("X509AuthenticationProvider.superUser=", "administrator")]
     [InlineData($"X509AuthenticationProvider.superUser= {Digest}", "")]
     [InlineData("gateway.orleansClients=true", "orleans-clients")]
-    [InlineData("admin.serverAddress=0.0.0.0", "admin-reads")]
+    [InlineData("admin.serverAddress=0.0.0.0", "")]
+    [InlineData("admin.serverAddress=0.0.0.0 enforce.auth.enabled=false", "admin-reads")]
     [InlineData($"admin.serverAddress=0.0.0.0 admin.remoteReads=false {Digest}", "admin-tls")]
     [InlineData($"admin.serverAddress=0.0.0.0 admin.forceHttps=true admin.needClientAuth=true {Digest}", "")]
     [InlineData(Super + "DyNYQEQvajljsxlhf5uS4PJ9R28=", "admin-password")]
@@ -137,14 +138,11 @@ public sealed class ProductionChecklistTests : IDisposable
         }
     }
 
-    [Theory]
-    [InlineData("ssl.crl=true", "revocation")]
-    [InlineData("ssl.quorum.crl=true", "revocation")]
-    [InlineData("ssl.crl=true ssl.quorum.crl=true", "")]
-    public void Ignored_revocation_list_is_a_finding(string settings, string items)
+    [Fact]
+    public void Revocation_list_needs_no_key()
     {
         File.AppendAllText(Own + ".trust", _authority.Revoke(DateTimeOffset.UtcNow));
-        Assert.Equal((0, items), Check(settings, isStrict: false));
+        Assert.Equal((0, string.Empty), Check(string.Empty, isStrict: true));
     }
 
     [Theory]

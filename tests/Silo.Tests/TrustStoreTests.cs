@@ -203,12 +203,12 @@ public sealed class TrustStoreTests : IDisposable
     }
 
     [Fact]
-    public void List_on_a_port_that_checks_none_is_reported()
+    public void List_needs_no_key()
     {
         Create();
         ChecksLists = false;
         Write(_authority.Pem, _authority.List(Der));
-        Assert.StartsWith($"a port ignores the revocation list in {Trust}", Assert.Single(Warnings()));
+        Assert.Empty(Warnings());
     }
 
     [Theory]

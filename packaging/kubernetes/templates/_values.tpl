@@ -27,9 +27,6 @@
   {{- end -}}
   {{- if kindIs "invalid" $v.revocation -}}
     {{- $state := dig "metadata" "annotations" "grainkeeper/revocation" "" $map -}}
-    {{- if not (or $map $set $v.tls.secretName) -}}
-      {{- $state = include "grainkeeper.hasOwnAuthority" (lookup "v1" "Secret" .Release.Namespace $v.secretName) -}}
-    {{- end -}}
     {{- $_ = set $v "revocation" (eq $state "true") -}}
   {{- end -}}
 
@@ -42,19 +39,6 @@
   {{- end -}}
   {{- $_ = include "grainkeeper.transition" (list $v $map $set .Release.Namespace) -}}
   {{- toJson $v -}}
-{{- end -}}
-
-{{/*
-Returns whether a Secret trusts only authorities of "gk certs". Other certificates may name a revocation list that the
-pods cannot download, and the servers would refuse them.
-*/}}
-{{- define "grainkeeper.hasOwnAuthority" -}}
-  {{- $all := regexFindAll "BEGIN CERTIFICATE-----[^-]+" (dig "data" "ca.pem" "" . | b64dec) -1 -}}
-  {{- $isOwn := not (empty $all) -}}
-  {{- range $all -}}
-    {{- $isOwn = splitList "-" . | last | nospace | b64dec | contains "GrainKeeper authority " | and $isOwn -}}
-  {{- end -}}
-  {{- $isOwn -}}
 {{- end -}}
 
 {{/*

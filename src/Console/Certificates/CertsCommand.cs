@@ -216,8 +216,8 @@ internal static class CertsCommand
             var rows = chosen.Select(c => RowOf(c.File, c.Certificate, now) with { Revoked = true });
             Show(context, OutputFormat.IsJson(parsed, output), [.. rows]);
             await context.Terminal.Error.WriteLineAsync(
-                $"gk: now install {files.AuthorityFile} on all servers, and run 'gk check --strict'. They need "
-                + "ssl.crl=true and ssl.quorum.crl=true (docs/use/security.md#revoke)");
+                $"gk: now install {files.AuthorityFile} on all servers, and run 'gk check --strict' "
+                + "(docs/use/security.md#revoke)");
             return ExitCode.Ok;
         });
         return command;

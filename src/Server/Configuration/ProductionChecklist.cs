@@ -35,7 +35,7 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
     [
         new(
             "founding",
-            "servers that have lost their disks begin with an empty tree or an old copy, which loses data",
+            "a majority that has lost its disks, and reaches no other server, begins with an empty tree",
             "Set `explicitFounding=true`, and found a new ensemble with `gk init`",
             f => !f.Server.Replica.Zab.ExplicitFounding),
         new(
@@ -50,9 +50,9 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             server => new[] { server.DataDirectory, server.LogDirectory }.Where(PathRisks.IsTemporary)),
         new(
             "secret",
-            "the ensemble's secret can be guessed, so a stranger can impersonate a server or take over a session",
+            "the ensemble's secret can be guessed, so a stranger who reaches the silo port can impersonate a server",
             "Set `secretFile` to a file with the output of `openssl rand -hex 32`, the same on all servers",
-            f => f.Server.Secret.Span.SequenceEqual(EnsembleSecret.Derive(f.Server.ClusterId))),
+            f => f.Server.HasGuessableSecret),
         Listing(
             "secret-files",
             "every user of the machine can read or change a file with a secret, a password or a private key",
@@ -77,12 +77,7 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             "certificates",
             "a certificate or revocation list expires soon or is unusable, so connections fail or revoked ones pass",
             "Install a valid file that the server's user can read",
-            server => CertificateExpiry.FindWarnings(server, withIgnoredLists: false).Select(warning => warning.What)),
-        Listing(
-            "revocation",
-            "the server ignores the revocation list in a trust store, so it admits revoked certificates",
-            "Set `ssl.crl=true` and `ssl.quorum.crl=true`",
-            server => CertificateExpiry.FilesOf(server).Where(IgnoresList).Select(files => files.Trust!)),
+            server => CertificateExpiry.FindWarnings(server).Select(warning => warning.What)),
         new(
             "public-authorities",
             $"a trust store has more than {MaxOwnAuthorities} authorities, so it probably admits public certificates",
@@ -105,7 +100,7 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             "orleans-clients",
             "Orleans clients can call the servers' grains, and no ACL protects your own ones",
             "Set `gateway.orleansClients=false`",
-            f => f.Server.Clients.AcceptsOrleansClients),
+            f => f.Server.AcceptsOrleansClients),
         new(
             "administrator",
             "no administrator can repair an ACL, end a session or change the servers",
@@ -247,27 +242,21 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
         string name, string risk, string remedy, Func<ServerConfiguration, IEnumerable<string>> causes) =>
         new(name, risk, remedy, f => causes(f.Server).Any()) { Causes = f => causes(f.Server) };
 
-    private static bool IgnoresList(TlsFiles files) =>
-        TryLoad(files.Trust, files.TrustPassword, files.Restrictions) is { IgnoresLists: true };
-
     private static bool HasExamplePassword(ReplicaOptions options) =>
         options.SuperDigest?.Split(':')[0] is { } user && ExamplePasswords.Append(user)
             .Select(password => Encoding.UTF8.GetBytes($"{user}:{password}"))
             .Any(proof => new AccessPolicy(options).Authenticate(Credentials.None, "digest", proof)?.IsSuper == true);
 
-    private static X509Certificate2Collection AuthoritiesIn(string? trustFile, string? password) =>
-        TryLoad(trustFile, password, default)?.Authorities ?? [];
-
-    private static TrustStore? TryLoad(string? trustFile, string? password, TlsRestrictions restrictions)
+    private static X509Certificate2Collection AuthoritiesIn(string? trustFile, string? password)
     {
         try
         {
-            return new TrustStore(trustFile, password, restrictions);
+            return new TrustStore(trustFile, password, default).Authorities;
         }
         catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
         {
             // The item "certificates" reports this.
-            return null;
+            return [];
         }
     }
 

@@ -47,15 +47,11 @@ internal sealed record CertificateExpiry(
             OfOwn("certificate", own.Certificate),
             .. Newest(above).Select(c => OfOwn("authority", c)),
             .. Newest(trust.Authorities).Select(c => Of(files.Trust!, "authority", c)),
-            .. trust.Lists.GroupBy(list => list.Series)
+            .. trust.Lists.Where(_ => trust.NeedsCurrentLists).GroupBy(list => list.Series)
                 .Select(series => Of(files.Trust!, series.MaxBy(list => list.ExpiresAt ?? DateTime.MaxValue)!)),
         ];
         var problems = trust.FindRunningProblems().Concat(trust.FindUnusedParts(own)).Distinct().Take(MaxProblems);
-        var ignored = new Problem(
-            ProblemKind.Certificate,
-            $"a port ignores the revocation list in {files.Trust}, so it admits revoked certificates",
-            "Set ssl.crl=true and ssl.quorum.crl=true");
-        return new(expiries, [.. problems], trust.IgnoresLists ? [ignored] : []);
+        return new(expiries, [.. problems]);
 
         CertificateExpiry OfOwn(string kind, X509Certificate2 certificate)
         {
@@ -72,14 +68,13 @@ internal sealed record CertificateExpiry(
         new(source, "revocation list", $"of {issuer}", DateTime.MinValue, until, notice);
 
     /// <summary>Reads all files of a server, and returns their present problems.</summary>
-    public static IEnumerable<ConfigurationProblem> FindWarnings(
-        ServerConfiguration configuration, bool withIgnoredLists = true)
+    public static IEnumerable<ConfigurationProblem> FindWarnings(ServerConfiguration configuration)
     {
         string[] problems;
         try
         {
             var reports = FilesOf(configuration).Select(files => Examine(files, new(files))).ToList();
-            var found = reports.SelectMany(r => r.Problems.Concat(withIgnoredLists ? r.IgnoredLists : [])).Distinct()
+            var found = reports.SelectMany(r => r.Problems).Distinct()
                 .Concat(FindProblems(reports.SelectMany(report => report.Expiries), DateTime.UtcNow));
             problems = [.. found.Select(problem => problem.ToString())];
         }
@@ -147,7 +142,7 @@ internal sealed record CertificateExpiry(
 }
 
 /// <summary>The validities in the files of a port, and the problems of its trust store.</summary>
-internal sealed record CertificateReport(List<CertificateExpiry> Expiries, Problem[] Problems, Problem[] IgnoredLists);
+internal sealed record CertificateReport(List<CertificateExpiry> Expiries, Problem[] Problems);
 
 /// <summary>The certificate file and the trust store of a port.</summary>
 internal sealed record TlsFiles(

@@ -77,7 +77,7 @@ internal sealed partial class CertificateMonitor(
             used.Trust.ReviewOutages();
             var report = CertificateExpiry.Examine(files, used);
             (expiries, failure) = (report.Expiries, loaded.Problem);
-            problems.AddRange([.. report.Problems, .. report.IgnoredLists]);
+            problems.AddRange(report.Problems);
         }
         catch (Exception e)
         {

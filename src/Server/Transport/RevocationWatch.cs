@@ -96,7 +96,8 @@ internal sealed class RevocationWatch(Func<TrustStore> trust, Action abort, obje
             Dispose();
             logger.LogWarning("TLS: the connection with {Remote} is closed, because {Reason}.", remote, reason);
         }
-        else if (_path.TrueForAll(c => c.Issued.Extensions[RevocationList.AddressExtension] is null))
+        else if (!store.NeedsCurrentLists
+            || _path.TrueForAll(c => c.Issued.Extensions[RevocationList.AddressExtension] is null))
         {
             // Without downloads, only another store can change the result.
             _settledBy = store;

@@ -12,7 +12,7 @@ using Link = (System.Security.Cryptography.X509Certificates.X509Certificate2 Iss
 
 namespace GrainKeeper.Silo.Transport;
 
-/// <summary>Validates the certificates of clients or servers, optionally with revocation lists. Thread-safe.</summary>
+/// <summary>Validates the certificates of clients or servers, also by revocation lists. Thread-safe.</summary>
 /// <remarks>
 /// The platform's revocation check reads no local lists. It also needs a writable home directory, where it keeps a
 /// downloaded list until the list expires, so a revocation could take days.
@@ -29,7 +29,6 @@ internal sealed class TrustStore
 
     private readonly string? _file;
     private readonly TrustFileContent? _content;
-    private readonly bool _checksRevocation;
     private readonly Lazy<ILookup<string, X509Certificate2>> _byName;
 
     // The last certificate of each authority and addresses whose list was unavailable.
@@ -43,8 +42,8 @@ internal sealed class TrustStore
     /// <exception cref="IOException">The file cannot be read.</exception>
     public TrustStore(string? file, string? password, TlsRestrictions restrictions)
     {
-        (_file, _checksRevocation) = (file, restrictions.ChecksRevocation);
-        _content = file is null ? null : TrustFileContent.Load(file, password, _checksRevocation);
+        (_file, NeedsCurrentLists) = (file, restrictions.ChecksRevocation);
+        _content = file is null ? null : TrustFileContent.Load(file, password, NeedsCurrentLists);
         Authorities = _content?.Authorities ?? [];
         _byName = new(() => Authorities.ToLookup(NameKey.Of));
         var hashes = Authorities.Select(a => a.GetCertHashString(HashAlgorithmName.SHA256)).Distinct();
@@ -56,14 +55,14 @@ internal sealed class TrustStore
     /// <summary>Equal for stores with the same authorities.</summary>
     public string AuthoritiesId { get; }
 
-    /// <summary>The revocation lists in the file, if revocation is checked.</summary>
-    public IReadOnlyList<RevocationList> Lists => _checksRevocation ? _content?.Lists ?? [] : [];
+    /// <summary>The revocation lists in the file. The certificates in them are refused, whatever their dates.</summary>
+    public IReadOnlyList<RevocationList> Lists => _content?.Lists ?? [];
 
     /// <summary>The lists of earlier contents of the file that have no successor in it.</summary>
     public IReadOnlyList<RevocationList> KeptLists { get; private set; } = [];
 
-    /// <summary>Whether the file has a list, although revocation is not checked.</summary>
-    public bool IgnoresLists => !_checksRevocation && _content is { Lists.Count: > 0 };
+    /// <summary>Whether lists are downloaded, and a certificate is refused while it has no current one.</summary>
+    public bool NeedsCurrentLists { get; }
 
     public RevocationListCache Downloads { get; init; } = RevocationListCache.Shared;
 
@@ -85,12 +84,12 @@ internal sealed class TrustStore
 
     /// <summary>
     /// Returns why a certificate has no trusted authority, or else the certificates that lists can revoke, from the top
-    /// down. The list is empty if revocation is not checked.
+    /// down.
     /// </summary>
     public (string? Problem, List<Link> Path) FindPath(X509Certificate2 certificate, X509Chain? sent, bool ignoresTime)
     {
         var problem = CertificateValidator.FindPath(certificate, sent, Authorities, ignoresTime, out var path);
-        return (problem, _checksRevocation ? [.. path.Skip(1).Zip(path)] : []);
+        return (problem, [.. path.Skip(1).Zip(path)]);
     }
 
     /// <summary>Whether a list names a certificate. False if that is unknown. May wait for a download.</summary>
@@ -260,9 +259,10 @@ internal sealed class TrustStore
         var (certificate, issuer) = link;
         var lists = Lists.Where(l => l.IsSignedBy(issuer)).ToList();
         var kept = KeptLists.Where(l => l.IsSignedBy(issuer));
-        if (lists.Concat(kept).Any(l => l.Contains(certificate)) || IsRevokedByOtherKey(link))
+        var isListed = lists.Concat(kept).Any(l => l.Contains(certificate)) || IsRevokedByOtherKey(link);
+        if (isListed || !NeedsCurrentLists)
         {
-            return new(IsRevoked: true, IsKnown: true, Failure: null);
+            return new(isListed, IsKnown: true, Failure: null);
         }
 
         try

@@ -59,7 +59,41 @@ public sealed class TlsRestrictionTests : IDisposable
         var peer = new PeerTlsOptions(own, null, trust, null, VerifyHostNames: false);
         var restricted = PeerCertificates.Load(peer with { Restrictions = tls.Restrictions });
         Assert.Equal("CN=revoked is revoked", PeerTlsMiddleware.ProblemOf(restricted, revoked, null, null));
-        Assert.Null(PeerTlsMiddleware.ProblemOf(PeerCertificates.Load(peer), revoked, null, null));
+        Assert.Equal(
+            "CN=revoked is revoked", PeerTlsMiddleware.ProblemOf(PeerCertificates.Load(peer), revoked, null, null));
+    }
+
+    [Theory]
+    [InlineData(-2)]
+    [InlineData(0)]
+    [InlineData(2)]
+    public void Without_the_key_a_list_of_any_date_refuses_exactly_its_certificates(int days)
+    {
+        using var valid = _authority.Issue("CN=valid");
+        using var revoked = _authority.Issue("CN=revoked");
+        var list = _authority.Revoke(_clock.GetUtcNow().AddDays(days), revoked);
+        var store = new TrustStore(Write("trust.pem", _authority.Pem + list), null, default);
+        var withoutList = new TrustStore(Write("trust.pem", _authority.Pem), null, default);
+        withoutList.Succeed(store);
+
+        Assert.All([store, withoutList], trust => Assert.Equal(
+            (null, "CN=revoked is revoked"), (trust.Validate(valid, null), trust.Validate(revoked, null))));
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Without_the_key_a_new_list_ends_an_open_connection()
+    {
+        using var client = _authority.Issue("CN=client");
+        var before = new TrustStore(Write("trust.pem", _authority.Pem), null, default);
+        var list = _authority.Revoke(_clock.GetUtcNow(), client);
+        var after = new TrustStore(Write("trust.pem", _authority.Pem + list), null, default);
+        var (checks, endedBy) = (0, new TaskCompletionSource<int>(TaskCreationOptions.RunContinuationsAsynchronously));
+        using var watch = new RevocationWatch(
+            () => ++checks == 1 ? before : after, () => endedBy.SetResult(checks), "a client", NullLogger.Instance);
+
+        Assert.Null(before.Validate(client, null, watch));
+        Assert.Equal(2, await endedBy.Task.WaitAsync(TimeSpan.FromMinutes(1)));
     }
 
     [Fact]

@@ -244,7 +244,7 @@ internal static class TlsClient
             var own = tls.CertificateFile is { } file
                 ? CertificateFileLoader.LoadShared(file, tls.CertificatePassword)
                 : null;
-            var authorities = tls.TrustFile is { } trust ? CertificateFileLoader.LoadAuthorities(trust, tls.TrustPassword) : null;
+            var authorities = tls.TrustFile is { } trust ? ClientTrustFile.Load(trust, tls.TrustPassword) : null;
             refusal = own is null ? null : DescribeRefusal(own.Certificate, tls.CertificateFile);
             secure = new SslStream(plain, leaveInnerStreamOpen: false, (_, certificate, chain, errors) => (problem = Problem(certificate as X509Certificate2, chain, errors, authorities, name)) is null);
             var handshake = new SslClientAuthenticationOptions { TargetHost = name, ClientCertificateContext = own?.Chain, CertificateChainPolicy = authorities is null ? null : CertificateValidator.CreateHandshakePolicy() };
@@ -281,7 +281,9 @@ internal static class TlsClient
         $"the server closed the connection, probably because of the client's certificate: {CertificateValidator.NameOf(own)} of {file} "
         + (CertificateValidator.DescribeExpiry(own) ?? "must be signed by an authority in the server's ssl.trustStore; the server's log names the reason");
 
-    private static string? Problem(X509Certificate2? certificate, X509Chain? sent, SslPolicyErrors errors, X509Certificate2Collection? authorities, string name)
+    private static string? Problem(
+        X509Certificate2? certificate, X509Chain? sent, SslPolicyErrors errors, ClientTrustFile? authorities,
+        string name)
     {
         if (certificate is null)
         {
@@ -293,7 +295,7 @@ internal static class TlsClient
             return $"{CertificateValidator.NameOf(certificate)} is not issued for {name} (set the server's name)";
         }
 
-        return authorities is not null ? CertificateValidator.Validate(certificate, sent, authorities)
+        return authorities is not null ? authorities.Validate(certificate, sent)
             : !errors.HasFlag(SslPolicyErrors.RemoteCertificateChainErrors) ? null
             : sent is not null && sent.ChainElements.Any(e => CertificateValidator.DescribeExpiry(e.Certificate) is not null) ? CertificateValidator.Describe(sent, certificate)
             : $"{CertificateValidator.NameOf(certificate)} is signed by an authority that this machine does not trust (specify the authority's file)";

@@ -1,7 +1,6 @@
 using System.Formats.Asn1;
-using GrainKeeper.Contracts.Certificates;
 
-namespace GrainKeeper.KeyStores;
+namespace GrainKeeper.Contracts.Certificates;
 
 /// <summary>Separates the entries of a revocation list from its other fields, without copying the entries.</summary>
 /// <param name="Signed">The bytes that the authority has signed.</param>
@@ -10,8 +9,25 @@ namespace GrainKeeper.KeyStores;
 internal readonly record struct RevocationListEncoding(
     ReadOnlyMemory<byte> Signed, ReadOnlyMemory<byte> Entries, byte[] WithoutEntries)
 {
+    /// <summary>The label of a list in PEM format.</summary>
+    public const string Label = "X509 CRL";
+
     private const int MaxOtherBytes = 1024 * 1024;
     private const AsnEncodingRules Rules = AsnEncodingRules.BER;
+
+    /// <summary>The encoded name of the authority. It follows the version, if any, and the algorithm.</summary>
+    /// <exception cref="AsnContentException">The bytes are not a list.</exception>
+    public ReadOnlyMemory<byte> ReadIssuer()
+    {
+        var fields = new AsnReader(Signed, Rules).ReadSequence();
+        if (fields.PeekTag() == Asn1Tag.Integer)
+        {
+            fields.ReadEncodedValue();
+        }
+
+        fields.ReadSequence();
+        return fields.ReadEncodedValue();
+    }
 
     /// <exception cref="AsnContentException">The bytes are not a list.</exception>
     /// <exception cref="FormatException">The other fields are too large.</exception>
@@ -74,7 +90,7 @@ internal readonly record struct RevocationListEncoding(
     {
         if (content is not [0x30, ..])
         {
-            return CertificateFilePart.Split(content).Find(part => part.Label is RevocationList.Label or "CRL")?.Content
+            return CertificateFilePart.Split(content).Find(part => part.Label is Label or "CRL")?.Content
                 ?? throw new FormatException("unknown format");
         }
 

@@ -1,6 +1,6 @@
 using System.Formats.Asn1;
 
-namespace GrainKeeper.KeyStores;
+namespace GrainKeeper.Contracts.Certificates;
 
 /// <summary>
 /// The revoked certificates of a list. They stay encoded, and an index adds four bytes for each, because objects for
