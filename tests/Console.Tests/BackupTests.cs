@@ -82,7 +82,7 @@ public sealed class BackupTests : IAsyncLifetime, IDisposable
         await Task.WhenAll(trees.Select(tree => RunAsync("--tree", tree, "set", "/n", "new")));
 
         Assert.Equal(2, (await GkAsync(_from, "restore", file, "--only", "c", "--yes")).Code);
-        await RunAsync("restore", file, "--only", "b", "--yes");
+        await RunAsync("restore", file, "--only", "b", "--yes", "--overwrite");
 
         var values = await Task.WhenAll(trees.Select(tree => RunAsync("--tree", tree, "get", "/n")));
         Assert.Equal(["new", "new", "old-b"], values);
@@ -126,7 +126,7 @@ public sealed class BackupTests : IAsyncLifetime, IDisposable
         Assert.Equal(Enumerable.Range(count - 9, 10), there);
         Assert.Equal(["count", "grainkeeper", "n", "zookeeper"], (await reader.GetChildrenAsync("/")).Names.Order(StringComparer.Ordinal));
         Assert.Null(await reader.ExistsAsync(Records));
-        Assert.Equal(0, (await GkAsync(_to, "restore", file, "--yes")).Code);
+        Assert.Equal(0, (await GkAsync(_to, "restore", file, "--yes", "--overwrite")).Code);
     }
 
     [Fact]

@@ -47,7 +47,10 @@ internal static class BackupRestore
             }
 
             var options = context.ClientOptions(parsed);
-            var what = $"this creates all nodes of {string.Join(", ", backup.Trees.Select(t => $"tree '{t.Tree}'"))}, as they were at {backup.Time}, in the ensemble at {options.Servers with { Chroot = string.Empty }}. Existing nodes get the backup's data; nodes that are not in the backup are kept";
+            var names = string.Join(", ", backup.Trees.Select(t => $"tree '{t.Tree}'"));
+            var what = $"this creates all nodes of {names}, as they were at {backup.Time}, "
+                + $"in the ensemble at {options.Servers with { Chroot = string.Empty }}";
+            what += overwrites ? ". Existing nodes get the backup's data; all other nodes are kept" : null;
             what += above == Zxid.Zero ? $". {HighestToken.Notice}, unless this ensemble made the backup" : null;
             if (!await Confirmation.AskAsync(context.Terminal, isSure, what, token))
             {
@@ -77,11 +80,14 @@ internal static class BackupRestore
             var isClosed = await IsClosedAsync(root, token);
             var mark = new RestoreMark(root, backup, overwrites || isPart);
             var isDue = !await mark.IsWrittenAsync(isClosed, token);
-            await context.Terminal.WarnAsync(
-                isDue && mark.HasFounded ? ["this backup was restored already; later writes are overwritten"] : []);
+            RestoreMark MarkOf(GrainKeeperClient tree) =>
+                new(tree, backup, overwrites) { IsPart = isPart && tree == root };
+            Task RequireEmptyAsync() =>
+                overwrites ? Task.CompletedTask : RefuseLiveDataAsync(context, parsed, root, backup, MarkOf, token);
+            await (isDue ? RequireEmptyAsync() : Task.CompletedTask);
             await (isDue ? CheckAsync(context, parsed, backup, stream, skipped, token) : Task.CompletedTask);
             long? nodes = null;
-            if (isPart || (isDue && await mark.BeginAsync(isClosed, token)))
+            if (isPart || (isDue && await mark.BeginAsync(isClosed, RequireEmptyAsync, token)))
             {
                 try
                 {
@@ -96,8 +102,10 @@ internal static class BackupRestore
                 // The mark of the root tree stands for the whole backup, so it is finished last.
                 async Task<RestoreMark?> BeginAsync(GrainKeeperClient tree)
                 {
-                    var own = new RestoreMark(tree, backup, overwrites);
-                    if (tree != root && isPart && !await own.BeginAsync(isClosed: false, token))
+                    // An unfinished mark of an earlier --only must end too, or it would permit a later restore.
+                    var own = MarkOf(tree);
+                    if ((isPart || (tree != root && await own.IsUnfinishedAsync(token)))
+                        && !await own.BeginAsync(isClosed: false, RequireEmptyAsync, token))
                     {
                         return null;
                     }
@@ -145,6 +153,60 @@ internal static class BackupRestore
         {
             await context.Terminal.Error.WriteLineAsync($"gk: {file}: {e.Message}");
             return ExitCode.Failed;
+        }
+    }
+
+    /// <summary>Checks that each selected tree is empty, or has an unfinished restore of the same file.</summary>
+    /// <exception cref="IOException">A tree may have nodes that the restore would overwrite.</exception>
+    private static async Task RefuseLiveDataAsync(
+        CommandContext context, ParseResult parsed, GrainKeeperClient root, BackupHeader backup,
+        Func<GrainKeeperClient, RestoreMark> markOf, CancellationToken token)
+    {
+        if (backup.Trees.Count > 1 && await markOf(root).IsUnfinishedAsync(token))
+        {
+            return;
+        }
+
+        await root.SyncAsync(cancellationToken: token);
+        var used = new List<string>();
+        foreach (var tree in backup.Trees.Select(t => t.Tree).Intersect(await new TreeDirectory(root).ListAsync(token)))
+        {
+            await using var other = tree == TreeName.Root ? null : await ConnectAsync(context, parsed, tree, token);
+            var mark = markOf(other ?? root);
+
+            // The mark is read first, because its read also synchronizes the session.
+            if (!await mark.IsUnfinishedAsync(token) && await FindDataAsync(other ?? root, token) is { } data)
+            {
+                // Names the unfinished restore of another backup, which has a better remedy.
+                await mark.IsWrittenAsync(continues: false, token);
+                used.Add($"tree '{tree}' {data}");
+            }
+        }
+
+        if (used.Count > 0)
+        {
+            throw new IOException(
+                $"nothing was restored, because {string.Join(", and ", used)}. Restore into empty trees, or stop the "
+                + $"clients and add {RestoreMark.Option}, which replaces their writes with the backup's data");
+        }
+    }
+
+    /// <summary>Describes what a tree has outside of <c>/zookeeper</c>; null if it is empty.</summary>
+    private static async Task<string?> FindDataAsync(GrainKeeperClient tree, CancellationToken token)
+    {
+        try
+        {
+            // The stat also counts the children that the caller cannot read.
+            return await tree.ExistsAsync("/", cancellationToken: token) switch
+            {
+                { NumChildren: 1, DataLength: 0 } => null,
+                { NumChildren: 1 } => "has data in the node /",
+                _ => "has nodes",
+            };
+        }
+        catch (NoAuthException)
+        {
+            return "may have nodes, which these credentials cannot read";
         }
     }
 

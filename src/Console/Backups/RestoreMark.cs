@@ -11,14 +11,14 @@ namespace GrainKeeper.Console.Backups;
 /// <summary>
 /// Names the backup with which a restore fills an empty tree, so that a repetition continues with the same file. Once a
 /// run has reported its result, the next one is a new restore. An ephemeral child excludes a second run, which could
-/// still write when clients are served.
+/// still write when clients are served. The mark of the root tree stands for all trees, unless <see cref="IsPart"/>.
 /// </summary>
 /// <param name="client">The session that writes the tree's nodes.</param>
 /// <param name="backup">The backup.</param>
 /// <param name="overwrites">Whether the operator has given <see cref="Option"/>.</param>
 internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup, bool overwrites)
 {
-    /// <summary>The option that disregards the mark.</summary>
+    /// <summary>The option that disregards the mark, and the nodes that exist.</summary>
     internal const string Option = "--overwrite";
 
     /// <summary>The remedy for a run that has not written the nodes again.</summary>
@@ -43,14 +43,20 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
 
     private bool _hasSeenBegun;
 
-    /// <summary>Whether this run has the mark. If it has not, the restore overwrites a tree that is in use.</summary>
+    /// <summary>Whether the restore selects only the root tree of a backup that has more trees.</summary>
+    internal bool IsPart { get; init; }
+
+    /// <summary>Whether this run has the mark. If it has not, a repetition needs <see cref="Option"/>.</summary>
     internal bool IsHeld { get; private set; }
 
     /// <summary>Whether an earlier run has raised the fencing tokens for this backup.</summary>
     internal bool HasRaisedTokens { get; private set; }
 
-    /// <summary>Whether this backup has founded the ensemble, and that run has ended.</summary>
-    internal bool HasFounded { get; private set; }
+    private string Name => IsPart ? $"{backup.Checksum}/root" : backup.Checksum;
+
+    /// <summary>Returns whether a restore of this backup has begun, and has not written all nodes.</summary>
+    internal async Task<bool> IsUnfinishedAsync(CancellationToken token) =>
+        await ReadAsync(token) is ([Begun, var name, ..], _) && name == Name;
 
     /// <summary>Returns whether the restore that this run continues has written all nodes.</summary>
     /// <param name="continues">Whether a restore was unfinished when this run began.</param>
@@ -63,11 +69,10 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
             return false;
         }
 
-        var (isSame, isRecent) = (checksum == backup.Checksum, DateTimeOffset.UtcNow - changed < _retryTime);
+        var (isSame, isRecent) = (checksum == Name, DateTimeOffset.UtcNow - changed < _retryTime);
         _hasSeenBegun |= isSame && stage == Begun;
         continues |= _hasSeenBegun;
         HasRaisedTokens = isSame && tokens == Raised;
-        HasFounded = isSame && stage == Founded && !overwrites;
         if (overwrites || (stage is Begun or Finished && await IsEmptyAsync(token)))
         {
             return false;
@@ -77,8 +82,8 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
         {
             throw new IOException(
                 $"nothing was restored, because the restore of another backup, from {time}, is unfinished. Repeat it "
-                + "with that file, or begin again with empty data directories (after --only: delete that tree). "
-                + $"{Option} mixes both backups");
+                + "with its file and options, or begin again with empty data directories (after --only: delete that "
+                + $"tree). {Option} mixes both backups");
         }
 
         var isWritten = isSame && (continues ? stage != Begun : stage == Written);
@@ -88,8 +93,11 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
     }
 
     /// <summary>Takes the mark, if the tree is empty or its restore is unfinished.</summary>
+    /// <param name="isClosed">Whether the ensemble refuses clients until the restore has ended.</param>
+    /// <param name="requireEmpty">Repeats the caller's check of the trees, once no other run can write.</param>
+    /// <param name="token">Cancels the requests.</param>
     /// <returns>False if the restore that this run continues has written all nodes.</returns>
-    internal async Task<bool> BeginAsync(bool isClosed, CancellationToken token)
+    internal async Task<bool> BeginAsync(bool isClosed, Func<Task> requireEmpty, CancellationToken token)
     {
         if (await IsWrittenAsync(isClosed, token))
         {
@@ -97,7 +105,7 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
         }
 
         var isBegun = await ReadAsync(token) is ([Begun, ..], _);
-        if (!isClosed && !isBegun && !await IsEmptyAsync(token))
+        if (overwrites && !isClosed && !isBegun && !await IsEmptyAsync(token))
         {
             return true;
         }
@@ -108,7 +116,8 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
         }
         catch (NoAuthException) when (!isBegun || overwrites)
         {
-            // Servers up to 0.6.0 let only the administrator create the mark.
+            // Only the administrator may create the mark if the ensemble has other trees, or replace a finished one.
+            await requireEmpty();
             return true;
         }
         catch (NoAuthException e)
@@ -117,15 +126,21 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
         }
 
         // Another run may have ended during the wait.
-        IsHeld = !await IsWrittenAsync(isClosed || isBegun, token);
-        await (IsHeld ? WriteAsync(Begun, token) : Task.CompletedTask);
-        return IsHeld;
+        if (await IsWrittenAsync(isClosed || isBegun, token))
+        {
+            return false;
+        }
+
+        await requireEmpty();
+        await WriteAsync(Begun, token);
+        IsHeld = true;
+        return true;
     }
 
     /// <summary>Before a tree in use is overwritten: removes the mark of another backup, if permitted.</summary>
     internal async Task ForgetOtherAsync(CancellationToken token)
     {
-        if (await ReadAsync(token) is ([_, var checksum, ..], _) && checksum != backup.Checksum)
+        if (await ReadAsync(token) is ([_, var name, ..], _) && name != backup.Checksum && name != Name)
         {
             await client.MultiAsync([new TreeOperation.SetData(Path, default)], token);
         }
@@ -157,7 +172,7 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
     /// <summary>After a refusal: withdraws the mark if nothing was written.</summary>
     internal async Task CancelAsync(CancellationToken token)
     {
-        if (IsHeld && await IsEmptyAsync(token))
+        if (IsHeld && (!_hasSeenBegun || await IsEmptyAsync(token)))
         {
             await client.SetDataAsync(Path, string.Empty, cancellationToken: token);
         }
@@ -207,7 +222,7 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
 
     private async Task WriteAsync(string stage, CancellationToken token)
     {
-        var text = $"{stage} {backup.Checksum} {(HasRaisedTokens ? Raised : "kept")} {backup.Time}";
+        var text = $"{stage} {Name} {(HasRaisedTokens ? Raised : "kept")} {backup.Time}";
         await client.SetDataAsync(Path, text, cancellationToken: token);
         if (stage is Finished or Founded)
         {

@@ -37,7 +37,7 @@ internal static class RestoreCommand
         command.Add(only);
         var overwrite = new Option<bool>(RestoreMark.Option)
         {
-            Description = "Write all nodes although a restore is unfinished, or has just admitted clients",
+            Description = "Restore a backup although the trees have nodes. This undoes later writes to its nodes",
         };
         command.Add(overwrite);
         var secret = RecoverCommands.SecretOption();

@@ -42,7 +42,7 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
             await Gk.RunAsync(empty, [.. raise, "--auth", TestSilo.Administrator]));
 
         // The shared server has nodes, so only its administrator may cause an election.
-        var (code, _, error) = await GkAsync(["restore", "-", "--yes"], backup);
+        var (code, _, error) = await GkAsync(["restore", "-", "--yes", "--overwrite"], backup);
         Assert.Equal(0, code);
         Assert.StartsWith("gk: warning: tree root: fencing tokens may be lower", error, StringComparison.Ordinal);
     }
@@ -51,7 +51,7 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
     public async Task Restore_that_cannot_raise_the_tokens_changes_nothing()
     {
         var backup = Backup(2, """{"path":"/fenced"}""");
-        string[] restore = ["restore", "-", "--yes", "--timeout", "60"];
+        string[] restore = ["restore", "-", "--yes", "--overwrite", "--timeout", "60"];
         var (code, _, error) = await GkAsync(restore, backup);
         Assert.Equal(1, code);
         Assert.Matches("^gk: nothing was restored, because the fencing tokens .*GK_AUTH.* add --keep-epoch\n$", error);
@@ -77,7 +77,8 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
 
         async Task<long> EpochAfterAsync(string backup, string notice)
         {
-            var (code, _, error) = await Gk.RunAsync(target, ["restore", "-", "--yes", "--timeout", "60"], backup);
+            var (code, _, error) = await Gk.RunAsync(
+                target, ["restore", "-", "--yes", "--overwrite", "--timeout", "60"], backup);
             Assert.Equal(0, code);
             Assert.Matches(notice, error);
             await using var client = await GrainKeeperClient.ConnectAsync(target.ClientOptions);
@@ -101,7 +102,7 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
         await client.CreateAsync("/q");
         await Gk.RunAsync(target, ["setquota", "/q", "-N", "600"]);
         await client.SetAclAsync("/zookeeper/quota/q/zookeeper_limits", AclList.ReadOnly);
-        foreach (var command in (string[])["restore - --yes", $"restore /q -r --at {moment} --yes"])
+        foreach (var command in (string[])["restore - --yes --overwrite", $"restore /q -r --at {moment} --yes"])
         {
             var (code, _, error) = await Gk.RunAsync(target, command.Split(' '), backup);
             Assert.Matches(@"^gk: /q/\d+ would exceed the hard quota of /q, 600 nodes. Nothing was changed: ", error);
@@ -127,7 +128,7 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
             $$"""{"path":"{{top}}","data":"eA=="}""",
             $$"""{"path":"{{top}}/z","acl":[{"perms":"{{restored}}","scheme":"world","id":"anyone"}]}""",
             $$"""{"path":"{{top}}/z/child"}""");
-        var (code, _, error) = await GkAsync(["restore", "-", "--yes", "--keep-epoch"], backup);
+        var (code, _, error) = await GkAsync(["restore", "-", "--yes", "--overwrite", "--keep-epoch"], backup);
         Assert.Matches(refusal is null ? "^$" : $"^gk: {refusal}. Nothing was changed: ", error);
         await using var client = await GrainKeeperClient.ConnectAsync(silo.Options(_servers));
         Assert.Equal(refusal is null ? (0, 1) : (1, 0), (code, (await client.GetDataAsync("/")).Stat.Version));

@@ -100,7 +100,7 @@ public sealed class ExactCopyTests : IAsyncLifetime, IDisposable
         await GkAsync(target, ["set", "/zzz/over", "other"]);
         await GkAsync(target, ["setquota", "/zzz", "-B", "1"]);
         var highest = $"{original.LastApplied.Value + (1_000_000_000L << 32)}";
-        string[] again = ["restore", "-", "--yes", "--above", highest];
+        string[] again = ["restore", "-", "--yes", "--overwrite", "--above", highest];
         Assert.Empty((await GkAsync(target, again, backup)).Error);
         Assert.Equal(Describe(original), Describe(await TreeAsync(target)));
         await AssertTokensIncreaseAsync(target, original, 1_000_000_000);

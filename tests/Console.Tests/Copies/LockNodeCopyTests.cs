@@ -49,7 +49,7 @@ public sealed class LockNodeCopyTests
 
         Task restore = way switch
         {
-            "backup" => RunAsync(silo, "restore - --yes --keep-epoch", backup),
+            "backup" => RunAsync(silo, "restore - --yes --keep-epoch --overwrite", backup),
             "export" => RunAsync(silo, "import -", export),
             "undo" => RunAsync(silo, $"restore /top -r --at {moment} --yes"),
             _ => http.PostAsync(UriOf("restore"), snapshot),

@@ -42,7 +42,7 @@ public sealed class OutputFileTests(SharedSilo silo) : IClassFixture<SharedSilo>
     }
 
     [Theory]
-    [InlineData("backup", "restore")]
+    [InlineData("backup", "restore --overwrite")]
     [InlineData("export /", "import")]
     [Trait("Tier", "Full")]
     public async Task Named_pipe_carries_the_file_and_is_not_replaced(string writer, string reader)
@@ -63,7 +63,7 @@ public sealed class OutputFileTests(SharedSilo silo) : IClassFixture<SharedSilo>
             using var stream = new FileStream(pipe, FileMode.Open, FileAccess.Write, FileShare.ReadWrite);
             stream.Write(content);
         });
-        var (code, _, error) = await GkAsync([reader, pipe, "--yes"]);
+        var (code, _, error) = await GkAsync([.. reader.Split(' '), pipe, "--yes"]);
         await writing;
         Assert.Equal((0, string.Empty), (code, error));
     }

@@ -27,7 +27,7 @@ public sealed class RepeatedRestoreTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Script_resets_the_data_by_the_same_command_also_without_the_administrator()
+    public async Task Script_resets_the_data_only_with_overwrite_also_without_the_administrator()
     {
         await RunAsync(_from, "create /invoice 100");
         var backup = await RunAsync(_from, "backup -");
@@ -36,15 +36,18 @@ public sealed class RepeatedRestoreTests : IAsyncLifetime
         await RunAsync(_to, "set /invoice 101");
         await using var connected = await GrainKeeperClient.ConnectAsync(_to.ClientOptions);
 
-        Assert.Equal((0, "2 nodes of 1 tree restored\n", string.Empty), await Gk.RunAsync(_to, restore, backup));
+        Assert.Equal((1, string.Empty, Refusal("tree 'root' has nodes")), await Gk.RunAsync(_to, restore, backup));
+        Assert.Equal("101\n", await RunAsync(_to, "get /invoice"));
+        var reset = await Gk.RunAsync(_to, [.. restore, "--overwrite"], backup);
 
+        Assert.Equal((0, "2 nodes of 1 tree restored\n", string.Empty), reset);
         Assert.Equal("100\n", await RunAsync(_to, "get /invoice"));
         Assert.Equal(1, (await Gk.RunAsync(_to, ["set", Mark, "x"])).Code);
         Assert.Equal(1, (await Gk.RunAsync(_from, ["create", Mark])).Code);
     }
 
     [Fact]
-    public async Task Founding_restore_undoes_writes_of_its_clients_only_after_it_has_ended()
+    public async Task Founding_restore_undoes_writes_of_its_clients_only_with_overwrite()
     {
         await RunAsync(_from, "create /invoice 100");
         var backup = await RunAsync(_from, "backup -");
@@ -63,8 +66,71 @@ public sealed class RepeatedRestoreTests : IAsyncLifetime
         Assert.Equal("102\n", await RunAsync(_to, "get /invoice"));
         var (code, _, error) = await Gk.RunAsync(_to, restore, backup);
 
-        Assert.Contains("later writes are overwritten", error, StringComparison.Ordinal);
-        Assert.Equal((0, "100\n"), (code, await RunAsync(_to, "get /invoice")));
+        Assert.Equal((1, Refusal("tree 'root' has nodes")), (code, error));
+        Assert.Equal("102\n", await RunAsync(_to, "get /invoice"));
+    }
+
+    [Theory]
+    [InlineData("create /hidden x ip:10.0.0.1:cdrwa", "has nodes")]
+    [InlineData("set / x", "has data in the node /")]
+    public async Task Data_in_the_last_tree_stops_a_restore_before_its_first_change(string write, string reason)
+    {
+        await RunAsync(_from, "trees create a");
+        await RunAsync(_from, "trees create z");
+        await RunAsync(_from, "create /first");
+        var backup = await RunAsync(_from, "backup -");
+        await RunAsync(_to, "trees create z");
+        await RunAsync(_to, $"--tree z {write}");
+
+        string[] restore = ["restore", "-", "--yes", "--timeout", "60"];
+        string[] administrator = ["--auth", TestSilo.Administrator];
+        foreach (var options in (string[][])[[], administrator, [.. administrator, "--only", "z"]])
+        {
+            var result = await Gk.RunAsync(_to, [.. restore, .. options], backup);
+            Assert.Equal((1, string.Empty, Refusal($"tree 'z' {reason}")), result);
+        }
+
+        await using var client = await GrainKeeperClient.ConnectAsync(_to.ClientOptions);
+        Assert.Equal(["root", "z"], await new TreeDirectory(client).ListAsync());
+        Assert.Equal((null, null), (await client.ExistsAsync("/first"), await client.ExistsAsync(Mark)));
+        Assert.Equal(1, (await client.SetDataAsync("/", string.Empty)).Mzxid >> 32);
+
+        // Trees that are not selected do not matter.
+        await RunAsync(_to, "restore - --yes --only root", backup);
+        Assert.NotNull(await client.ExistsAsync("/first"));
+    }
+
+    [Theory]
+    [InlineData("root", "")]
+    [InlineData("root", " --only root")]
+    [InlineData("t", " --only t")]
+    public async Task Unfinished_restore_continues_once_and_only_in_its_trees(string tree, string only)
+    {
+        await RunAsync(_from, "trees create t");
+        await RunAsync(_from, $"--tree {tree} create /n old");
+        var backup = await RunAsync(_from, "backup -");
+        await RunAsync(_to, "trees create t");
+        await RunAsync(_to, $"restore - --yes{only}", backup);
+        await using var client = await GrainKeeperClient.ConnectAsync(
+            _to.ClientOptions with { Tree = tree, Credentials = [ClientCredentials.Parse(TestSilo.Administrator)] });
+        var finished = Encoding.UTF8.GetString((await client.GetDataAsync(Mark)).Data.Span);
+        await client.SetDataAsync(Mark, finished.Replace("finished", "begun", StringComparison.Ordinal));
+        await client.DeleteAsync("/n");
+        await client.CreateAsync("/part");
+        string[] restore = ["restore", "-", "--yes", "--timeout", "60", "--auth", TestSilo.Administrator];
+        if (only.Length > 0)
+        {
+            var other = tree == "root" ? "t" : "root";
+            await RunAsync(_to, $"--tree {other} create /live");
+            Assert.Equal(1, (await Gk.RunAsync(_to, restore, backup)).Code);
+        }
+
+        await RunAsync(_to, $"restore - --yes{only}", backup);
+
+        Assert.Equal("old", await client.GetTextAsync("/n"));
+        Assert.Equal(
+            (1, string.Empty, Refusal($"tree '{tree}' has nodes")),
+            await Gk.RunAsync(_to, [.. restore, .. only.Split(' ')[1..]], backup));
     }
 
     [Theory]
@@ -110,7 +176,7 @@ public sealed class RepeatedRestoreTests : IAsyncLifetime
             }
         }
 
-        await RunAsync(_to, "restore - --yes --keep-epoch", await RunAsync(_from, "backup -"));
+        await RunAsync(_to, "restore - --yes --keep-epoch --overwrite", await RunAsync(_from, "backup -"));
 
         var (a, b) = ((await to.GetDataAsync("/a")).Stat, (await to.GetDataAsync("/b")).Stat);
         Assert.Equal((5, 5, 4, 4), (a.Version, a.AVersion, b.Version, b.AVersion));
@@ -125,12 +191,12 @@ public sealed class RepeatedRestoreTests : IAsyncLifetime
         await RunAsync(_from, "set /day tuesday");
         await RunAsync(_to, "restore - --yes --above 0x500000000", monday);
 
-        await RunAsync(_to, "restore - --yes --above 0x500000000000", monday);
+        await RunAsync(_to, "restore - --yes --above 0x500000000000 --overwrite", monday);
         await RunAsync(_to, "trees delete t --yes");
-        await RunAsync(_to, "restore - --yes", monday);
+        await RunAsync(_to, "restore - --yes --overwrite", monday);
         await RunAsync(_to, "--tree t ls /");
-        await RunAsync(_to, "restore - --yes --keep-epoch", await RunAsync(_from, "backup -"));
-        await RunAsync(_to, "restore - --yes --keep-epoch", monday);
+        await RunAsync(_to, "restore - --yes --keep-epoch --overwrite", await RunAsync(_from, "backup -"));
+        await RunAsync(_to, "restore - --yes --keep-epoch --overwrite", monday);
 
         Assert.Equal("monday\n", await RunAsync(_to, "get /day"));
         await using var client = await GrainKeeperClient.ConnectAsync(_to.ClientOptions);
@@ -148,7 +214,7 @@ public sealed class RepeatedRestoreTests : IAsyncLifetime
 
         await RunAsync(_from, "restore - --yes --only orders", backup);
         await RunAsync(_from, "--tree orders set /order new");
-        await RunAsync(_from, "restore - --yes --only orders", backup);
+        await RunAsync(_from, "restore - --yes --only orders --overwrite", backup);
 
         Assert.InRange(await TokenAsync("orders"), before + (1L << 32), 1L << 53);
         Assert.InRange(await TokenAsync("root"), 1, 1L << 53);
@@ -162,7 +228,7 @@ public sealed class RepeatedRestoreTests : IAsyncLifetime
     }
 
     [Theory]
-    [InlineData("backup -", "restore - --yes")]
+    [InlineData("backup -", "restore - --yes --overwrite")]
     [InlineData("export / -", "import - --existing replace")]
     public async Task Parent_of_transaction_records_keeps_its_ACL_and_never_changes_its_prefix(string save, string load)
     {
@@ -183,6 +249,10 @@ public sealed class RepeatedRestoreTests : IAsyncLifetime
             Assert.Equal(records, (await RunAsync(silo, $"ls {Records}")).Trim());
         }
     }
+
+    private static string Refusal(string reason) =>
+        $"gk: nothing was restored, because {reason}. Restore into empty trees, or stop the clients and add "
+        + "--overwrite, which replaces their writes with the backup's data\n";
 
     private static async Task<string> RunAsync(TestSilo silo, string command, string input = "")
     {
