@@ -71,6 +71,33 @@ public sealed class BackupTests : IAsyncLifetime, IDisposable
     }
 
     [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Backup_without_a_single_moment_is_written_only_on_request()
+    {
+        var (file, mixed) = (_directory.Below("backup"), _directory.Below("mixed", "backup"));
+        Directory.CreateDirectory(Path.GetDirectoryName(mixed)!);
+        Assert.Equal(0, (await GkAsync(_from, "--auth", TestSilo.Administrator, "trees", "create", "second")).Code);
+        await File.WriteAllTextAsync(file, "earlier");
+
+        // Only the administrator may pause writes. The stopped observer keeps other users from proving a quiet moment.
+        var results = await Task.WhenAll(
+            GkAsync(_from, "backup", file, "--keep", "3"),
+            GkAsync(_from, "backup", "-"),
+            GkAsync(_from, "backup", mixed, "--accept-mixed-trees"));
+
+        const string Risk = "may contain a part of a transaction over trees, because .*only the administrator";
+        Assert.All(results[..2], result =>
+        {
+            Assert.Equal((1, string.Empty), (result.Code, result.Output));
+            Assert.Matches($"^gk: no backup was written. It {Risk}.* or add --accept-mixed-trees\n$", result.Error);
+        });
+        Assert.Equal([file], Directory.GetFiles(_directory.Path));
+        Assert.Equal("earlier", await File.ReadAllTextAsync(file));
+        Assert.Matches($"^gk: the backup {Risk}", results[2].Error);
+        Assert.Equal((0, 0), (results[2].Code, (await Gk.RunAsync(["verify", mixed])).Code));
+    }
+
+    [Fact]
     public async Task Restore_of_one_tree_leaves_the_others_unchanged()
     {
         var file = _directory.Below("backup");

@@ -12,6 +12,8 @@ namespace GrainKeeper.Console.Backups;
 /// <summary>The command that writes all trees to a file while the ensemble serves.</summary>
 internal static class BackupCommand
 {
+    private const string MixedOption = "--accept-mixed-trees";
+
     internal static Command Make(CommandContext context)
     {
         var file = new Argument<string>("file") { Description = "The file to write; - for standard output" };
@@ -24,6 +26,11 @@ internal static class BackupCommand
         var output = OutputFormat.Make();
         var command = new Command("backup", "Write a consistent snapshot of all trees to a file while the ensemble serves; 'gk restore FILE' restores it in a new ensemble") { file, force, output };
         command.Add(keep);
+        var mixed = new Option<bool>(MixedOption)
+        {
+            Description = "Write the file even if it shows no single moment, and may contain a part of a transaction",
+        };
+        command.Add(mixed);
         command.SetAction(async (parsed, token) =>
         {
             var name = parsed.GetValue(file)!;
@@ -36,7 +43,7 @@ internal static class BackupCommand
             }
 
             target.Versions = parsed.GetValue(keep);
-            var (trees, nodes, notKept) = await WriteAsync(context, parsed, target, token);
+            var (trees, nodes, notKept) = await WriteAsync(context, parsed, target, parsed.GetValue(mixed), token);
             await (target.RegularFile is { } written ? VerifyAsync(written, token) : Task.CompletedTask);
             await target.CompleteAsync(token);
             var moments = string.Join(", ", trees.Select(t => $"{t.Tree} after {t.Zxid}"));
@@ -79,7 +86,7 @@ internal static class BackupCommand
     }
 
     private static async Task<(IReadOnlyList<BackupTreeEntry> Trees, long Nodes, List<string> NotKept)> WriteAsync(
-        CommandContext context, ParseResult parsed, OutputFile target, CancellationToken token)
+        CommandContext context, ParseResult parsed, OutputFile target, bool acceptsMixed, CancellationToken token)
     {
         await context.SelectActiveAsync(parsed, token);
         var options = context.ClientOptions(parsed);
@@ -89,10 +96,13 @@ internal static class BackupCommand
             var (zxids, problem) = await CopyAsync(context, parsed, options, target.ScratchDirectory, backups, token);
             if (problem is not null)
             {
-                var risk = backups.Exists(b => b.HasGrainStorage)
-                    ? "the backup may contain a part of a transaction over grains or trees"
-                    : "each tree is consistent, but the trees may be some milliseconds apart";
-                await context.Terminal.Error.WriteLineAsync($"gk: {risk}, because writes were not paused: {problem}");
+                var parts = backups.Exists(b => b.HasGrainStorage) ? "grains or trees" : "trees";
+                var risk = $"may contain a part of a transaction over {parts}, because writes were not paused: "
+                    + problem.TrimEnd('.');
+                await context.Terminal.Error.WriteLineAsync(acceptsMixed
+                    ? $"gk: the backup {risk}"
+                    : throw new IOException(
+                        $"no backup was written. It {risk}. Remove that cause and try again, or add {MixedOption}"));
             }
 
             BackupTreeEntry[] trees = [.. backups.Zip(zxids, (b, z) => new BackupTreeEntry(b.Tree, OutputFormat.Zxid(z)))];
