@@ -109,6 +109,9 @@ internal sealed class ZNodeTreeGrain(
             IncompleteTrees = trees.Incomplete,
             EncodedSummary = summary.Encode(),
             EncodedProblems = LocalProblems.Encode(ServiceProvider),
+            Settings = ReportedSettings.Known
+                | (options.Replica.EnforceQuota ? ReportedSettings.EnforcesQuota : default)
+                | (options.Replica.RequiresPair ? ReportedSettings.RequiresPair : default),
             ServerListWarning = options.FindServerListWarning?.Invoke(),
             SetAsideWarning = trees.SetAsideWarning,
         });

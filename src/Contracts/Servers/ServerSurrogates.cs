@@ -94,6 +94,7 @@ internal struct ServerStatusSurrogate
     [Id(34)] public long DataCapacity;
     [Id(35)] public bool AwaitsPermission;
     [Id(36)] public byte[]? EncodedProblems;
+    [Id(37)] public int Settings;
 }
 
 [RegisterConverter]
@@ -138,6 +139,7 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         DataCapacity = surrogate.DataCapacity,
         AwaitsPermission = surrogate.AwaitsPermission,
         EncodedProblems = surrogate.EncodedProblems,
+        Settings = (ReportedSettings)surrogate.Settings,
     };
 
     public ServerStatusSurrogate ConvertToSurrogate(in ServerStatus value) => new()
@@ -179,5 +181,6 @@ internal sealed class ServerStatusConverter : IConverter<ServerStatus, ServerSta
         DataCapacity = value.DataCapacity,
         AwaitsPermission = value.AwaitsPermission,
         EncodedProblems = value.EncodedProblems,
+        Settings = (int)value.Settings,
     };
 }

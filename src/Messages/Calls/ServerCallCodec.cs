@@ -71,6 +71,7 @@ public static class ServerCallCodec
         writer.Long(status.DataCapacity);
         writer.Bool(status.AwaitsPermission);
         writer.Bytes(status.EncodedProblems);
+        writer.Int((int)status.Settings);
     }
 
     /// <summary>Reads the fields.</summary>
@@ -113,5 +114,6 @@ public static class ServerCallCodec
         DataCapacity = reader.Long(),
         AwaitsPermission = reader.Bool(),
         EncodedProblems = reader.Bytes(),
+        Settings = (ReportedSettings)reader.Int(),
     };
 }

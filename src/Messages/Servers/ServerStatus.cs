@@ -118,6 +118,9 @@ public sealed record ServerStatus
     /// <summary>Whether it leads, but refuses clients until the standby permits it to serve.</summary>
     internal bool AwaitsPermission { get; init; }
 
+    /// <summary>The settings that commands check on all servers.</summary>
+    internal ReportedSettings Settings { get; init; }
+
     /// <summary>The encoded <see cref="Problems"/>. Servers of 0.5.0 or earlier send none.</summary>
     internal byte[]? EncodedProblems { get; init; }
 
@@ -149,4 +152,21 @@ public sealed record ServerStatus
         _ when Damage.StartsWith(HistoryOrigin.Mismatch, StringComparison.Ordinal) => ReplicaCondition.Diverged,
         _ => ReplicaCondition.HistoryLost,
     };
+}
+
+/// <summary>The settings of a server that commands check.</summary>
+[Flags]
+internal enum ReportedSettings
+{
+    /// <summary>The settings are unknown: servers of 0.10.0 or earlier report none.</summary>
+    None = 0,
+
+    /// <summary>The other flags are valid.</summary>
+    Known = 1,
+
+    /// <summary><c>enforceQuota=true</c>.</summary>
+    EnforcesQuota = 2,
+
+    /// <summary><c>standby.required=true</c>.</summary>
+    RequiresPair = 4,
 }
