@@ -96,9 +96,13 @@ public sealed class ProductionCheckTests : IAsyncLifetime
     [Fact]
     public async Task Pair_that_an_empty_region_could_split_warns_in_its_status()
     {
-        await StartAsync();
-        await using var active = await TestSilo.StartNewAsync();
+        _silo = await TestSilo.StartForPairAsync(c => c with { Clients = c.Clients with { AdminPort = _adminPort } });
+        await using var active = await TestSilo.StartForPairAsync();
         await RunAsync($"standby follow localhost:{active.GatewayPort}");
+        await _silo.StopAsync();
+        _silo.Configure(
+            c => c with { Replica = c.Replica with { Zab = c.Replica.Zab with { ExplicitFounding = false } } });
+        await _silo.StartAsync(isStandby: true);
         await ShowsAsync("readyz", "warning: a region of this pair .*explicitFounding=true.*standby.required=true");
         Assert.Matches(@"standby \(server 1\).*\nwarning: standby-tls", await RunAsync("check"));
     }

@@ -23,7 +23,7 @@ public sealed class StandbyTests
     [Trait("Tier", "Full")]
     public async Task Client_keeps_its_session_and_nodes_through_switches_and_a_promotion()
     {
-        var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
+        var starting = new[] { TestSilo.StartForPairAsync(), TestSilo.StartForPairAsync() };
         await using var first = await starting[0];
         await using var second = await starting[1];
         var (eu, us) = ($"localhost:{first.GatewayPort}", $"localhost:{second.GatewayPort}");
@@ -90,9 +90,9 @@ public sealed class StandbyTests
     [Trait("Tier", "Full")]
     public async Task Standby_receives_a_transaction_above_the_memory_for_clients()
     {
-        await using var first = await TestSilo.StartNewAsync(
-            change: c => c with { Clients = c.Clients with { Memory = 8 << 20 } });
-        await using var second = await TestSilo.StartNewAsync();
+        await using var first = await TestSilo.StartForPairAsync(
+            c => c with { Clients = c.Clients with { Memory = 8 << 20 } });
+        await using var second = await TestSilo.StartForPairAsync();
         await SucceedAsync(second, "follow", $"localhost:{first.GatewayPort}");
         await using var client = await GrainKeeperClient.ConnectAsync(first.ClientOptions);
 
@@ -117,7 +117,7 @@ public sealed class StandbyTests
     [Fact]
     public async Task Switch_moves_all_trees_to_the_standby()
     {
-        var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
+        var starting = new[] { TestSilo.StartForPairAsync(), TestSilo.StartForPairAsync() };
         await using var first = await starting[0];
         await using var second = await starting[1];
         var (eu, us) = ($"localhost:{first.GatewayPort}", $"localhost:{second.GatewayPort}");
@@ -139,7 +139,7 @@ public sealed class StandbyTests
     [Trait("Tier", "Full")]
     public async Task Restore_into_a_pair_raises_the_tokens_which_a_switch_and_a_promotion_continue()
     {
-        var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
+        var starting = new[] { TestSilo.StartForPairAsync(), TestSilo.StartForPairAsync() };
         await using var first = await starting[0];
         await using var second = await starting[1];
         var (eu, us) = ($"localhost:{first.GatewayPort}", $"localhost:{second.GatewayPort}");
@@ -177,7 +177,7 @@ public sealed class StandbyTests
     [Trait("Tier", "Full")]
     public async Task Detach_ends_the_pair_in_both_ensembles_and_opens_the_standby_only_on_request()
     {
-        var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
+        var starting = new[] { TestSilo.StartForPairAsync(), TestSilo.StartForPairAsync() };
         await using var first = await starting[0];
         await using var second = await starting[1];
         var eu = $"localhost:{first.GatewayPort}";
@@ -218,7 +218,7 @@ public sealed class StandbyTests
     [Trait("Tier", "Full")]
     public async Task Commands_that_name_both_ensembles_address_the_active_one()
     {
-        var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
+        var starting = new[] { TestSilo.StartForPairAsync(), TestSilo.StartForPairAsync() };
         await using var first = await starting[0];
         await using var second = await starting[1];
         var (eu, us) = ($"localhost:{first.GatewayPort}", $"localhost:{second.GatewayPort}");
@@ -277,7 +277,7 @@ public sealed class StandbyTests
     [Trait("Tier", "Full")]
     public async Task Standby_continues_after_a_transaction_with_a_tree_that_was_deleted_before_it_was_copied(string home)
     {
-        var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
+        var starting = new[] { TestSilo.StartForPairAsync(), TestSilo.StartForPairAsync() };
         await using var first = await starting[0];
         await using var second = await starting[1];
         await using var client = await GrainKeeperClient.ConnectAsync(first.ClientOptions);
@@ -304,7 +304,7 @@ public sealed class StandbyTests
     [Trait("Tier", "Full")]
     public async Task Restarted_standby_needs_consent_only_if_its_trees_had_not_caught_up_with_a_full_copy(bool isCut)
     {
-        var starting = new[] { TestSilo.StartNewAsync(), TestSilo.StartNewAsync() };
+        var starting = new[] { TestSilo.StartForPairAsync(), TestSilo.StartForPairAsync() };
         await using var first = await starting[0];
         await using var second = await starting[1];
         var (eu, mark) = ($"localhost:{first.GatewayPort}", Path.Combine(second.DataDirectory, "standby-copy"));
@@ -337,11 +337,57 @@ public sealed class StandbyTests
 
     [Fact]
     [Trait("Tier", "Full")]
-    public async Task Follow_founds_empty_servers_which_serve_only_the_copied_data()
+    public async Task Follow_changes_nothing_until_all_servers_answer_and_would_refuse_clients_with_empty_disks()
     {
         await using var first = await TestSilo.StartNewAsync();
-        await using var second = await TestSilo.StartNewAsync(
-            change: c => c with { Replica = c.Replica with { Zab = c.Replica.Zab with { ExplicitFounding = true } } });
+        await using var second = await TestSilo.StartNewAsync(change: TestSilo.ForPair);
+        var eu = $"localhost:{first.GatewayPort}";
+
+        await IsRefusedAsync(
+            second,
+            $": server 1 of {eu} has neither key; server 2 of {eu} does not answer. All servers of both ensembles must "
+            + "run with explicitFounding=true or standby.required=true",
+            "follow",
+            eu);
+
+        Assert.Contains("no pair", await SucceedAsync(first, "status"), StringComparison.Ordinal);
+        var (code, output, _) = await Gk.RunAsync(second, ["--auth", TestSilo.Administrator, "init"]);
+        Assert.Equal((0, true), (code, output.Contains("is founded", StringComparison.Ordinal)));
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Standby_needs_one_of_the_keys_to_join_a_pair_but_not_to_stay_in_it()
+    {
+        await using var first = await TestSilo.StartForPairAsync();
+        await using var second = await TestSilo.StartNewAsync(change: c => c with { Servers = [c.SelfEntry] });
+        var (eu, us) = ($"localhost:{first.GatewayPort}", $"localhost:{second.GatewayPort}");
+        await IsRefusedAsync(second, $": server 1 of {us} has neither key. ", "follow", eu, "--replace", "--yes");
+        Assert.Contains("no pair", await SucceedAsync(first, "status"), StringComparison.Ordinal);
+
+        foreach (var isRequired in new[] { true, false })
+        {
+            await second.StopAsync();
+            second.Configure(c => c with { Replica = c.Replica with { RequiresPair = isRequired } });
+            await second.StartAsync(isStandby: true);
+            Assert.StartsWith($"{us} follows", await SucceedAsync(second, "follow", eu), StringComparison.Ordinal);
+        }
+
+        await SucceedAsync(first, "detach", "--yes");
+        await IsRefusedAsync(second, $": server 1 of {us} has neither key. ", "follow", eu, "--replace", "--yes");
+    }
+
+    [Fact]
+    public void Server_that_reports_no_settings_cannot_join_a_pair() => Assert.Equal(
+        "lacks explicitFounding, and must be upgraded to report standby.required",
+        EmptyRegionCheck.FindProblem(new() { Tree = "root", Server = 1 }));
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Follow_founds_empty_servers_which_serve_only_the_copied_data()
+    {
+        await using var first = await TestSilo.StartForPairAsync();
+        await using var second = await TestSilo.StartNewAsync(change: TestSilo.ForPair);
         await Gk.RunAsync(first, ["--auth", TestSilo.Administrator, "trees", "create", "t"]);
         await Gk.RunAsync(first, ["--tree", "t", "create", "/data", "copied", "--timeout", "60"]);
         var early = Gk.RunAsync(second, ["--auth", TestSilo.Administrator, "trees", "create", "t", "--timeout", "200"]);
@@ -360,8 +406,8 @@ public sealed class StandbyTests
     [Trait("Depth", "Long")]
     public async Task Tree_that_gets_a_copy_during_the_promotion_waits_for_the_consent()
     {
-        await using var first = await TestSilo.StartNewAsync();
-        await using var second = await TestSilo.StartNewAsync();
+        await using var first = await TestSilo.StartForPairAsync();
+        await using var second = await TestSilo.StartForPairAsync();
         var eu = $"localhost:{first.GatewayPort}";
         await Gk.RunAsync(first, ["--auth", TestSilo.Administrator, "trees", "create", "t"]);
         await SucceedAsync(second, "follow", eu);

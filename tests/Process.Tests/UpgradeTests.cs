@@ -80,11 +80,11 @@ public sealed class UpgradeTests(ITestOutputHelper output)
     private async Task UpgradePairAsync(string earlier)
     {
         string[][] programs = [[.. Enumerable.Repeat(earlier, 4)], [.. Enumerable.Repeat(earlier, 4)]];
-        await using var first = CreateEnsemble(programs[0]);
-        await using var second = CreateEnsemble(programs[1]);
-        await Task.WhenAll(first.StartAllAsync(), second.StartAllAsync());
+        await using var first = CreateEnsemble(programs[0], "explicitFounding=true");
+        await using var second = CreateEnsemble(programs[1], "explicitFounding=true");
+        await Task.WhenAll(FoundAsync(first), FoundAsync(second));
         await CreateTreeAsync(first.ClientOfAll());
-        await RunStandbyAsync(second, "follow", ServersOf(first));
+        await RunAsync(second, "standby", "follow", ServersOf(first));
         var options = first.ClientOfAll() with
         {
             Servers = ConnectString.Parse($"{ServersOf(first)},{ServersOf(second)}"),
@@ -120,7 +120,7 @@ public sealed class UpgradeTests(ITestOutputHelper output)
 
         async Task SwitchAsync()
         {
-            await RunStandbyAsync(pair[active], "switch", "--yes");
+            await RunAsync(pair[active], "standby", "switch", "--yes");
             active = 1 - active;
             await WriteAsync($"ensemble {active + 1} is active");
         }
@@ -133,19 +133,30 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         }
     }
 
-    private static Ensemble CreateEnsemble(string[] programs) =>
-        new(3, "DigestAuthenticationProvider.superDigest=" + Digest) { ProgramOf = n => programs[n] };
+    private static Ensemble CreateEnsemble(string[] programs, params string[] settings) =>
+        new(3, ["DigestAuthenticationProvider.superDigest=" + Digest, .. settings]) { ProgramOf = n => programs[n] };
+
+    private static async Task FoundAsync(Ensemble ensemble)
+    {
+        foreach (var server in ensemble.Ids)
+        {
+            ensemble.Start(server);
+        }
+
+        await RunAsync(ensemble, "init");
+        await ensemble.AllServeAsync();
+    }
 
     private static string ServersOf(Ensemble ensemble) =>
         string.Join(',', ensemble.Ids.Select(n => $"127.0.0.1:{ensemble.GatewayPort(n)}"));
 
     /// <summary>Repeats a command until it succeeds. A switch is refused while the standby is behind.</summary>
-    private static async Task RunStandbyAsync(Ensemble ensemble, params string[] command)
+    private static async Task RunAsync(Ensemble ensemble, params string[] command)
     {
         string[] line =
         [
             "--server", ServersOf(ensemble), "--cluster", "process-tests", "--auth", "digest:super:secret",
-            "standby", .. command,
+            .. command,
         ];
         var result = (Code: 0, Output: string.Empty, Error: string.Empty);
         await Eventually.Is(async () => (result = await Gk.RunAsync(line)).Code == 0, () => result.Error, 120_000);

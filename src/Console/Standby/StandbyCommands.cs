@@ -53,6 +53,7 @@ internal static class StandbyCommands
             if (standby is { Pair: 0 } or { Role: PairRole.Detached }
                 || standby.Pair != (source.Leader ?? throw source.NoLeader()).Pair)
             {
+                await EmptyRegionCheck.RequireAsync(own, source, token);
                 await context.Terminal.WarnAsync(FindDangers(own, source));
                 var isNamed = own.Options.ClusterId != source.Options.ClusterId;
                 Task<StandbyEnsemble> DescribeAsync(StandbyConnection ensemble) => ensemble.DescribeAsync(
@@ -98,6 +99,7 @@ internal static class StandbyCommands
         }
 
         await source.SendToLeaderAsync(new StandbyRequest { Action = StandbyAction.Authorize }, token);
+        await EmptyRegionCheck.RequireAsync(own, source, token);
         await ClosedFounding.RunAsync(context, parsed, secretFile: null, _ => Epoch.None, default, token);
         for (var left = _commandTimeout; left > TimeSpan.Zero && !IsReady(); left -= _pause)
         {

@@ -74,10 +74,9 @@ public sealed class ServerReplacementTests
     [Fact]
     public async Task Active_ensemble_replaces_a_server_and_then_switches_to_its_standby_and_back()
     {
-        await using var active = new MiniCluster(4, Configure, withGrains: true);
-        await using var standby = new MiniCluster(1, c => Configure(c) with { ClusterId = "copy" }, withGrains: true);
+        await using var active = new MiniCluster(4, ForPair, withGrains: true);
+        await using var standby = new MiniCluster(1, c => ForPair(c) with { ClusterId = "copy" }, withGrains: true);
         await Task.WhenAll(StartAsync(active, ["a"]), standby.StartAsync(1));
-        await standby.WaitForLeaderAsync();
         await CreateAsync(active, "/before");
         await RunAsync(standby, "standby", "follow", Address(active), "--source-cluster", "members");
 
@@ -109,9 +108,14 @@ public sealed class ServerReplacementTests
         };
     }
 
+    private static ServerConfiguration ForPair(ServerConfiguration c) =>
+        Configure(c with { Replica = c.Replica with { Zab = c.Replica.Zab with { ExplicitFounding = true } } });
+
     private static async Task StartAsync(MiniCluster cluster, string[] trees)
     {
         await cluster.StartAsync(1, 2, 3);
+        var isExplicit = cluster.ConfigurationOf(1).Replica.Zab.ExplicitFounding;
+        await (isExplicit ? RunAsync(cluster, "init") : Task.CompletedTask);
         await cluster.WaitForLeaderAsync();
         await using var client = await cluster.ConnectAsync(1);
         await client.AddAuthAsync("digest", Encoding.ASCII.GetBytes(Administrator["digest:".Length..]));

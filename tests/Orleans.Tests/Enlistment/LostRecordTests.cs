@@ -21,7 +21,9 @@ public sealed class LostRecordTests : IAsyncLifetime, IDisposable
     [InlineData(true)]
     public async Task Grain_of_a_running_silo_waits_for_the_operator_after_a_promotion(bool standbyHasRecord)
     {
-        await using var standby = await StartServerAsync();
+        await _server.DisposeAsync();
+        _server = await TestSilo.StartForPairAsync();
+        await using var standby = await TestSilo.StartForPairAsync();
         await GkAsync(standby, "standby", "follow", AddressOf(_server));
         await using var bank = await StartAsync($"{AddressOf(_server)},{AddressOf(standby)}");
         await bank.NewPurse().Pay(bank.NewPurse(), 1);

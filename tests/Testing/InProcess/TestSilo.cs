@@ -97,6 +97,31 @@ public sealed class TestSilo : IAsyncDisposable
         }
     }
 
+    /// <summary>Starts a server that can join a pair: it has no observer, and is founded by <c>gk init</c>.</summary>
+    public static async Task<TestSilo> StartForPairAsync(Func<ServerConfiguration, ServerConfiguration>? change = null)
+    {
+        var silo = await StartNewAsync(change: c => ForPair(change?.Invoke(c) ?? c));
+        var (code, _, error) = await Gk.RunAsync(silo, ["--auth", Administrator, "init"]);
+        if (code != 0)
+        {
+            await silo.DisposeAsync();
+            throw new InvalidOperationException(error);
+        }
+
+        return silo;
+    }
+
+    /// <summary>Removes the observer, and sets <c>explicitFounding</c>.</summary>
+    public static ServerConfiguration ForPair(ServerConfiguration c) => c with
+    {
+        Servers = [c.SelfEntry],
+        Replica = c.Replica with { Zab = c.Replica.Zab with { ExplicitFounding = true } },
+    };
+
+    /// <summary>Changes the configuration of the next start.</summary>
+    public void Configure(Func<ServerConfiguration, ServerConfiguration> change) =>
+        _configuration = change(_configuration);
+
     /// <summary>Starts the server again with its data and ports.</summary>
     /// <param name="isStandby">Whether it is a standby, which has a leader but serves no sessions.</param>
     public async Task StartAsync(bool isStandby = false)
