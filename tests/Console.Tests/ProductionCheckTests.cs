@@ -117,8 +117,12 @@ public sealed class ProductionCheckTests : IAsyncLifetime
             Enumerable.Range(0, 6).Select(_ => maximum.Step(rounds.Dequeue, item => (item, 1))).ToList());
     }
 
-    private async Task StartAsync() => _silo = await TestSilo.StartNewAsync(
-        change: c => c with { Servers = [c.Servers[0]], Clients = c.Clients with { AdminPort = _adminPort } });
+    private async Task StartAsync() => _silo = await TestSilo.StartNewAsync(change: c => c with
+    {
+        Servers = [c.Servers[0]],
+        Clients = c.Clients with { AdminPort = _adminPort },
+        Replica = c.Replica with { EnforceQuota = true },
+    });
 
     private async Task ShowsAsync(string page, string pattern)
     {

@@ -9,7 +9,8 @@ public sealed class SharedSilo : IAsyncLifetime
     private TestSilo _silo = null!;
     private int _nodes;
 
-    public async Task InitializeAsync() => _silo = await TestSilo.StartNewAsync();
+    public async Task InitializeAsync() =>
+        _silo = await TestSilo.StartNewAsync(change: c => c with { Replica = c.Replica with { EnforceQuota = true } });
 
     public async Task DisposeAsync() => await _silo.DisposeAsync();
 

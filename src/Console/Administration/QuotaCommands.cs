@@ -18,8 +18,9 @@ internal static class QuotaCommands
         var path = context.PathArgument("The root of the subtree");
         var count = Limit("--nodes", "-n", "Soft limit of nodes, including the subtree's root; when it is exceeded, the servers log a warning");
         var bytes = Limit("--bytes", "-b", "Soft limit of data in bytes, such as 10M (1K is 1,024); when it is exceeded, the servers log a warning", NumberUnit.Bytes);
-        var countHard = Limit("--nodes-hard", "-N", "Hard limit of nodes; servers with enforceQuota=true reject writes that exceed it");
-        var bytesHard = Limit("--bytes-hard", "-B", "Hard limit of data in bytes; servers with enforceQuota=true reject writes that exceed it", NumberUnit.Bytes);
+        var countHard = Limit("--nodes-hard", "-N", "Hard limit of nodes; needs enforceQuota=true");
+        var bytesHard = Limit(
+            "--bytes-hard", "-B", "Hard limit of data in bytes; needs enforceQuota=true", NumberUnit.Bytes);
         var output = OutputFormat.Make();
         var command = new Command("setquota", "Limit the nodes and data of a subtree. Limits that are not given remain unchanged; 'gk delquota' removes them") { path, count, bytes, countHard, bytesHard, output };
         command.SetAction((parsed, token) =>
@@ -36,6 +37,11 @@ internal static class QuotaCommands
                 {
                     var quotas = new QuotaStore(client);
                     var top = TopOf(context, parsed, path, chroot);
+                    if (wanted.CountHard >= 0 || wanted.BytesHard >= 0)
+                    {
+                        await HardQuotaCheck.RequireAsync(context, parsed, client, limited);
+                    }
+
                     await quotas.ChangeAsync(top, limits => Merge(limits, wanted), limited);
                     Show(context, [(await quotas.FindAsync(top, limited))!], chroot, OutputFormat.IsJson(parsed, output));
                 },
