@@ -3,6 +3,7 @@ using GrainKeeper.Silo.Hosting;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Options;
 using Orleans.Configuration;
 
 namespace GrainKeeper.Orleans.Tests;
@@ -48,17 +49,47 @@ public sealed class OwnServerTests : IDisposable
     }
 
     [Fact]
-    public async Task Grain_writes_its_state_while_its_only_server_stops_and_a_replaced_service_id_is_reported()
+    public async Task Grain_writes_its_state_while_its_only_server_stops()
     {
         for (var stops = 0; stops < 2; stops++)
         {
-            await StartAsync(1, before: silo => silo.Configure<ClusterOptions>(o => o.ServiceId = "shop"));
+            await StartAsync(1);
             var grains = _hosts[0].Services.GetRequiredService<IGrainFactory>();
             Assert.Equal(stops, await grains.GetGrain<IStopCounterGrain>(0).CountAsync());
             await StopAsync();
         }
+    }
 
-        Assert.Contains("replaces ServiceId 'shop' by 'grainkeeper'", Log(), StringComparison.Ordinal);
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Host_with_its_own_service_id_starts_only_if_it_sets_that_after_the_server(bool isInSection)
+    {
+        static void SetId(ISiloBuilder silo) => silo.Configure<ClusterOptions>(o => o.ServiceId = "shop");
+        void Before(ISiloBuilder silo)
+        {
+            if (isInSection)
+            {
+                silo.Configuration["Orleans:ServiceId"] = "shop";
+            }
+            else
+            {
+                SetId(silo);
+            }
+        }
+
+        var error = await Assert.ThrowsAsync<OrleansConfigurationException>(() => StartAsync(1, Before));
+        Assert.Equal(
+            "AddGrainKeeperServer would replace the ServiceId 'shop' by 'grainkeeper', which hides stored states: set "
+            + "ClusterOptions after AddGrainKeeperServer; or, if this host has already stored states under "
+            + "'grainkeeper', remove your ServiceId",
+            error.Message);
+        await StopAsync();
+
+        await StartAsync(1, Before, after: SetId);
+        Assert.Equal("shop", _hosts[0].Services.GetRequiredService<IOptions<ClusterOptions>>().Value.ServiceId);
+        Assert.Equal(1, await AccountOf(_hosts[0].Services).AddAsync(1));
+        await StopAsync();
     }
 
     [Fact]

@@ -11,6 +11,7 @@ namespace GrainKeeper.Silo.Hosting;
 internal sealed partial class SharedSilo(IServiceCollection services, ServerConfiguration configuration)
 {
     private readonly bool _hasTlsBeforeServer = services.Any(IsTls);
+    private string? _earlierServiceId;
 
     /// <summary>Whether <c>UseTls</c> handles the connections that the gateway passes to Orleans.</summary>
     public bool HasTlsAfterServer => !_hasTlsBeforeServer && services.Any(IsTls);
@@ -65,7 +66,6 @@ internal sealed partial class SharedSilo(IServiceCollection services, ServerConf
             : null,
     };
 
-    // Only warnings, because such programs have always run, and may have stored state under the server's ids.
     private void ReportEarlierSettings()
     {
         const string UseLine = "set it in the server's line";
@@ -73,8 +73,7 @@ internal sealed partial class SharedSilo(IServiceCollection services, ServerConf
         var clustering = services.Any(s => s.ServiceType == typeof(IMembershipTable)) ? "of UseOrleans" : null;
         services.AddOptions<ClusterOptions>().Configure<ILogger<SharedSilo>>((o, log) =>
         {
-            Report(log, "ServiceId", o.ServiceId, ClusterOptions.DefaultServiceId, GrainKeeperServer.ServiceId,
-                "to use yours, configure ClusterOptions after that call; state of the other id is then not found");
+            _earlierServiceId = o.ServiceId;
             Report(log, "ClusterId", o.ClusterId, ClusterOptions.DefaultClusterId, configuration.ClusterId,
                 "set the key clusterId instead");
             Report(log, "the clustering", clustering, null, $"{configuration.Clustering.Kind}",
@@ -91,6 +90,18 @@ internal sealed partial class SharedSilo(IServiceCollection services, ServerConf
     private void CheckLaterSettings()
     {
         services.AddOptions<SiloOptions>().PostConfigure<ILogger<SharedSilo>>(RestoreName);
+        services.PostConfigure<ClusterOptions>(o =>
+        {
+            // Neither id can be chosen silently: the host may have stored its states under either.
+            if (o.ServiceId == GrainKeeperServer.ServiceId
+                && _earlierServiceId is not (null or ClusterOptions.DefaultServiceId or GrainKeeperServer.ServiceId))
+            {
+                throw new OrleansConfigurationException(
+                    $"AddGrainKeeperServer would replace the ServiceId '{_earlierServiceId}' by '{o.ServiceId}', which "
+                    + "hides stored states: set ClusterOptions after AddGrainKeeperServer; or, if this host has "
+                    + $"already stored states under '{o.ServiceId}', remove your ServiceId");
+            }
+        });
         services.PostConfigure<EndpointOptions>(o =>
         {
             var port = configuration.ListenSiloPort ?? configuration.SelfEntry.SiloPort;
