@@ -61,6 +61,8 @@ public static class GrainKeeperServer
         });
         silo.Services.AddHostedService(s =>
             new ServerListMonitor(configuration, ensemble, s.GetRequiredService<ILogger<ServerListMonitor>>()));
+        silo.Services.AddHostedService(s =>
+            new TreeAccessService(configuration, s.GetRequiredService<ILogger<TreeAccessService>>()));
         var options = OptionsOf(configuration);
         return silo.AddGrainKeeperGrains(options with
         {

@@ -136,8 +136,23 @@ internal static class ServerLock
     // The directories that ProtectHome= hides.
     private static readonly string[] HomeDirectories = ["/home/", "/root/", "/run/user/"];
 
+    /// <summary>Takes the lock, and protects the directory of the trees before a replica creates a file.</summary>
     /// <exception cref="ServerStartException">Another process holds the lock, or the directory cannot be used.</exception>
-    public static IDisposable Take(ServerConfiguration configuration) => Take(configuration.LogDirectory, FileName, $"server {configuration.Self}");
+    public static IDisposable Take(ServerConfiguration configuration)
+    {
+        var held = Take(configuration.LogDirectory, FileName, $"server {configuration.Self}");
+        try
+        {
+            // The service logs a failure, once the host has a logger.
+            _ = TreeAccessService.ExcludeOthers(configuration);
+            return held;
+        }
+        catch
+        {
+            held.Dispose();
+            throw;
+        }
+    }
 
     public static IDisposable Take(string directory, string name, string subject)
     {
@@ -190,6 +205,41 @@ internal static class ServerLock
 
     private static bool IsHome(string directory) =>
         Environment.GetEnvironmentVariable("INVOCATION_ID") is not null && HomeDirectories.Any(h => directory.StartsWith(h, StringComparison.Ordinal));
+}
+
+/// <summary>
+/// Removes the permissions of "others" from the directory of the trees at each start, also in a silo that takes no
+/// <see cref="ServerLock"/>.
+/// </summary>
+internal sealed partial class TreeAccessService(ServerConfiguration configuration, ILogger<TreeAccessService> logger)
+    : IHostedLifecycleService
+{
+    /// <inheritdoc cref="DirectoryAccess.ExcludeOthers"/>
+    public static string? ExcludeOthers(ServerConfiguration configuration) =>
+        DirectoryAccess.ExcludeOthers(Path.Combine(configuration.LogDirectory, ForeignDataDirectory.Trees));
+
+    public Task StartingAsync(CancellationToken cancellationToken)
+    {
+        if (ExcludeOthers(configuration) is { } warning)
+        {
+            LogReadable(warning);
+        }
+
+        return Task.CompletedTask;
+    }
+
+    public Task StartAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+    public Task StartedAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+    public Task StoppingAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+    public Task StopAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+    public Task StoppedAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+    [LoggerMessage(LogLevel.Warning, "Data files: {Problem}.")]
+    private partial void LogReadable(string problem);
 }
 
 /// <summary>The server cannot start.</summary>

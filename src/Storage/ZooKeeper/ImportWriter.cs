@@ -44,16 +44,20 @@ internal static class ImportWriter
         name is Final or Unfinished or "ensemble.dynamic" or "server" or "version-2" or "snapshots" or "coordination"
         || (name.Split('.') is ["log" or "snapshot", { Length: > 0 } zxid, ..] && zxid.All(char.IsAsciiHexDigit));
 
-    public static async Task WriteAsync(string directory, StorageOptions options, ReplicaState state, Epoch epoch)
+    /// <returns>A warning if other users may read the files; otherwise null.</returns>
+    public static async Task<string?> WriteAsync(
+        string directory, StorageOptions options, ReplicaState state, Epoch epoch)
     {
         var files = DiskFileSystem.Instance;
         var staging = Path.Combine(directory, Unfinished);
         var staged = options with { Directory = Path.Combine(staging, options.Tree) };
+        var warning = DirectoryAccess.ExcludeOthers(staging);
         files.CreateDirectory(staged.Directory);
         await WriteAsync(staged, state, epoch);
         await CheckAsync(staged, state, epoch);
         BusyFiles.MoveDirectory(staging, Path.Combine(directory, Final));
         files.FlushDirectory(directory);
+        return warning;
     }
 
     private static async Task WriteAsync(StorageOptions options, ReplicaState state, Epoch epoch)

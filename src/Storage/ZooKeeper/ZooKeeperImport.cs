@@ -51,7 +51,11 @@ public static class ZooKeeperImport
 
         // ZooKeeper may have entered this epoch without a transaction. The next epoch guarantees that no zxid of ZooKeeper is reused.
         var epoch = (source.Epoch > last.Epoch ? source.Epoch : last.Epoch).Next();
-        await ImportWriter.WriteAsync(directory, options, ReplicaState.Of(tree), epoch);
+        if (await ImportWriter.WriteAsync(directory, options, ReplicaState.Of(tree), epoch) is { } readable)
+        {
+            warnings.Add(readable);
+        }
+
         return new ImportReport(source.Last, epoch, tree.Count, source.Replayed, imported.Sessions.Count, ephemerals, warnings);
     }
 

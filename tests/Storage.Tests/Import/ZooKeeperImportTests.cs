@@ -64,6 +64,20 @@ public sealed class ZooKeeperImportTests : IDisposable
     }
 
     [Fact]
+    public async Task Other_users_cannot_enter_the_imported_trees()
+    {
+        Put("snapshot.5", ZooKeeperFiles.Snapshot(true, ("/password", "secret", 0, 3)));
+
+        await ImportAsync();
+
+        const UnixFileMode Others = UnixFileMode.OtherRead | UnixFileMode.OtherWrite | UnixFileMode.OtherExecute;
+        if (!OperatingSystem.IsWindows())
+        {
+            Assert.Equal(File.GetUnixFileMode(Target) & ~Others, File.GetUnixFileMode(Path.Combine(Target, "trees")));
+        }
+    }
+
+    [Fact]
     public async Task Protected_parent_of_omitted_records_keeps_only_its_ACL()
     {
         const string Parent = "/grainkeeper/transactions";
