@@ -90,7 +90,7 @@ public sealed class RecoverCommandTests
 
         var reason = string.Empty;
         await Eventually.Is(
-            async () => (reason = (await Gk.RunAsync(cluster.Address("status"))).Output).Contains(
+            async () => (reason = (await Gk.RunAsync(cluster.Address("status"))).Error).Contains(
                 "server 2, 3 has no data and may have lost writes: mount its volume", StringComparison.Ordinal),
             () => reason,
             Ensemble.TimeoutMilliseconds);

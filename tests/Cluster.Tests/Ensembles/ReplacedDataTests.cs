@@ -64,7 +64,7 @@ public sealed class ReplacedDataTests
         await cluster.StartAsync(2);
         await WaitForObstacleAsync(cluster, 1, "server 2 has no data and may have lost writes that only server 3 has");
         await cluster.StartAsync(3);
-        await cluster.WaitForLeaderAsync();
+        await RecoverAsync(cluster);
         await cluster.WaitForLeaderAsync("orders");
         Assert.Equal(["kept", "zookeeper"], await cluster.ChildrenAsync(2, "/", "orders"));
         Assert.Equal(["lineage"], await cluster.ChildrenAsync(2, "/zookeeper/config", "orders"));
@@ -113,7 +113,7 @@ public sealed class ReplacedDataTests
             cluster, 1, s => s.Summary.Condition == ReplicaCondition.Foreign && s.Role == ServerRole.Looking);
         Assert.Equal(["new", "zookeeper"], await cluster.ChildrenAsync(3, "/"));
 
-        // The remedy without gk recover.
+        // The operator empties the other disks.
         await cluster.KillAsync(1);
         await EmptyAsync(cluster, 2);
         await EmptyAsync(cluster, 3);
@@ -123,7 +123,7 @@ public sealed class ReplacedDataTests
         await WaitAsync(cluster, 1, s => s.Summary.Condition == ReplicaCondition.Foreign
             || s.LeadershipObstacle?.Contains("server 2 has no data", StringComparison.Ordinal) == true);
         await cluster.StartAsync(3);
-        await cluster.WaitForLeaderAsync();
+        await RecoverAsync(cluster);
         Assert.Equal(["old", "zookeeper"], await cluster.ChildrenAsync(3, "/"));
     }
 
@@ -157,6 +157,18 @@ public sealed class ReplacedDataTests
 
         bool Abstains(TransactionId id) => cluster[1].Services.GetRequiredService<TransactionHosts>()
             .Acceptor!.Context.Options.Commit.MayHaveLostVotes!(id);
+    }
+
+    /// <summary>Runs <c>gk recover</c> with the servers' secret.</summary>
+    internal static async Task RecoverAsync(MiniCluster cluster)
+    {
+        using var directory = new TemporaryDirectory();
+        await File.WriteAllBytesAsync(directory.Below("secret"), MiniCluster.Secret);
+        await cluster.WaitForFullMeshAsync();
+        var (code, output, error) =
+            await Gk.RunAsync(cluster.Address("recover", "--yes", "--secret-file", directory.Below("secret")));
+        Assert.True(code == 0, output + error);
+        await cluster.WaitForLeaderAsync();
     }
 
     private static async Task CreateAsync(MiniCluster cluster, int server, string path, string tree = "root")

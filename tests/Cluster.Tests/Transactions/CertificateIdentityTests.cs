@@ -84,8 +84,6 @@ public sealed class CertificateIdentityTests : IDisposable
         Assert.NotEqual(0, (await RunAsync("alice", "move-leader")).Code);
         Assert.Equal(0, (await RunAsync("admin", "move-leader")).Code);
         await cluster.WaitForLeaderAsync();
-        var status = await RunAsync("bob", "status");
-        Assert.Contains(": gateway.portUnification: is not set. Set it.", status.Error, StringComparison.Ordinal);
 
         IEnumerable<string> AuditLog() => cluster.Running.SelectMany(s => s.Log.ToString().Split('\n'))
             .Where(line => line.Contains("\ttransaction=", StringComparison.Ordinal))
@@ -117,6 +115,5 @@ public sealed class CertificateIdentityTests : IDisposable
         {
             Tls = new(_directory.Below("server"), null, _directory.Below("trust"), null, ClientCertificateRule.Want),
         },
-        Warnings = [new(IsError: false, "gateway.portUnification", null, null, "is not set", "set it")],
     };
 }

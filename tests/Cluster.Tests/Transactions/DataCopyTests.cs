@@ -60,7 +60,7 @@ public sealed class DataCopyTests
         await cluster.StartAsync(Copied);
         await cluster.StartAsync(1);
         await cluster.StartAsync(3);
-        await cluster.WaitForLeaderAsync();
+        await ReplacedDataTests.RecoverAsync(cluster);
         await WaitAsync(async () =>
         {
             var nodes = await Task.WhenAll(Branches.Select(branch => ReadAsync(cluster, branch)));
