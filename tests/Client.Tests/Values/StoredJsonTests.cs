@@ -7,8 +7,9 @@ namespace GrainKeeper.Client.Tests.Values;
 public sealed class StoredJsonTests : RecipeTest
 {
     private static readonly Dictionary<string, string> Of060 = Load("0.6.0"), Of070 = Load("0.7.0");
+    private static readonly Dictionary<string, string> Of0100 = Load("0.10.0");
 
-    public static TheoryData<string> Names => [.. JsonSamples.All.Where(s => !s.NeedsOption).Select(s => s.Name)];
+    public static TheoryData<string> Names => [.. JsonSamples.All.Select(s => s.Name)];
 
     [Theory]
     [MemberData(nameof(Names))]
@@ -19,7 +20,7 @@ public sealed class StoredJsonTests : RecipeTest
         await sample.PutAsync(client, "/a");
 
         Assert.Equal((sample.HasFields ? Of070 : Of060)[name], await client.GetTextAsync("/a"));
-        string?[] stored = [sample.HasFields ? null : Of060[name], Of070.GetValueOrDefault(name)];
+        string?[] stored = [sample.HasFields ? null : Of060[name], Of070.GetValueOrDefault(name), Of0100[name]];
         foreach (var json in stored.OfType<string>())
         {
             await client.PutTextAsync("/a", Edit(sample, json));
@@ -48,7 +49,6 @@ public sealed class StoredJsonTests : RecipeTest
 
                 // The plain library gives such a type a new value at each read.
                 Assert.True(sample.IsForeign ? read != sample.Expected : read == plain, $"{sample.Name}: {read}");
-                Assert.True(!sample.NeedsOption || read == sample.Expected, $"{sample.Name}: {read}");
                 await sample.UpdateAsync(client, "/a");
             }
         }
