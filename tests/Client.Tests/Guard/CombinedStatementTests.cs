@@ -33,8 +33,11 @@ public sealed class CombinedStatementTests(GuardDatabases databases) : RecipeTes
         {
             var plain = await link.CountRoundTripsAsync(
                 () => client.RunAsync(locks, connection, (t, _) => connection.ExecuteAsync(Increment, null, t)));
-            var saved = await link.CountRoundTripsAsync(
-                () => client.RunAsync(locks, db, _ => Task.FromResult(db.Add(new CounterRow { Id = ++id }))));
+            var saved = await link.CountRoundTripsAsync(() =>
+            {
+                db.ChangeTracker.Clear();
+                return client.RunAsync(locks, db, _ => Task.FromResult(db.Add(new CounterRow { Id = ++id })));
+            });
 
             Assert.Equal((ofConnection, ofContext), (plain, saved));
         }

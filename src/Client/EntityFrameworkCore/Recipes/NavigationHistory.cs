@@ -47,11 +47,24 @@ internal sealed class NavigationHistory(DbContext context)
 
     internal void ForgetIfCleared()
     {
-        if (Filtered.Count + Nested.Count > 0
-            && !TrackedEntities.WithoutDetection(context, () => context.ChangeTracker.Entries().Any()))
+        if (Filtered.Count + Nested.Count > 0 && !TracksEntities())
         {
             Filtered.Clear();
             Nested.Clear();
+        }
+    }
+
+    private bool TracksEntities()
+    {
+        var wasEnabled = context.ChangeTracker.AutoDetectChangesEnabled;
+        context.ChangeTracker.AutoDetectChangesEnabled = false;
+        try
+        {
+            return context.ChangeTracker.Entries().Any();
+        }
+        finally
+        {
+            context.ChangeTracker.AutoDetectChangesEnabled = wasEnabled;
         }
     }
 
