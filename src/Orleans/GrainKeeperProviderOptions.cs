@@ -23,7 +23,7 @@ public abstract class GrainKeeperProviderOptions
 
     /// <summary>
     /// The ACL of new nodes. Null (default): the client's <c>DefaultAcl</c> unless that leaves them open; otherwise
-    /// all permissions for the session's authenticated identities, or an open ACL if it has none.
+    /// all permissions for the session's authenticated identities. A session without any uses the client's default.
     /// </summary>
     public AclList? Acl { get; set; }
 }

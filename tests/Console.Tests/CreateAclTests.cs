@@ -4,34 +4,57 @@ public sealed class CreateAclTests(SharedSilo silo) : IClassFixture<SharedSilo>
 {
     [Theory]
     [InlineData("create -p /s/NAME/b x auth::cdrwa")]
+    [InlineData("create /s/NAME")]
     [InlineData("import - --to /s/NAME")]
     [InlineData("tx run -")]
-    public async Task Command_applies_the_default_ACL_and_warns_without_one(string command)
+    public async Task Command_derives_the_ACL_from_the_parent_unless_it_has_a_default(string command)
     {
         var servers = await silo.NewChrootAsync();
         var input = command == "tx run -" ? """{"participants":[{"tree":"root","operations":[{"create":"/s/NAME"}]}]}"""
             : (await SharedSilo.RunAsync(servers, ["export", "/", "-"])).Output;
-        await RunAsync("create /s x auth::cdrwa");
+        await RunAsync("create /s x auth::cra");
+        await RunAsync("create /expected x auth::cdrwa");
 
-        Assert.Matches("gk: warning: /s/a is open .* /s is protected", (await RunAsync(command)).Error);
-        Assert.Empty((await RunAsync(command + " --default-acl inherit", "b")).Error);
-        Assert.Equal(await RunAsync("getAcl /s"), await RunAsync("getAcl /s/b"));
+        await RunAsync(command, "derived");
+        await RunAsync(command + " --default-acl world:anyone:cdrwa", "open");
+        await RunAsync(command + " --default-acl inherit", "copied");
 
-        Task<(int Code, string Output, string Error)> RunAsync(string line, string name = "a") => SharedSilo.RunAsync(
-            servers,
-            ["--auth", "digest:ann:pw", .. line.Replace("NAME", name, StringComparison.Ordinal).Split(' ')],
-            input.Replace("NAME", name, StringComparison.Ordinal));
+        Assert.Equal(await RunAsync("getAcl /expected"), await RunAsync("getAcl /s/derived"));
+        Assert.Equal("world:anyone:cdrwa\n", await RunAsync("getAcl /s/open"));
+        Assert.Equal(await RunAsync("getAcl /s"), await RunAsync("getAcl /s/copied"));
+
+        async Task<string> RunAsync(string line, string name = "")
+        {
+            var (code, output, error) = await SharedSilo.RunAsync(
+                servers,
+                ["--auth", "digest:ann:pw", .. line.Replace("NAME", name, StringComparison.Ordinal).Split(' ')],
+                input.Replace("NAME", name, StringComparison.Ordinal));
+            Assert.Equal((0, string.Empty), (code, error));
+            return output;
+        }
+    }
+
+    [Theory]
+    [InlineData("create /a")]
+    [InlineData("tx run -")]
+    public async Task Refusal_of_an_unknown_entry_names_the_remedies_for_an_older_leader(string command)
+    {
+        var (code, output, error) = await SharedSilo.RunAsync(
+            await silo.NewChrootAsync(),
+            [.. command.Split(' '), "--default-acl", "inherit:future:cdrwa"],
+            """{"participants":[{"tree":"root","operations":[{"create":"/a"}]}]}""");
+
+        Assert.NotEqual(0, code);
+        Assert.Contains("upgrade the servers, or set DefaultAcl", output + error, StringComparison.Ordinal);
     }
 
     [Fact]
-    public async Task Create_inherits_through_new_parents_and_warns_of_an_open_node_below_a_protected_one()
+    public async Task Create_inherits_through_new_parents()
     {
         var servers = await silo.NewChrootAsync();
-        Assert.Equal((0, "/open\n", string.Empty), await RunAsync("create /open"));
-        await RunAsync("create /s x auth::cdrwa");
+        await RunAsync("create /s x auth::cra");
         Assert.Equal((0, "/s/a/b\n", string.Empty), await RunAsync("create -p /s/a/b x inherit"));
         Assert.Equal(await RunAsync("getAcl /s"), await RunAsync("getAcl /s/a/b"));
-        Assert.Matches("^gk: warning: /s/c is open .* /s is protected", (await RunAsync("create /s/c")).Error);
 
         Task<(int Code, string Output, string Error)> RunAsync(string command) =>
             SharedSilo.RunAsync(servers, ["--auth", "digest:ann:pw", .. command.Split(' ')]);

@@ -110,8 +110,12 @@ public sealed class ExportImportTests(SharedSilo silo) : IClassFixture<SharedSil
         var (replaced, output, _) = await GkAsync("--auth", TestSilo.Administrator, "import", File, "--existing", "replace", "-o", "json");
         Assert.Equal(0, replaced);
         using var json = JsonDocument.Parse(output);
-        Assert.Equal((2, 2), (json.RootElement.GetProperty("replaced").GetInt32(), json.RootElement.GetProperty("same").GetInt32()));
+        var counts = json.RootElement;
+        Assert.Equal((1, 3), (counts.GetProperty("replaced").GetInt32(), counts.GetProperty("same").GetInt32()));
         Assert.Equal("1"u8.ToArray(), (await _client.GetDataAsync("/a/1")).Data.ToArray());
+        Assert.Equal(AclList.ReadOnly, (await _client.GetAclAsync("/a/2")).Acl);
+        await GkAsync(
+            "--auth", TestSilo.Administrator, "import", File, "-e", "replace", "--default-acl", "world:anyone:cdrwa");
         Assert.Equal(AclList.Open, (await _client.GetAclAsync("/a/2")).Acl);
     }
 

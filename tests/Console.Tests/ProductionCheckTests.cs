@@ -26,8 +26,8 @@ public sealed class ProductionCheckTests : IAsyncLifetime
             "trees create other", "setAcl / world:anyone:r -R --yes", "create /teams x world:anyone:r",
             "create /teams/a x x509:CN=a:cdrwa", "create /teams/b x x509:CN=b:cdrwa", "setquota /teams -N 100",
             "setquota /teams/a -B 100",
-            "setquota /teams/b -b 100", "create -p /teams/a/open/below", "create /teams/a/read x world:anyone:r",
-            "create /teams/a/any x ip:0.0.0.0/0:w", "ls / --tree other");
+            "setquota /teams/b -b 100", "create -p /teams/a/open/below --default-acl world:anyone:cdrwa",
+            "create /teams/a/read x world:anyone:r", "create /teams/a/any x ip:0.0.0.0/0:w", "ls / --tree other");
         var findings = JsonNode.Parse(await RunAsync("check -o json"))!["findings"]!.AsArray()
             .Select(f => $"{f!["item"]} {f["where"]}").ToList();
         Assert.Matches("'gk --tree other setAcl / ", await RunAsync("check --tree other"));
@@ -44,7 +44,7 @@ public sealed class ProductionCheckTests : IAsyncLifetime
     public async Task Without_an_administrator_the_owner_of_the_root_checks_and_sees_no_hidden_names()
     {
         _silo = await TestSilo.StartNewAsync(change: c => c with { Replica = c.Replica with { SuperDigest = null } });
-        await RunAsync("create /team x auth::cdrwa", "create /team/private");
+        await RunAsync("create /team x auth::cdrwa", "create /team/private x world:anyone:cdrwa");
         var (code, output, error) = await Gk.RunAsync(_silo, ["check"]);
         Assert.Matches(@"(?s)administrator \(server 1\).*\(tree root: / and 1 more\).*is incomplete", output);
         Assert.Matches("^1 gk: warning: server 2 was not checked", $"{code} {error}");

@@ -27,6 +27,22 @@ public sealed class AccessControlTests(GrainKeeperFixture grainKeeperFixture)
         Assert.Equal(expected, (await client.GetAclAsync(table.PathOf(key))).Acl.ToString());
     }
 
+    [Theory]
+    [InlineData(false, "ip:0.0.0.0/0:cdrw,ip:::/0:cdrw")]
+    [InlineData(true, "world:anyone:cdrwa")]
+    public async Task Data_without_credentials_is_protected_like_its_parent_by_default(bool opens, string expected)
+    {
+        await using var client = await GrainKeeperClient.ConnectAsync(
+            grainKeeperFixture.Server.ClientOptions with { DefaultAcl = opens ? AclList.Open : null });
+        var top = $"/{Guid.NewGuid():N}";
+        await client.CreateAsync(top, acl: AclParser.Parse("ip:0.0.0.0/0:cr,ip:::/0:cr"));
+        var table = new NodeTable(new ProviderNamespace(client, top + "/orleans/clusters/a", null), "entries");
+        var key = new EntryKey(7, "entry");
+        await table.CreateAsync(key, "secret"u8.ToArray());
+
+        Assert.Equal(expected, (await client.GetAclAsync(table.PathOf(key))).Acl.ToString());
+    }
+
     [Fact]
     public async Task Data_of_cluster_with_credentials_is_inaccessible_to_other_clients()
     {

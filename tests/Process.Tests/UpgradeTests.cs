@@ -2,6 +2,7 @@ using System.Globalization;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Process.Tests.Harness;
 using Xunit.Abstractions;
 
@@ -133,8 +134,12 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         }
     }
 
+    // The clients are newer than the servers, whose leader may not know their default ACL.
     private static Ensemble CreateEnsemble(string[] programs, params string[] settings) =>
-        new(3, ["DigestAuthenticationProvider.superDigest=" + Digest, .. settings]) { ProgramOf = n => programs[n] };
+        new(3, ["DigestAuthenticationProvider.superDigest=" + Digest, .. settings])
+        {
+            ProgramOf = n => programs[n], DefaultAcl = AclList.Open,
+        };
 
     private static async Task FoundAsync(Ensemble ensemble)
     {

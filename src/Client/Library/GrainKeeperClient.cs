@@ -40,7 +40,6 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
         _session = session;
         _options = options;
         _dialer = dialer;
-        OpenNodes = new OpenNodeWarning(session);
         TransactionCleaner = new EnlistedTransactionCleaner(this);
         EnlistedTransactions = new EnlistedTransactionStore(this, TransactionCleaner);
         var servers = new RpcClientPool(options.Servers, dialer);
@@ -349,12 +348,10 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     internal ClientSession Session => _session;
 
     /// <summary>The ACL of a create that names none.</summary>
-    internal AclList DefaultAcl => _options.DefaultAcl ?? AclList.Open;
+    internal AclList DefaultAcl => _options.DefaultAcl ?? AclList.Derived;
 
-    /// <summary>The default ACL unless it is open: that must not weaken nodes that are protected without it.</summary>
-    internal AclList? ProtectingAcl => DefaultAcl.Equals(AclList.Open) ? null : DefaultAcl;
-
-    internal OpenNodeWarning OpenNodes { get; }
+    /// <summary>The option DefaultAcl unless it is open: that must not weaken nodes that are protected.</summary>
+    internal AclList? ProtectingAcl => DefaultAcl.Equals(AclList.Open) ? null : _options.DefaultAcl;
 
     internal RecipeState Recipes { get; } = new();
 
@@ -436,7 +433,7 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     {
         var onServer = _session.Chroot.ToServer(path, RequestBodies.IsSequential(mode));
         var body = RequestBodies.Create(onServer, data, mode, acl ?? DefaultAcl, timeToLive);
-        return new(RequestBodies.TypeOf(mode), body, path, acl is null ? DecodeCreatedByDefault : DecodeCreated)
+        return new(RequestBodies.TypeOf(mode), body, path, DecodeCreated)
         {
             Accepted = accepted, IsInternal = isInternal,
         };
@@ -445,7 +442,7 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
     internal PendingRequest<MultiResult> MultiRequest(IReadOnlyList<TreeOperation> operations)
     {
         var body = RequestBodies.Multi(operations, _session.Chroot, DefaultAcl);
-        return new(OpCode.Multi, body, null, OpenNodes.IsActive ? ReportingCreates(operations) : DecodeMulti)
+        return new(OpCode.Multi, body, null, DecodeMulti)
         {
             Paths = [.. operations.Select(operation => operation.NodePath)],
         };
@@ -453,29 +450,7 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
 
     private CreatedNode DecodeCreated(ref JuteReader reader) => ReplyBodies.Created(ref reader, _session.Chroot);
 
-    private CreatedNode DecodeCreatedByDefault(ref JuteReader reader)
-    {
-        var created = DecodeCreated(ref reader);
-        OpenNodes.OnCreated(created.Path);
-        return created;
-    }
-
     private MultiResult DecodeMulti(ref JuteReader reader) => ReplyBodies.Multi(ref reader, _session.Chroot);
-
-    private ReplyDecoder<MultiResult> ReportingCreates(IReadOnlyList<TreeOperation> operations)
-    {
-        var paths = OpenNodeWarning.CreatedByDefault(operations);
-        return (ref JuteReader reader) =>
-        {
-            var result = DecodeMulti(ref reader);
-            if (result.Succeeded)
-            {
-                paths.ForEach(OpenNodes.OnCreated);
-            }
-
-            return result;
-        };
-    }
 
     private Task<T> SendAsync<T>(OpCode type, ReadOnlyMemory<byte> body, string? path, ReplyDecoder<T> decoder, CancellationToken cancellationToken) =>
         _session.SendAsync(new PendingRequest<T>(type, body, path, decoder), cancellationToken);

@@ -81,8 +81,8 @@ public sealed record GrainKeeperClientOptions
     /// <summary>
     /// The ACL of every node that the client creates without an explicit one, including those of recipes, transactions,
     /// schedules and registrations: for example <see cref="AclList.Inherited"/> or <see cref="AclList.Creator"/>.
-    /// With null (default) these nodes are open to all clients, and a client with credentials logs one warning if it
-    /// creates one below a protected node.
+    /// With null (default) a node is open if every client may create children of its parent. Otherwise it gets the
+    /// parent's entries, and those that may create children may also read and write it, and delete its children.
     /// </summary>
     public AclList? DefaultAcl { get; init; }
 

@@ -212,6 +212,8 @@ internal static class GkConsole
         ErrorCode.NotEmpty when Omits(parsed, "--recursive") => " (add --recursive to delete them, too)",
         ErrorCode.BadVersion => " (read the node again and retry with its present version)",
         ErrorCode.NoAuth => " (give credentials in the variable GK_AUTH, for example digest:user:password)",
+        ErrorCode.InvalidAcl when Omits(parsed, "--default-acl") =>
+            " (gk takes DefaultAcl from --default-acl, and the credentials for 'auth' from the variable GK_AUTH)",
         ErrorCode.InvalidAcl => " ('auth' stands for the session's identities: give credentials in the variable GK_AUTH)",
         ErrorCode.NotReadOnly => " (try a server that is connected to a quorum)",
         ErrorCode.Unimplemented => " (see the server's configuration)",

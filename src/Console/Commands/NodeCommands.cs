@@ -90,20 +90,16 @@ internal static class NodeCommands
         GrainKeeperClient client,
         TreeOperation.Create node,
         bool withParents,
-        AclList? parentAcl,
+        AclList parentAcl,
         bool ifMissing,
         CancellationToken token)
     {
         await AclCommands.WarnOfIdentitiesAsync(terminal, client, node.Acl, token);
-        string? openParent = null;
         for (var isFirst = true; ; isFirst = false)
         {
             try
             {
-                var created =
-                    await client.CreateAsync(node.Path, node.Data, node.Mode, node.Acl, node.TimeToLive, token);
-                await DefaultAclOption.WarnAsync(terminal, client, node.Acl is null ? created.Path : openParent, token);
-                return created;
+                return await client.CreateAsync(node.Path, node.Data, node.Mode, node.Acl, node.TimeToLive, token);
             }
             catch (NodeExistsException) when (ifMissing)
             {
@@ -114,7 +110,6 @@ internal static class NodeCommands
             }
             catch (NoNodeException) when (withParents && isFirst)
             {
-                openParent = parentAcl is null ? node.Path[..node.Path.LastIndexOf('/')] : null;
                 for (var slash = node.Path.IndexOf('/', 1); slash > 0; slash = node.Path.IndexOf('/', slash + 1))
                 {
                     await EnsureAsync(client, node.Path[..slash], parentAcl, token);
@@ -123,7 +118,7 @@ internal static class NodeCommands
         }
     }
 
-    private static async Task EnsureAsync(GrainKeeperClient client, string path, AclList? acl, CancellationToken token)
+    private static async Task EnsureAsync(GrainKeeperClient client, string path, AclList acl, CancellationToken token)
     {
         try
         {

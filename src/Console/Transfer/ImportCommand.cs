@@ -14,7 +14,8 @@ internal static class ImportCommand
         var to = new Option<string?>("--to", "-t") { Description = "The path of the imported subtree's root, whose parent must exist. Default: the path from which it was exported" };
         var existing = new Option<string>("--existing", "-e")
         {
-            Description = "How to treat existing nodes: check (continue if the data is equal, otherwise stop), keep (leave them unchanged) or replace (use the file's data and ACL)",
+            Description = "How to treat existing nodes: check (continue if the data is equal, otherwise stop), keep "
+                + "(leave them unchanged) or replace (use the file's data, and its ACL if it names one)",
             DefaultValueFactory = _ => "check",
         };
         existing.AcceptOnlyFromAmong("check", "keep", "replace");
@@ -92,8 +93,6 @@ internal static class ImportCommand
         }
 
         await context.Terminal.WarnAsync(importer.Warnings);
-        var openNode = importer.Same + importer.Kept == 0 ? importer.OpenNode : null;
-        await DefaultAclOption.WarnAsync(context.Terminal, client, openNode, token);
         if (importArguments.IsJson)
         {
             context.Terminal.Json(new { file = importArguments.File, created = importer.Created, same = importer.Same, kept = importer.Kept, replaced = importer.Replaced });

@@ -24,14 +24,11 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
     private BulkLoadProgress _earlier = new(0, 0, null);
     private Action? _reported;
 
-    /// <summary>The ACL of nodes that have none in the file; null for an open one.</summary>
+    /// <summary>The ACL of nodes that have none in the file; null for the open one that a restore needs.</summary>
     internal AclList? DefaultAcl { get; set; }
 
     /// <summary>Restores the versions of a backup; null for an import, which does not keep them.</summary>
     internal NodeVersions? Versions { get; init; }
-
-    /// <summary>The last node that had neither an ACL nor a default.</summary>
-    internal string? OpenNode { get; private set; }
 
     /// <summary>What differs from the file after the import.</summary>
     internal List<string> Warnings { get; } = [];
@@ -145,6 +142,11 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
         {
             var path = node.Path == "/" ? to : to == "/" ? node.Path : to + node.Path;
             var copy = CopyOf(reader, node, path, persistent);
+            if (copy.Acl is null)
+            {
+                copy = copy with { Acl = DefaultAcl ?? AclList.Open, IsCopy = DefaultAcl is null };
+            }
+
             Versions?.Require(path, node);
             if (RestoreRequests.IsQuotaLimit(path))
             {
@@ -168,8 +170,7 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
 
             _sequences.Require(path, RestoreRequests.IsQuota(path) ? 0 : node.Sequence);
             _sequences.CountCreate(path);
-            OpenNode = (copy.Acl ?? DefaultAcl) is null ? path : OpenNode;
-            yield return copy.Acl is null && DefaultAcl is { } acl ? copy with { Acl = acl, IsCopy = false } : copy;
+            yield return copy;
         }
     }
 
@@ -178,6 +179,9 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
     {
         (ErrorCode.NodeExists, null) => $"import: {reason.Message}; --existing keep leaves such nodes unchanged, --existing replace overwrites them",
         (_, null) => null,
+        (ErrorCode.InvalidAcl, { } failed) when AclList.Derived.Equals(failed.Acl) =>
+            $"import: the leader is too old for the default ACL of node {PathInFile(failed.Path)}: upgrade the "
+            + "servers, or set --default-acl",
         (var code, { } failed) => $"import: node {PathInFile(failed.Path)} of the file could not be created: {Explain(code, failed.Kind)}",
     };
 

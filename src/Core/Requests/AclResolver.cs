@@ -17,15 +17,27 @@ internal sealed class AclResolver(ulong seed)
     private readonly HashSet<AclEntry> _distinct = [];
 
     /// <summary>
-    /// Whether a create asks for its parent's ACL. No further entry is allowed: with ADMIN on the child, the client
-    /// could read the parent's password hashes. The id may be empty or null, which kazoo sends instead.
+    /// Whether a create asks for an ACL from its parent. No further entry is allowed: with ADMIN on the child, the
+    /// client could read the parent's password hashes.
     /// </summary>
-    public static bool IsInherited(AclVector vector)
+    /// <param name="vector">The request's ACL.</param>
+    /// <param name="isDerived">
+    /// True for <see cref="AclList.Derived"/>. The id of <see cref="AclList.Inherited"/> may be empty or null, which
+    /// kazoo sends instead.
+    /// </param>
+    public static bool IsInherited(AclVector vector, out bool isDerived)
     {
         var entries = vector.GetEnumerator();
-        return vector.Count == 1 && entries.MoveNext()
-            && entries.Current is { Permissions: (int)Permissions.All, Id.IsEmpty: true } entry
-            && entry.Scheme.SequenceEqual("inherit"u8);
+        if (vector.Count != 1 || !entries.MoveNext()
+            || entries.Current is not { Permissions: (int)Permissions.All } entry
+            || !entry.Scheme.SequenceEqual("inherit"u8))
+        {
+            isDerived = false;
+            return false;
+        }
+
+        isDerived = entry.Id.SequenceEqual("default"u8);
+        return isDerived || entry.Id.IsEmpty;
     }
 
     /// <summary>Returns the ACL to store, or null when the request's ACL is not valid (InvalidACL).</summary>

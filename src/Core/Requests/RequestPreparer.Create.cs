@@ -108,7 +108,8 @@ internal sealed partial class RequestPreparer
             return ErrorCode.BadArguments;
         }
 
-        var inherits = node.RestoreFlag != RestoreFlags.AnyAcl && AclResolver.IsInherited(record.Acl);
+        var inherits = AclResolver.IsInherited(record.Acl, out var isDerived)
+            && node.RestoreFlag != RestoreFlags.AnyAcl;
         var acl = inherits ? AclList.Inherited : _acls.Resolve(record.Acl, caller);
         if (acl is null && (node.RestoreFlag != RestoreFlags.AnyAcl || !caller.IsSuper))
         {
@@ -124,7 +125,7 @@ internal sealed partial class RequestPreparer
 
         if (inherits)
         {
-            node.Acl = node.Parent.Acl;
+            node.Acl = isDerived ? node.Parent.Acl.OfChildren : node.Parent.Acl;
             _inheritedInDryRun?.Enqueue(node.Acl);
         }
 

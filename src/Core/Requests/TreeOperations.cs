@@ -63,7 +63,7 @@ public sealed class TreeOperations
     /// <summary>Returns the operations as a request without a session.</summary>
     internal WriteRequest ToRequest() => new(0, 0, OpCode.Multi, Who, List);
 
-    /// <summary>Encodes a payload in which each <see cref="AclList.Inherited"/> is replaced by the next ACL.</summary>
+    /// <summary>Encodes a payload in which each request for an inherited ACL is replaced by the next ACL.</summary>
     internal byte[] EncodeWith(Queue<AclList> inherited)
     {
         var output = new ArrayBufferWriter<byte>(List.Length);
@@ -80,7 +80,7 @@ public sealed class TreeOperations
             }
 
             var create = CreateRequest.Read(ref reader, type);
-            if (AclResolver.IsInherited(create.Acl))
+            if (AclResolver.IsInherited(create.Acl, out _))
             {
                 var acl = AclJuteConverter.ToVector(inherited.Dequeue());
                 writer.WriteRaw(List.Span[copied..start]);

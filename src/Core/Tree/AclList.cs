@@ -19,6 +19,7 @@ public sealed class AclList : IReadOnlyList<AclEntry>, IEquatable<AclList>
     private readonly byte[] _encoded;
     private readonly Permissions _ofAnyone;
     private ulong _digest;
+    private AclList? _ofChildren;
 
     /// <summary>Creates a list.</summary>
     /// <exception cref="ArgumentException">There are more than <see cref="MaxEntries"/> entries.</exception>
@@ -70,6 +71,9 @@ public sealed class AclList : IReadOnlyList<AclEntry>, IEquatable<AclList>
     /// </summary>
     public static AclList Inherited { get; } = new([new AclEntry(Permissions.All, "inherit", string.Empty)]);
 
+    /// <summary>Asks the leader for the parent's <see cref="OfChildren"/>. It is valid only in a create.</summary>
+    internal static AclList Derived { get; } = new([new AclEntry(Permissions.All, "inherit", "default")]);
+
     /// <inheritdoc/>
     public int Count => _entries.Length;
 
@@ -81,6 +85,13 @@ public sealed class AclList : IReadOnlyList<AclEntry>, IEquatable<AclList>
 
     /// <summary>A hash of the list that is the same in all processes.</summary>
     internal ulong Digest => _digest != 0 ? _digest : _digest = ComputeDigest();
+
+    /// <summary>
+    /// The default ACL of a child of a node with this ACL. It is open if every client may create children. Otherwise
+    /// it has these entries, and those with CREATE also get READ, WRITE and DELETE, so that a client can use its own
+    /// nodes. No entry gains ADMIN, which reveals password hashes. The list is computed once.
+    /// </summary>
+    internal AclList OfChildren => _ofChildren ??= ComputeOfChildren();
 
     /// <inheritdoc/>
     public AclEntry this[int index] => _entries[index];
@@ -150,6 +161,20 @@ public sealed class AclList : IReadOnlyList<AclEntry>, IEquatable<AclList>
         var hash = new StableHash(_encoded.Length, 0);
         hash.Add(_encoded);
         return hash.Finish(0);
+    }
+
+    private AclList ComputeOfChildren()
+    {
+        if (AllowsAnyone(Permissions.Create))
+        {
+            return Open;
+        }
+
+        const Permissions Use = Permissions.Read | Permissions.Write | Permissions.Delete;
+        var entries = _entries
+            .Select(e => (e.Permissions & Permissions.Create) == 0 ? e : e with { Permissions = e.Permissions | Use })
+            .Distinct().ToArray();
+        return entries.AsSpan().SequenceEqual(_entries) ? this : new AclList(entries);
     }
 
     private static Permissions OfAnyone(AclEntry[] entries)

@@ -204,7 +204,8 @@ internal sealed class GrainKeeperMembershipTable(MembershipTableReader table, Fu
     {
         if (result.FailedAt is >= 0 and var at && result.Results[at].Error is var error && error != expected)
         {
-            throw new GrainKeeperException(error, $"the membership table {table.SilosPath} cannot be changed: {error}", table.SilosPath);
+            var reason = $"the membership table {table.SilosPath} cannot be changed: {error}";
+            throw new GrainKeeperException(error, GrainKeeperException.WithAclRemedy(reason), table.SilosPath);
         }
     }
 }

@@ -498,7 +498,8 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name, bool hasLa
         };
     }
 
-    private GrainKeeperException Failure(ErrorCode error, string operation, EntryKey key) => new(error, $"{operation} {PathOf(key)}: {error}", PathOf(key));
+    private GrainKeeperException Failure(ErrorCode error, string operation, EntryKey key) =>
+        new(error, GrainKeeperException.WithAclRemedy($"{operation} {PathOf(key)}: {error}"), PathOf(key));
 
     private GrainKeeperException Busy(EntryKey key) =>
         new(ErrorCode.Throttled, $"{PathOf(key)} could not be written in {MaxAttempts} attempts: other clients change the same entries too often; try again later", PathOf(key));

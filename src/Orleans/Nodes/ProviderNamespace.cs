@@ -14,12 +14,13 @@ namespace GrainKeeper.Orleans.Nodes;
 /// <summary>The nodes of one cluster or service, and the ACL of new nodes.</summary>
 /// <param name="client">The session. It is resolved at the first use.</param>
 /// <param name="root">The root of the nodes.</param>
-/// <param name="acl">The ACL; null for all permissions for the identities that the session has authenticated, or an open ACL if it has authenticated none.</param>
+/// <param name="acl">The ACL; null for the default of <see cref="GrainKeeperProviderOptions.Acl"/>.</param>
 internal sealed class ProviderNamespace(Lazy<IGrainKeeperClient> client, string root, AclList? acl)
 {
     private const int MaxAttempts = 10;
 
     private AclList? _acl = acl;
+    private volatile bool _isAclKnown = acl is not null;
 
     public ProviderNamespace(IGrainKeeperClient client, string root, AclList? acl)
         : this(new Lazy<IGrainKeeperClient>(client), root, acl)
@@ -37,12 +38,20 @@ internal sealed class ProviderNamespace(Lazy<IGrainKeeperClient> client, string 
     /// <summary>The maximum size of a request in bytes. The data of a node must be smaller.</summary>
     public int MaxRequestSize { get; init; } = 0xfffff;
 
-    /// <summary>Returns the ACL of new nodes.</summary>
-    public async ValueTask<AclList> AclAsync(CancellationToken cancellationToken = default) =>
-        _acl ??= await FindDefaultAclAsync(cancellationToken)
-            ?? ((await Client.WhoAmIAsync(cancellationToken)).Any(i => i.Scheme is not ("ip" or "world"))
-                ? AclList.Creator
-                : AclList.Open);
+    /// <summary>Returns the ACL of new nodes; null for the client's default.</summary>
+    public async ValueTask<AclList?> AclAsync(CancellationToken cancellationToken = default)
+    {
+        if (!_isAclKnown)
+        {
+            _acl = await FindDefaultAclAsync(cancellationToken)
+                ?? ((await Client.WhoAmIAsync(cancellationToken)).Any(i => i.Scheme is not ("ip" or "world"))
+                    ? AclList.Creator
+                    : null);
+            _isAclKnown = true;
+        }
+
+        return _acl;
+    }
 
     /// <summary>
     /// Makes a silo wait for the servers when it starts. If they are unavailable, the silo fails to start with a
@@ -82,7 +91,7 @@ internal sealed class ProviderNamespace(Lazy<IGrainKeeperClient> client, string 
     private async Task<AclList?> FindDefaultAclAsync(CancellationToken cancellationToken)
     {
         var chosen = Client.Unwrap()?.ProtectingAcl;
-        for (var path = root; AclList.Inherited.Equals(chosen) && path.Length > 0; path = Chroot.Parent(path))
+        for (var path = root; chosen is [{ Scheme: "inherit" }] && path.Length > 0; path = Chroot.Parent(path))
         {
             try
             {

@@ -31,7 +31,7 @@ internal sealed class ServerRequestLimit(ProviderNamespace nodes)
         }
 
         // The limit is read again before a refusal, because it may just have been raised.
-        var size = RequestHeader.Size + RequestBodies.Multi(request, client.Session.Chroot).Length;
+        var size = RequestHeader.Size + RequestBodies.Multi(request, client.Session.Chroot, client.DefaultAcl).Length;
         if (size > _limit && await ReadAsync(client, token) is var limit && size > limit)
         {
             throw new OrleansException(

@@ -40,9 +40,10 @@ public sealed partial class SharingTests : IAsyncLifetime
     }
 
     [Theory]
+    [InlineData("shop", "billing", null)]
     [InlineData("shop", "billing", "inherit")]
     [InlineData("billing", "shop", "auth::cdrwa")]
-    public async Task Team_cannot_read_or_disturb_another_one(string team, string other, string acl)
+    public async Task Team_cannot_read_or_disturb_another_one(string team, string other, string? acl)
     {
         await FollowCommandsAsync(team);
         await FollowCommandsAsync(other);
@@ -157,8 +158,7 @@ public sealed partial class SharingTests : IAsyncLifetime
             else if (words is ["gk", .. var rest])
             {
                 // Each variable has an option of the same name.
-                var options = variables.Where(v => v.Key != "GK_DEFAULT_ACL" || rest[0] == "create")
-                    .Select(v => $"--{v.Key[3..].ToLowerInvariant().Replace('_', '-')}={v.Value}");
+                var options = variables.Select(v => $"--{v.Key[3..].ToLowerInvariant().Replace('_', '-')}={v.Value}");
                 var result = await Gk.RunAsync(
                     [.. rest, .. rest[0] == "certs" ? ["--dir", Certificates.Path] : options]);
                 Assert.True(result is (0, _, ""), $"{line}: {result}");
@@ -166,12 +166,12 @@ public sealed partial class SharingTests : IAsyncLifetime
         }
     }
 
-    private async Task<IHost> StartHostAsync(string team, string acl)
+    private async Task<IHost> StartHostAsync(string team, string? acl)
     {
-        var json = PageOf(team).Split("```")[1]["json".Length..].Replace("inherit", acl, StringComparison.Ordinal);
+        var json = PageOf(team).Split("```")[1]["json".Length..];
         var settings = new ConfigurationBuilder().AddJsonStream(new MemoryStream(Encoding.UTF8.GetBytes(json))).Build();
         var builder = Host.CreateEmptyApplicationBuilder(null);
-        builder.Configuration.AddConfiguration(settings);
+        builder.Configuration.AddConfiguration(settings).AddInMemoryCollection([new("GrainKeeper:DefaultAcl", acl)]);
         builder.AddGrainKeeperClient();
         builder.AddGrainKeeperJsonConfiguration("/settings");
         builder.Services.AddScheduledService<Idle>("report", "* * * * * *");

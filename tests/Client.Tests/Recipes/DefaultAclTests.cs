@@ -12,24 +12,26 @@ public sealed class DefaultAclTests : RecipeTest
         LoopbackReplica.Options() with { Credentials = [ClientCredentials.Parse("digest:shop:pw")] };
 
     [Theory]
-    [InlineData("inherit", "digest:shop:…:cdrw")]
-    [InlineData("auth::cdrwa,world:anyone:r", "digest:shop:…:cdrwa,world:anyone:r")]
-    public async Task Every_create_without_an_ACL_gets_the_default(string setting, string expected)
+    [InlineData(null, "auth::cr", "digest:shop:…:cdrw")]
+    [InlineData("inherit", "auth::cdrw", "digest:shop:…:cdrw")]
+    [InlineData("auth::cdrwa,world:anyone:r", "auth::cdrw", "digest:shop:…:cdrwa,world:anyone:r")]
+    public async Task Every_create_without_an_ACL_gets_the_default(string? setting, string parent, string expected)
     {
         // Without ADMIN the client cannot read the hash that it inherits.
-        var client = await ConnectAsync(Shop with { DefaultAcl = AclParser.Parse(setting) });
-        await client.CreateAsync("/shop", acl: AclParser.Parse("auth::cdrw"));
+        var client = await ConnectAsync(ShopWith(setting));
+        await client.CreateAsync("/shop", acl: AclParser.Parse(parent));
         await client.CreateAsync("/shop/a");
         await client.CreateIfMissingAsync("/shop/b");
         await client.MultiAsync(
             [new TreeOperation.Create("/shop/c", default), new TreeOperation.Create("/shop/c/d", default)]);
         BulkNode[] loaded = [new("/shop/a", "new"u8.ToArray()), new("/shop/e", "new"u8.ToArray())];
         await client.BulkLoadAsync(loaded.ToAsyncEnumerable(), new() { Existing = ExistingNodes.Replace });
+        await client.PutTextAsync("/shop/f/g", "with parents");
         await using var held = await new DistributedLock(client, "/shop/locks/x").AcquireAsync();
 
         var nodes = await client.GetSubtreeAsync("/shop").ToListAsync();
         var acls = await Task.WhenAll(nodes.Select(node => client.GetAclAsync(node)));
-        Assert.Equal(Enumerable.Repeat(expected, 8), acls.Select(a => a.Acl.ToString()));
+        Assert.Equal(Enumerable.Repeat(expected, 10), acls.Select(a => a.Acl.ToString()));
         await Assert.ThrowsAsync<NoAuthException>(async () => await (await ConnectAsync()).DeleteAsync(held.Path));
     }
 
@@ -37,9 +39,13 @@ public sealed class DefaultAclTests : RecipeTest
     [InlineData("auth::cdrwa", "world:anyone:cdrwa", "digest:shop:…:cdrwa")]
     [InlineData("inherit", "auth::cdrw", "digest:shop:…:cdrw")]
     [InlineData("world:anyone:cdrwa", "auth::cdrwa", "digest:shop:…:cdrwa")]
-    public async Task Records_of_transactions_get_the_default_unless_it_is_open(string acl, string top, string expected)
+    [InlineData(null, "auth::cr", "digest:shop:…:cdrw")]
+    [InlineData(null, "auth::cra", "digest:shop:…:cdrwa")]
+    [InlineData(null, "auth::cdrwa,world:anyone:cr", "digest:shop:…:cdrwa,world:anyone:cr")]
+    public async Task Records_of_transactions_get_the_default_unless_it_is_open(
+        string? acl, string top, string expected)
     {
-        var client = await ConnectAsync(Shop with { DefaultAcl = AclParser.Parse(acl) });
+        var client = await ConnectAsync(ShopWith(acl));
         await client.SetAclAsync("/", AclParser.Parse(top));
         await client.EnlistedTransactions.CreateAsync(new());
 
@@ -53,30 +59,59 @@ public sealed class DefaultAclTests : RecipeTest
     {
         var client = await ConnectAsync(Shop);
         await Assert.ThrowsAsync<InvalidAclException>(() => client.SetAclAsync("/", AclList.Inherited));
+        await Assert.ThrowsAsync<InvalidAclException>(() => client.SetAclAsync("/", AclList.Derived));
         await Assert.ThrowsAsync<InvalidAclException>(
             () => client.CreateAsync("/a", acl: new([.. AclList.Inherited, .. AclList.Creator])));
     }
 
     [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public async Task First_unintended_open_node_below_a_protected_one_causes_the_only_warning(bool byMulti)
+    [InlineData("world:anyone:cr", "world:anyone:cdrwa")]
+    [InlineData("auth::cr", "digest:shop:…:cdrw")]
+    public async Task Program_can_use_its_own_nodes_below_a_parent_that_it_may_not_change(string top, string expected)
     {
-        using var log = new RecordingLoggerProvider();
-        var options = Shop with { Logger = log.CreateLogger("client") };
-        var client = await ConnectAsync(options);
-        await client.CreateAsync("/open");
-        await client.CreateAsync("/shop", acl: AclList.Creator);
-        await client.CreateAsync("/shop/old", acl: AclList.Open);
-        await (await ConnectAsync(options with { DefaultAcl = AclList.Open })).CreateAsync("/shop/intended");
-        await (await ConnectAsync(options with { Credentials = [] })).CreateAsync("/shop/old/anonymous");
+        var client = await ConnectAsync(Shop);
+        await client.CreateAsync("/top", acl: AclParser.Parse(top));
 
-        await (byMulti ? client.MultiAsync([new TreeOperation.Create("/shop/old/x", default)])
-            : new DistributedBarrier(client, "/shop/old/x").CloseAsync());
-        await Eventually.Is(() => log.Problems.Count > 0, "the warning");
+        await client.PutTextAsync("/top/value", "1");
+        await client.PutTextAsync("/top/value", "2");
+        await (await client.GetLock("/top/lock").AcquireAsync()).DisposeAsync();
 
-        Assert.Matches("^/shop/old/x is open .* /shop is protected: .*DefaultAcl", Assert.Single(log.Problems));
-        Assert.False(client.OpenNodes.IsActive);
+        await using var next = await (await ConnectAsync(Shop)).GetLock("/top/lock").AcquireAsync();
+        Assert.Equal("2", await client.GetTextAsync("/top/value"));
+        Assert.Equal(expected, (await client.GetAclAsync(next.Path)).Acl.ToString());
+    }
+
+    [Theory]
+    [InlineData(null, "digest:shop:…:cdrwa")]
+    [InlineData("world:anyone:cdrwa", "world:anyone:cdrwa")]
+    public async Task Bulk_load_opens_an_existing_node_only_on_request(string? setting, string expected)
+    {
+        var client = await ConnectAsync(ShopWith(setting));
+        await client.CreateAsync("/secret", acl: AclList.Creator);
+
+        BulkNode[] loaded = [new("/secret", "new"u8.ToArray())];
+        await client.BulkLoadAsync(loaded.ToAsyncEnumerable(), new() { Existing = ExistingNodes.Replace });
+
+        var node = await client.GetNodeAsync("/secret");
+        Assert.Equal("new"u8, node.Data.Span);
+        Assert.Equal(expected, node.Acl.ToString());
+    }
+
+    [Fact]
+    public async Task Refusal_of_an_unknown_entry_names_both_remedies_for_an_older_leader()
+    {
+        const string Remedy = "upgrade the servers, or set DefaultAcl";
+        var client = await ConnectAsync(ShopWith("inherit:future:cdrwa"));
+
+        Exception[] errors =
+        [
+            await Assert.ThrowsAsync<InvalidAclException>(() => client.CreateAsync("/a")),
+            await Assert.ThrowsAsync<InvalidAclException>(() => client.GetLock("/a").AcquireAsync()),
+            await Assert.ThrowsAsync<InvalidAclException>(
+                () => client.MultiOrThrowAsync([TreeOperation.CreateText("/a", "")])),
+        ];
+
+        Assert.All(errors, error => Assert.EndsWith(Remedy, error.Message, StringComparison.Ordinal));
     }
 
     [Theory]
@@ -89,4 +124,7 @@ public sealed class DefaultAclTests : RecipeTest
         Assert.StartsWith("DefaultAcl: entry 1 ", message, StringComparison.Ordinal);
         Assert.DoesNotContain("secret", message, StringComparison.Ordinal);
     }
+
+    private static GrainKeeperClientOptions ShopWith(string? defaultAcl) =>
+        Shop with { DefaultAcl = defaultAcl is null ? null : AclParser.Parse(defaultAcl) };
 }

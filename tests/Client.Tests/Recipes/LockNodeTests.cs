@@ -144,9 +144,9 @@ public sealed class LockNodeTests
         await using var w = await ContractWorld.StartAsync();
         w.Replica.OnFrames = batch =>
         {
-            while (batch.AsSpan().IndexOf("anyone\0\0\u0004"u8) is >= 0 and var at)
+            while (batch.AsSpan().IndexOf("default\0\0\u0004"u8) is >= 0 and var at)
             {
-                batch[at + 8] = 8;
+                batch[at + 9] = 8;
             }
 
             return true;

@@ -10,9 +10,9 @@ public sealed class NodeChangeTests
     private const string Binary = "application/octet-stream";
 
     [Theory]
-    [InlineData("node/create?path=/b", "<b>", 200, "Create /b '<b>' world:anyone:cdrwa Persistent")]
-    [InlineData("node/create?path=/b/n-&sequential=1", "", 200, "Create /b/n- '' world:anyone:cdrwa PersistentSequential")]
-    [InlineData("node/create?path=/a", "", 409, "Create /a '' world:anyone:cdrwa Persistent")]
+    [InlineData("node/create?path=/b", "<b>", 200, "Create /b '<b>' inherit::cdrwa Persistent")]
+    [InlineData("node/create?path=/b/n-&sequential=1", "", 200, "Create /b/n- '' inherit::cdrwa PersistentSequential")]
+    [InlineData("node/create?path=/a", "", 409, "Create /a '' inherit::cdrwa Persistent")]
     [InlineData("node/create?path=b", "", 400, null)]
     [InlineData("node/set?path=/a&version=3", "new", 200, "SetData /a 'new' 3")]
     [InlineData("node/delete?path=/a&version=3", "", 200, "Delete /a 3")]

@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Text;
 using GrainKeeper.Client;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Process.Tests.Harness;
 
@@ -61,6 +62,9 @@ internal sealed class Ensemble : ITestEnsemble, IAsyncDisposable
     /// <summary>Returns the program of a server.</summary>
     public Func<int, string> ProgramOf { get; init; } = _ => ServerProgram.Executable;
 
+    /// <summary>The option of the clients.</summary>
+    public AclList? DefaultAcl { get; init; }
+
     /// <summary>Called for each output line of each server, on several threads concurrently.</summary>
     public Action<int, string> LineReceived { get; init; } = (_, _) => { };
 
@@ -89,6 +93,7 @@ internal sealed class Ensemble : ITestEnsemble, IAsyncDisposable
     {
         Servers = ConnectString.Parse(string.Join(',', servers.Select(n => string.Create(CultureInfo.InvariantCulture, $"127.0.0.1:{GatewayPort(n)}")))),
         ClusterId = "process-tests",
+        DefaultAcl = DefaultAcl,
         ConnectTimeout = TimeSpan.FromMinutes(2),
         QueueTimeout = TimeSpan.FromMinutes(2),
     };

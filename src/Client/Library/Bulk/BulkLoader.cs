@@ -293,7 +293,7 @@ internal sealed class ExistingNodeResolver(GrainKeeperClient client, ExistingNod
 
     /// <summary>A default or inherited ACL is only for new nodes. An existing node must not become open.</summary>
     private BulkNode WithoutAclChange(BulkNode node, NodeDetails there) =>
-        node.Acl?.Equals(AclList.Inherited) ?? client.ProtectingAcl is not null
+        (node.Acl is { } acl ? acl is [{ Scheme: "inherit" }] : !client.DefaultAcl.Equals(AclList.Open))
             ? node with { Acl = there.Acl }
             : node;
 

@@ -10,6 +10,9 @@ namespace GrainKeeper.Client.Errors;
 public class GrainKeeperException(ErrorCode code, string message, string? path = null, Exception? inner = null)
     : Exception(message, inner), IFailure
 {
+    private const string DefaultAclRemedy =
+        "An older leader also refuses a create without an ACL: upgrade the servers, or set DefaultAcl";
+
     private bool? _isNotApplied;
 
     /// <summary>ZooKeeper's error code.</summary>
@@ -56,6 +59,12 @@ public class GrainKeeperException(ErrorCode code, string message, string? path =
         {
             IsNotApplied = false, IsTransient = connectionError is not null,
         };
+
+    /// <summary>Adds the remedy to a reason that names the error InvalidAcl.</summary>
+    internal static string WithAclRemedy(string reason) =>
+        reason.Contains($": {ErrorCode.InvalidAcl}", StringComparison.Ordinal)
+            ? $"{reason}. {DefaultAclRemedy}"
+            : reason;
 
     /// <summary>Creates the exception for an error code.</summary>
     internal static GrainKeeperException Of(ErrorCode code, string operation, string? path)
@@ -114,7 +123,7 @@ public class GrainKeeperException(ErrorCode code, string message, string? path =
         ErrorCode.NoAuth => "not allowed for this session's identities",
         ErrorCode.NoChildrenForEphemerals => "the parent is ephemeral, and ephemeral nodes have no children",
         ErrorCode.InvalidAcl => "the ACL is empty or not valid: 'auth' needs credentials, and 'inherit' needs a new "
-            + "node and servers of 0.6.0 or later",
+            + $"node. {DefaultAclRemedy}",
         ErrorCode.AuthFailed => "the credentials were not accepted",
         ErrorCode.ConnectionLoss => "the connection was lost before the answer arrived; the operation may or may not have been carried out",
         ErrorCode.SessionExpired => "the session has expired; open a new one",

@@ -148,7 +148,7 @@ internal static class RequestBodies
                 case TreeOperation.Create create:
                     MultiHeader.Request(TypeOf(create.Mode)).Write(writer);
                     var path = chroot.ToServer(create.Path, IsSequential(create.Mode));
-                    var acl = create.Acl ?? defaultAcl ?? AclList.Open;
+                    var acl = create.Acl ?? defaultAcl ?? AclList.Derived;
                     WriteCreate(writer, path, create.Data.Span, create.Mode, acl, create.TimeToLive, create);
                     break;
                 case TreeOperation.Delete delete:

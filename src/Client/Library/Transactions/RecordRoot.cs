@@ -30,7 +30,7 @@ internal sealed record RecordRoot(EnlistedTransactionIds Ids, AclList Acl, Stat 
                 if (!node.Data.IsEmpty)
                 {
                     var ids = await IdsOfAsync(client, node.Data, CancellationToken.None).OnPool();
-                    return new RecordRoot(ids, ChosenAclOf(client) ?? WholeOf(node.Acl, Root), node.Stat);
+                    return new RecordRoot(ids, ChosenAclOf(client) ?? AclBelow(node.Acl, Root), node.Stat);
                 }
 
                 // An administrator has created the node in advance to choose its ACL. Assign the prefix of the ids now.
@@ -70,7 +70,7 @@ internal sealed record RecordRoot(EnlistedTransactionIds Ids, AclList Acl, Stat 
     public bool IsOf(Stat? stat) =>
         stat is { } now && now.Czxid == Stat.Czxid && now.AVersion == Stat.AVersion && now.Version == Stat.Version;
 
-    /// <summary>The client's default ACL. Without one, new nodes get the ACL of their parent.</summary>
+    /// <summary>The client's default ACL. Without one, the ACL of a new node follows from its parent.</summary>
     private static AclList? ChosenAclOf(IGrainKeeperClient client) => (client as GrainKeeperClient)?.ProtectingAcl;
 
     /// <summary>Returns 64 random bits in hexadecimal digits.</summary>
@@ -87,7 +87,7 @@ internal sealed record RecordRoot(EnlistedTransactionIds Ids, AclList Acl, Stat 
         try
         {
             var acl = ChosenAclOf(client)
-                ?? WholeOf((await client.GetNodeAsync(parent, ReadConsistency.Linearizable).OnPool()).Acl, parent);
+                ?? AclBelow((await client.GetNodeAsync(parent, ReadConsistency.Linearizable).OnPool()).Acl, parent);
             await client.CreateAsync(path, data, CreateMode.Persistent, acl).OnPool();
         }
         catch (NodeExistsException)
@@ -101,15 +101,24 @@ internal sealed record RecordRoot(EnlistedTransactionIds Ids, AclList Acl, Stat 
     }
 
     /// <summary>
-    /// Returns the ACL if it was read completely, and throws otherwise. Sessions without the admin permission receive
-    /// digest entries without their hashes, and no client could access a node with such an ACL.
+    /// Returns the ACL of a new child. It follows the client's default rule, but copies an ACL that lets every client
+    /// create children, because records must not be more open than their parent.
     /// </summary>
-    private static AclList WholeOf(AclList acl, string path) =>
-        !acl.Any(e => e.Scheme == "digest" && e.Id.EndsWith(":x", StringComparison.Ordinal))
-            ? acl
+    private static AclList AclBelow(AclList parent, string path)
+    {
+        // Without the admin permission, digest entries lack their hashes. No client could access a copy of these.
+        var isWhole = !parent.Any(e => e.Scheme == "digest" && e.Id.EndsWith(":x", StringComparison.Ordinal));
+        if (!parent.AllowsAnyone(Permissions.Create))
+        {
+            return isWhole ? parent.OfChildren : AclList.Derived;
+        }
+
+        return isWhole
+            ? parent
             : throw new NoAuthException(
                 $"the records of transactions get the ACL of {path}, which this session's identities may not read "
                     + $"completely: let an administrator create {Root}, with all permissions (cdrwa) for each identity "
                     + "of the application",
                 path);
+    }
 }

@@ -20,9 +20,6 @@ internal sealed class TransactionFile
     /// <summary>The settings of the transaction.</summary>
     internal TransactionSettings Settings { get; }
 
-    /// <summary>The first node that it creates in each tree.</summary>
-    internal List<(string Tree, string Path)> Creates { get; } = [];
-
     /// <summary>Reads a document.</summary>
     /// <exception cref="UsageException">The document is not valid; the message names the position and what is expected.</exception>
     internal static async Task<TransactionFile> ReadAsync(Stream stream, CancellationToken token)
@@ -103,13 +100,13 @@ internal sealed class TransactionFile
         var file = new TransactionFile(settings);
         for (var i = 0; i < participants.Count; i++)
         {
-            file._participants.Add(file.ReadParticipant(new StrictJsonReader(participants[i], $"participants[{i}]")));
+            file._participants.Add(ReadParticipant(new StrictJsonReader(participants[i], $"participants[{i}]")));
         }
 
         return file;
     }
 
-    private Action<TransactionBuilder> ReadParticipant(StrictJsonReader node)
+    private static Action<TransactionBuilder> ReadParticipant(StrictJsonReader node)
     {
         Action<TransactionBuilder> add;
         switch (node.OneOf("tree", "grain", "database"))
@@ -117,7 +114,6 @@ internal sealed class TransactionFile
             case "tree":
                 var (tree, operations) = (node.Text("tree")!, (node.List("operations") ?? []).Select((o, i) => ReadOperation(new StrictJsonReader(o, $"{node.Place}.operations[{i}]"))).ToList());
                 add = t => t.Tree(tree, operations);
-                Creates.AddRange(operations.OfType<TreeOperation.Create>().Take(1).Select(c => (tree, c.Path)));
                 break;
             case "database":
                 var (database, isolation, statements) = (node.Text("database")!, SqlStatementReader.ReadIsolation(node), SqlStatementReader.ReadStatements(node));

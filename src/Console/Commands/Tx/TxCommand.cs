@@ -1,6 +1,5 @@
 using System.CommandLine;
 using System.Globalization;
-using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.Tree;
 using Spectre.Console;
@@ -139,42 +138,13 @@ internal static class TxRunCommand
                 throw new UsageException("--ticket: the ticket is not valid: copy it from the output of 'gk tx run'");
             }
 
-            var acl = DefaultAclOption.Of(parsed);
-            await using var client = TxCommand.Client(context, parsed, acl);
+            await using var client = TxCommand.Client(context, parsed, DefaultAclOption.Of(parsed));
             var settings = read.Settings with { BeginTimeout = context.TimeoutOf(parsed) };
             var transaction = earlier is null ? await client.BeginAsync(settings, token) : client.Continue(earlier, settings);
             read.AddTo(transaction);
-            var code = await RunAsync(context, transaction, TxCommand.IsJson(parsed, output), token);
-            if (code == ExitCode.Ok && acl is null)
-            {
-                await WarnOfOpenNodesAsync(context, parsed, read, token);
-            }
-
-            return code;
+            return await RunAsync(context, transaction, TxCommand.IsJson(parsed, output), token);
         });
         return command;
-    }
-
-    private static async Task WarnOfOpenNodesAsync(
-        CommandContext context, ParseResult parsed, TransactionFile file, CancellationToken token)
-    {
-        var own = context.ClientOptions(parsed);
-        var hasCredentials = context.Credentials(parsed).Count > 0 || own.Tls?.CertificateFile is not null;
-        try
-        {
-            foreach (var (tree, path) in file.Creates.Where(_ => hasCredentials))
-            {
-                await context.OperateAsync(
-                    parsed,
-                    (client, limited) => DefaultAclOption.WarnAsync(context.Terminal, client, path, limited),
-                    token,
-                    tree == own.Tree ? null : o => o with { Tree = tree, Servers = o.Servers with { Chroot = "" } });
-            }
-        }
-        catch (Exception e) when (e is GrainKeeperException or TimeoutException or OperationCanceledException)
-        {
-            // The exit code must still say that the transaction has committed.
-        }
     }
 
     private static async Task<int> RunAsync(CommandContext context, TransactionBuilder transaction, bool json, CancellationToken token)

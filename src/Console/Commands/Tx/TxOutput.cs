@@ -1,4 +1,5 @@
 using System.Globalization;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 
@@ -52,7 +53,8 @@ internal static class TxOutput
             case TransactionOutcome.Aborted { Votes: { Count: > 0 } votes }:
                 foreach (var vote in votes)
                 {
-                    yield return $"  {vote.Participant} voted No{(vote.Reason.Length > 0 ? $": {vote.Reason}" : string.Empty)}";
+                    var reason = GrainKeeperException.WithAclRemedy(vote.Reason);
+                    yield return $"  {vote.Participant} voted No{(reason.Length > 0 ? $": {reason}" : string.Empty)}";
                 }
 
                 break;

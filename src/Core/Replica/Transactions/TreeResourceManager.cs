@@ -479,7 +479,7 @@ internal sealed class TreeResourceManager
     /// <summary>The redo record names the ACLs, because a leader of an earlier version may have to apply it.</summary>
     private void TryWithInheritedAcls(in WaitingPrepare waiting)
     {
-        if (_inherited.Contains(AclList.Inherited))
+        if (_inherited.Contains(AclList.Inherited) || _inherited.Contains(AclList.Derived))
         {
             Vote(waiting.Ticket, TransactionVote.No("a parent's restored ACL cannot be inherited: replace it"));
             return;

@@ -1,7 +1,6 @@
 using System.Buffers;
 using System.Globalization;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Grains.Trees;
@@ -12,7 +11,9 @@ using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 namespace GrainKeeper.Silo.Admin.Dashboard;
 
 /// <summary>Changes nodes for the administrator.</summary>
-internal sealed class NodeChangeRoutes(DashboardAuthentication dashboardAuthentication, ITreeViewer viewer, ITreeEditor editor, ServerConfiguration configuration) : IAdminRoutes
+internal sealed class NodeChangeRoutes(
+    DashboardAuthentication dashboardAuthentication, ITreeEditor editor, ServerConfiguration configuration)
+    : IAdminRoutes
 {
     /// <summary>The size of a request without path, data and ACL, in bytes.</summary>
     private const int Overhead = 64;
@@ -27,22 +28,13 @@ internal sealed class NodeChangeRoutes(DashboardAuthentication dashboardAuthenti
     }
 
     /// <summary>A new node gets the ACL of its parent, so that it is protected in the same way.</summary>
-    private async Task CreateAsync(HttpContext context, Credentials caller)
+    private Task CreateAsync(HttpContext context, Credentials caller)
     {
-        if (await NodeTarget.ReadAsync(context) is not { } target)
-        {
-            return;
-        }
-
-        var parent = target.Path.LastIndexOf('/') is > 0 and var end ? new NodeTarget(target.Tree, target.Path[..end]) : new NodeTarget(target.Tree, "/");
-        var above = await viewer.QueryNodeAsync(target.Tree, new NodeQuery(caller, parent.Bytes) { MaxChildren = 0, MaxBytes = 0 }, context.RequestAborted).WaitAsync(_timeout);
-        var acl = new ArrayBufferWriter<byte>();
-        AclJuteConverter.Write(new JuteWriter(acl), above?.Acl ?? AclList.Open);
         var mode = NodeTarget.Query(context, "sequential").Length > 0 ? CreateMode.PersistentSequential : CreateMode.Persistent;
-        await ChangeAsync(context, caller, OpCode.Create, (writer, node, data) =>
+        return ChangeAsync(context, caller, OpCode.Create, (writer, node, data) =>
         {
-            var reader = new JuteReader(acl.WrittenSpan);
-            new CreateRequest(node.Bytes, data, dataIsNull: false, AclVector.Read(ref reader), (int)mode).Write(writer, OpCode.Create);
+            var acl = AclJuteConverter.ToVector(AclList.Inherited);
+            new CreateRequest(node.Bytes, data, dataIsNull: false, acl, (int)mode).Write(writer, OpCode.Create);
         });
     }
 

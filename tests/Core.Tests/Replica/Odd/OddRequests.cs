@@ -184,7 +184,7 @@ internal sealed class OddRequests(Random random, int maxFrame)
     {
         var acl = !Chance(4) ? AclList.Open : One(
             AclList.Inherited,
-            AclList.Inherited,
+            AclList.Derived,
             AclList.Creator,
             Expanding(One(1, 2, 70)),
             new AclList([]),

@@ -49,7 +49,7 @@ internal sealed record Answer(CommitInput Input, string Reason = "")
 
         var reason = result.FailedAt == 0
             ? $"the session has ended since the transaction began, so other programs may have rolled it back ({error})"
-            : $"{Describe(failed)}: {error}";
+            : GrainKeeperException.WithAclRemedy($"{Describe(failed)}: {error}");
         return result.FailedAt > 0
             && error is ErrorCode.NoNode or ErrorCode.NodeExists or ErrorCode.BadVersion or ErrorCode.NotEmpty
             ? Of(TreeOf(commit), reason)
