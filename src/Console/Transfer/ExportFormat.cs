@@ -41,7 +41,7 @@ internal sealed record ExportHeader(string Gk, int Version, string Tree, [proper
 /// <summary>One node of an export.</summary>
 /// <param name="Path">The path relative to the exported root, which is <c>/</c>.</param>
 /// <param name="Data">The data; omitted when empty.</param>
-/// <param name="Acl">The ACL; omitted when it grants all permissions to all clients.</param>
+/// <param name="Acl">The ACL; omitted when it is open, unless an export also has a protected parent.</param>
 /// <param name="Kind"><see cref="Container"/> or <see cref="Ttl"/>; omitted for persistent nodes.</param>
 /// <param name="TtlMs">For a TTL node: the time after its last change until it is deleted, unless it has children.</param>
 internal sealed record ExportNode([property: JsonRequired] string Path, ReadOnlyMemory<byte>? Data, IReadOnlyList<ExportAclEntry>? Acl, string? Kind, long? TtlMs)

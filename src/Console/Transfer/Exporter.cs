@@ -18,7 +18,7 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
     private const int Width = 200;
 
     private static readonly byte[] _lineFeed = "\n"u8.ToArray();
-    private readonly Stack<string> _parents = new();
+    private readonly Stack<(string Path, bool IsProtected)> _parents = new();
     private readonly LockNodeFilter _filter = new();
     private long _nodes;
     private long _ephemerals;
@@ -66,7 +66,7 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
         await client.SyncAsync(from, token);
         var total = await client.GetAllChildrenNumberAsync(from, cancellationToken: token) + 1;
         await WriteAsync(new ExportHeader(ExportFormat.Header, ExportFormat.Version, tree, from, DateTime.UtcNow.ToString("O"), $"0x{client.LastZxid:x}"), token);
-        await WriteNodesAsync([from], token);
+        await WriteNodesAsync([from], isBelowProtected: false, token);
         while (_parents.TryPop(out var parent))
         {
             await WriteChildrenAsync(parent, () => progress.Report(_nodes + _ephemerals + _unreadable, total), token);
@@ -79,16 +79,17 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
         return end;
     }
 
-    private async Task WriteChildrenAsync(string parent, Action onProgress, CancellationToken token)
+    private async Task WriteChildrenAsync(
+        (string Path, bool IsProtected) parent, Action onProgress, CancellationToken token)
     {
-        var paths = client.GetChildNamesAsync(parent, cancellationToken: token)
-            .Select(n => parent == "/" ? "/" + n : $"{parent}/{n}")
+        var paths = client.GetChildNamesAsync(parent.Path, cancellationToken: token)
+            .Select(n => parent.Path == "/" ? "/" + n : $"{parent.Path}/{n}")
             .Where(IsIncluded);
         try
         {
             await foreach (var children in paths.Chunk(Width).WithCancellation(token))
             {
-                await WriteNodesAsync(children, token);
+                await WriteNodesAsync(children, parent.IsProtected, token);
                 onProgress();
             }
         }
@@ -127,10 +128,10 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
         return isSkipped;
     }
 
-    private async Task WriteNodesAsync(string[] paths, CancellationToken token)
+    private async Task WriteNodesAsync(string[] paths, bool isBelowProtected, CancellationToken token)
     {
         var read = await Task.WhenAll(paths.Select(p => ReadAsync(p, token)));
-        var parents = new List<string>();
+        var parents = new List<(string Path, bool IsProtected)>();
         foreach (var (path, found) in paths.Zip(read))
         {
             if (found is not { } node)
@@ -156,12 +157,18 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
                 continue;
             }
 
+            if (line.Acl is null && isBelowProtected && !IsForBackup)
+            {
+                // An import would derive another ACL from the parent's.
+                line = line with { Acl = [.. node.Acl.Select(ExportAclEntry.Of)] };
+            }
+
             line = isOnlyAcl ? line with { Data = null, Sequence = 0 } : line;
             ExportAclEntry.RequireDigests(path, line.AclIsStored ? null : line.Acl);
             await WriteNodeAsync(line, node, token);
             if (node.Stat.NumChildren > 0 && !isOnlyAcl)
             {
-                parents.Add(path);
+                parents.Add((path, !node.Acl.AllowsAnyone(Permissions.Create)));
             }
         }
 
