@@ -11,7 +11,7 @@ namespace GrainKeeper.Process.Tests;
 /// <summary>
 /// Tests a rolling upgrade from an earlier release and the rolling downgrade back to it, under continuous writes.
 /// GRAINKEEPER_EARLIER is the path of the earlier program (<c>./test --long</c> builds the last one). Without it, the
-/// test only restarts the leader, and has no case with a witness or a pair.
+/// test only restarts the leader, and has no other layouts.
 /// </summary>
 [Trait("Tier", "Full")]
 public sealed class UpgradeTests(ITestOutputHelper output)
@@ -26,17 +26,19 @@ public sealed class UpgradeTests(ITestOutputHelper output)
     private static readonly CommitProtocol[] Protocols = Enum.GetValues<CommitProtocol>();
     private static readonly string? Earlier = Environment.GetEnvironmentVariable("GRAINKEEPER_EARLIER");
 
-    public static TheoryData<string> Layouts => Earlier is null ? ["servers"] : ["servers", "witness", "pair"];
+    public static TheoryData<string> Layouts =>
+        Earlier is null ? ["servers"] : ["servers", "no secret", "witness", "pair"];
 
     [Theory]
     [MemberData(nameof(Layouts))]
     public Task Rolling_upgrade_and_downgrade_lose_no_acknowledged_write(string layout) =>
-        layout == "pair" ? UpgradePairAsync(Earlier!) : UpgradeAsync(Earlier, hasWitness: layout == "witness");
+        layout == "pair" ? UpgradePairAsync(Earlier!) : UpgradeAsync(Earlier, layout);
 
-    private async Task UpgradeAsync(string? earlier, bool hasWitness)
+    private async Task UpgradeAsync(string? earlier, string layout)
     {
         var programs = Enumerable.Repeat(earlier ?? ServerProgram.Executable, 4).ToArray();
-        await using var ensemble = CreateEnsemble(programs);
+        await using var ensemble = CreateEnsemble(programs, layout == "no secret" ? ["secret="] : []);
+        var hasWitness = layout == "witness";
         int[] full = hasWitness ? [1, 2] : [1, 2, 3];
         if (hasWitness)
         {

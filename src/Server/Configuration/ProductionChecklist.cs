@@ -177,8 +177,9 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
         new(
             "open-nodes",
             "every client can change these nodes or their children",
-            "Configure an administrator first. Give programs a `DefaultAcl`, and run `gk setAcl PATH ACL --recursive` "
-                + "for each team. Once no program creates nodes directly below `/`, run `gk setAcl / world:anyone:r`",
+            "Configure an administrator first. Give ZooKeeper's clients a default ACL, and run "
+                + "`gk setAcl PATH ACL --recursive` for each team. Once no program creates nodes directly below `/`, "
+                + "run `gk setAcl / world:anyone:r`",
             scan => scan.Open),
         new(
             "open-system-nodes",
