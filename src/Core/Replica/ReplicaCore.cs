@@ -324,7 +324,7 @@ public sealed class ReplicaCore : IZabApplication
     bool IZabApplication.HasRecordedLoss(Epoch epoch) => _lineage.HasRecordedLoss(epoch);
 
     bool IZabApplication.WasQuorum(IReadOnlyCollection<ServerId> servers) =>
-        !_options.Membership.IsEmpty && PublishedList.IsQuorum(_state, _self, servers);
+        !_options.Membership.IsEmpty && PublishedList.IsQuorum(_state, _peer.History.Origin.Id, _self, servers);
 
     OriginEvidence IZabApplication.FindEvidence() => _lineage.Evidence;
 

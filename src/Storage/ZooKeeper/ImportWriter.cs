@@ -1,6 +1,4 @@
 using System.Buffers;
-using System.Runtime.InteropServices;
-using System.Security.Cryptography;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;
@@ -79,15 +77,8 @@ internal static class ImportWriter
         storage.Execute(new ZabEffect.CommitSnapshotInstall(zxid, Token: 1));
         storage.Execute(new ZabEffect.WriteAcceptedEpoch(epoch, Token: 2));
         storage.Execute(new ZabEffect.WriteCurrentEpoch(epoch, Token: 3));
-        storage.Execute(new ZabEffect.WriteHistoryId(IdOf(state), Token: 4));
+        storage.Execute(new ZabEffect.WriteHistoryId(ImportIdentity.Of(state), Token: 4));
         await listener.Done;
-    }
-
-    /// <summary>Derives the identity from the data, because each server of an ensemble runs its own import.</summary>
-    private static HistoryId IdOf(ReplicaState state)
-    {
-        ReadOnlySpan<long> facts = [state.LastApplied.Value, state.Tree.Count, state.Tree.DataBytes];
-        return HistoryId.From(SHA256.HashData(MemoryMarshal.AsBytes(facts)));
     }
 
     private static async Task CheckAsync(StorageOptions options, ReplicaState state, Epoch epoch)

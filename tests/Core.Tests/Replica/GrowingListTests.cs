@@ -2,6 +2,7 @@ using System.Text;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
+using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Lab.World;
 
@@ -32,6 +33,24 @@ public sealed class GrowingListTests
             ensemble.Advance(1_000);
             Assert.Contains("run 'gk recover'", ensemble[1].Core.Status.LeadershipObstacle, StringComparison.Ordinal);
         }
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public void Import_continues_alone_only_after_a_standalone_server_has_written_to_it(bool isWritten)
+    {
+        var alone = new TestEnsemble(1, OptionsOf(0));
+        var client = new TestClient(alone.Leader).Connect();
+        var imported = ImportIdentity.Of(alone.Leader.State);
+        if (isWritten)
+        {
+            client.Create("/order");
+        }
+
+        alone.Leader.Image.HistoryId = imported;
+
+        Assert.All(Start(3, [alone.Leader.Image]).Servers, s => Assert.Equal(isWritten, s.Core.Status.Serving));
     }
 
     [Fact]

@@ -1,6 +1,7 @@
 using System.Text;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.State;
 
@@ -12,9 +13,11 @@ internal static class PublishedList
 {
     /// <summary>Whether servers are a quorum of that list. False if the state does not show it.</summary>
     /// <param name="state">The state.</param>
+    /// <param name="history">The identity of its history.</param>
     /// <param name="owner">The server that has the state.</param>
     /// <param name="servers">The servers.</param>
-    public static bool IsQuorum(ReplicaState state, ServerId owner, IReadOnlyCollection<ServerId> servers)
+    public static bool IsQuorum(
+        ReplicaState state, HistoryId history, ServerId owner, IReadOnlyCollection<ServerId> servers)
     {
         // In a pair, the node may have the list of the other ensemble.
         if (state.Standby is not null || !state.Tree.TryFind(SystemPaths.Config, out var node))
@@ -24,7 +27,8 @@ internal static class PublishedList
 
         if (node.Data.IsEmpty)
         {
-            return node.Stat.Mzxid == 0 && servers.Contains(owner);
+            // An unchanged import is on each server, and the others may have continued from it.
+            return node.Stat.Mzxid == 0 && servers.Contains(owner) && history != ImportIdentity.Of(state);
         }
 
         try
