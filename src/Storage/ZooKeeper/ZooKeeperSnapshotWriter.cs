@@ -1,11 +1,15 @@
 using System.Buffers;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Storage.ZooKeeper;
 
-/// <summary>Writes a state in the snapshot format of ZooKeeper 3.4 to 3.9, for ZooKeeper, its tools and <c>import</c>. Omits GrainKeeper's own nodes below <c>/zookeeper/trees</c>.</summary>
+/// <summary>
+/// Writes a state in the snapshot format of ZooKeeper 3.4 to 3.9, for ZooKeeper, its tools and <c>import</c>. Omits
+/// GrainKeeper's hidden nodes: the list of trees, and the key of session passwords.
+/// </summary>
 /// <param name="state">The state, which must no longer change.</param>
 public sealed class ZooKeeperSnapshotWriter(ReplicaState state)
 {
@@ -148,7 +152,7 @@ public sealed class ZooKeeperSnapshotWriter(ReplicaState state)
 
             foreach (var child in node.Children)
             {
-                if (!child.Path.SequenceEqual("/zookeeper/trees"u8))
+                if (!SystemPaths.IsHidden(child.Path))
                 {
                     waiting.Push(child);
                 }

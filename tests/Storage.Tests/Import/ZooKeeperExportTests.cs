@@ -25,11 +25,12 @@ public sealed class ZooKeeperExportTests : IDisposable
     [Theory]
     [InlineData(false, "/locks /locks/used /locks/used/holder /unused")]
     [InlineData(true, "/locks /locks/used /locks/used/holder")]
-    public void Snapshot_has_all_sessions_and_nodes_except_for_the_list_of_trees(bool omitsUnusedLocks, string locks)
+    public void Snapshot_has_all_sessions_and_nodes_except_for_the_hidden_ones(bool omitsUnusedLocks, string locks)
     {
         var (kind, lifetime) = (NodeKind.Ttl, Placeholder.LifetimeOf(Placeholder.Mode, false, 0));
         _history.Add(OpCode.CreateSession, w => w.CreateSession(4_000))
             .Create("/big", 200_000, acl: AclList.ReadOnly).Create("/ttl", kind: NodeKind.Ttl, lifetime: 50)
+            .Create("/zookeeper/config/sessions")
             .Create("/unused", 0, kind, lifetime).Create("/locks", 0, kind, lifetime)
             .Create("/locks/used", 0, kind, lifetime).Create("/locks/used/holder", 0, NodeKind.Ephemeral, lifetime: 7);
         var writer = new ZooKeeperSnapshotWriter(_history.State) { OmitsUnusedLocks = omitsUnusedLocks };
