@@ -58,6 +58,26 @@ public sealed class SessionKeyTests
             _ensemble.Leader.Step(new ReplicaInput.PeersChanged(new(new PeerFeatures.Peer(new(1), features))));
     }
 
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Server_of_an_unknown_version_delays_the_key_unless_the_tree_is_new(bool isNew)
+    {
+        if (!isNew)
+        {
+            _ensemble.Leader.Step(new ReplicaInput.PeersChanged(new(new PeerFeatures.Peer(new(1), PeerFeature.None))));
+            new TestClient(_ensemble.Leader).Connect();
+            _ensemble.Servers.ForEach(_ensemble.Kill);
+            _ensemble.Servers.ForEach(s => s.Restart());
+            _ensemble.Elect(2);
+        }
+
+        _ensemble.Leader.Step(new ReplicaInput.PeersChanged(new(new PeerFeatures.Peer(new(1), null, IsUp: false))));
+        var client = new TestClient(_ensemble.Leader).Connect();
+
+        Assert.Equal(isNew, !Guess(client).SequenceEqual(client.Password));
+    }
+
     [Fact]
     public void Clients_that_connect_at_once_all_get_the_key()
     {

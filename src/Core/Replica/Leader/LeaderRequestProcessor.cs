@@ -56,6 +56,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     // The last proposal after which postponed requests continue: it trims a closing session, or keeps a placeholder.
     private Zxid _retryAfter;
     private ReadOnlyMemory<byte> _newSessionKey;
+    private readonly bool _hasFounded;
 
     public LeaderRequestProcessor(
         ServerId self, ReplicaOptions options, ReplicaState state, ZabPeer peer, ILeaderResponseHandler clients,
@@ -65,7 +66,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         _state = state;
         _peer = peer;
         _since = now.Monotonic;
-        _newSessionKey = options.NewSessionKey;
+        (_newSessionKey, _hasFounded) = (options.NewSessionKey, state.LastApplied == Zxid.Zero);
 
         // A client relies on its session for two thirds of the timeout after its last reply. That reply may come from a server that has not noticed yet
         // that it is cut off from the leader. So a session must not expire until two thirds of its timeout after that server has stopped serving. A
@@ -503,7 +504,9 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     /// </summary>
     private bool TryCreateSessionKey()
     {
-        if (_newSessionKey.IsEmpty || !_host.Peers.Allows(PeerFeature.SessionKeys))
+        // In a new tree, a server that has never run must not delay the key.
+        var peers = _host.Peers;
+        if (_newSessionKey.IsEmpty || peers.Lacking(PeerFeature.SessionKeys).Any(s => !_hasFounded || peers.IsKnown(s)))
         {
             return false;
         }
