@@ -122,7 +122,7 @@ internal sealed class FieldRule(JsonSerializerOptions options)
     // A program cannot mark a captured parameter or a private field of .NET, so their names identify their members.
     private static bool Stores(JsonPropertyInfo property, FieldInfo field, MemberInfo member) =>
         property.AttributeProvider is MemberInfo candidate && (IsSame(candidate, member) || (IsParameter(field)
-            ? property.AssociatedParameter?.Name == ValueShape.NameOf(field)
+            ? property.AssociatedParameter?.Name == ValueShape.NameOf(field) && FieldOf(candidate) is null
             : ValueShape.IsOfLibrary(field.DeclaringType!)
                 && candidate.Name.Equals(field.Name.Split('_')[^1], StringComparison.OrdinalIgnoreCase)));
 
@@ -142,7 +142,8 @@ internal sealed class FieldRule(JsonSerializerOptions options)
         return getters.Count == 0
             ? $"if {IsRestored}, {mark}. Otherwise make it a public property with a setter"
             : $"give the property that exposes it ({string.Join(" or ", getters)}) a setter that restores it, which "
-                + $"may be private, and then {mark}. If {IsRestored}, omit the first step";
+                + $"may be private, and then {mark}. The setter needs a body, and must keep a collection's comparer. "
+                + $"If {IsRestored}, omit the first step";
     }
 
     /// <summary>Returns the field, or its property, or the override of that property in a subclass.</summary>
