@@ -61,8 +61,9 @@ public sealed class TlsTests : IAsyncLifetime, IDisposable
         var options = Options(_silo.SecureClientPort, new ClientTls { TrustFile = file });
         const string Damaged = "-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n";
 
-        await File.WriteAllTextAsync(
-            file, _authority.Pem + _authority.Revoke(expired, other) + stranger.Revoke(expired, server) + Damaged);
+        using var namesake = new CertificateAuthority(server.Issuer);
+        var others = stranger.Revoke(expired, server) + namesake.Revoke(expired.AddYears(-1), server);
+        await File.WriteAllTextAsync(file, _authority.Pem + _authority.Revoke(expired, other) + others + Damaged);
         await using var served = await GrainKeeperClient.ConnectAsync(options);
 
         await File.WriteAllTextAsync(file, _authority.Pem + _authority.Revoke(expired, other, server));

@@ -35,11 +35,14 @@ internal sealed class ClientTrustFile
     /// <summary>Returns the problem of a server's certificate; null if it is valid.</summary>
     public string? Validate(X509Certificate2 certificate, X509Chain? sent) =>
         CertificateValidator.FindPath(certificate, sent, _authorities, ignoresTime: false, out var path)
-        ?? path.Skip(1).Where(IsRevoked).Select(c => $"{CertificateValidator.NameOf(c)} is revoked").FirstOrDefault();
+        ?? path.Skip(1).Where((each, above) => IsRevoked(each, path[above]))
+            .Select(revoked => $"{CertificateValidator.NameOf(revoked)} is revoked").FirstOrDefault();
 
-    private bool IsRevoked(X509Certificate2 certificate) => _lists.Exists(list =>
+    // An entry that is older than the certificate and its issuer is of an earlier authority with the same name.
+    private bool IsRevoked(X509Certificate2 certificate, X509Certificate2 issuer) => _lists.Exists(list =>
         list.Issuer.Equals(certificate.IssuerName.Name, StringComparison.OrdinalIgnoreCase)
-        && list.Entries.Find(certificate.SerialNumberBytes.Span) is not null);
+        && list.Entries.Find(certificate.SerialNumberBytes.Span) is { } time
+        && (time >= certificate.NotBefore.ToUniversalTime() || time >= issuer.NotBefore.ToUniversalTime()));
 
     private void AddIfList(byte[] encoded)
     {
