@@ -9,6 +9,7 @@ using GrainKeeper.Core.Tree;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Trees;
+using GrainKeeper.Silo.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Console.Tests;
@@ -375,6 +376,26 @@ public sealed class StandbyTests
 
         await SucceedAsync(first, "detach", "--yes");
         await IsRefusedAsync(second, $": server 1 of {us} has neither key. ", "follow", eu, "--replace", "--yes");
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Pair_changes_to_TLS_only_when_it_is_formed_again()
+    {
+        using var files = new TemporaryDirectory();
+        await Gk.RunAsync(["certs", "init", "--dir", files.Path, "--servers", "localhost"]);
+        var trust = files.Below("ca.pem");
+        var tls = new ClientTlsOptions(files.Below("localhost.pem"), null, trust, null, ClientCertificateRule.None);
+        await using var first = await TestSilo.StartForPairAsync(tls: tls);
+        await using var second = await TestSilo.StartForPairAsync(tls: tls);
+        var eu = $"localhost:{first.GatewayPort}";
+        await SucceedAsync(second, "follow", eu, "--replace", "--yes");
+
+        await IsRefusedAsync(second, "was formed without TLS", "follow", eu, "--tls-trust", trust);
+
+        await SucceedAsync(second, "detach", "--closed", "--yes");
+        await SucceedAsync(second, "follow", eu, "--tls-trust", trust, "--replace", "--yes");
+        await SucceedAsync(second, "follow", eu, "--tls-trust", trust);
     }
 
     [Fact]

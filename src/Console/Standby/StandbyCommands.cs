@@ -74,6 +74,12 @@ internal static class StandbyCommands
             {
                 throw new UsageException($"{standby.Name} is the active ensemble of this pair, and {standby.RemoteName} follows it: 'gk standby switch' exchanges their roles");
             }
+            else if (own.Options.Tls is not null && !standby.RemoteUsesTls)
+            {
+                throw new UsageException(
+                    "this pair exists, and was formed without TLS: end it with 'gk standby detach --closed', and "
+                    + "repeat this command with --replace");
+            }
 
             var complete = await AwaitFirstCopyAsync(own, context.Terminal, token);
             context.Terminal.Line($"{complete.Name} follows {complete.RemoteName}, and has everything up to 0x{complete.LastCommitted:x}");

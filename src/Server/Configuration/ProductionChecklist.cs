@@ -50,7 +50,7 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             server => new[] { server.DataDirectory, server.LogDirectory }.Where(PathRisks.IsTemporary)),
         new(
             "secret",
-            "the ensemble's secret can be guessed, so a stranger who reaches the silo port can impersonate a server",
+            "the ensemble's secret can be guessed, so any host that reaches the silo port can impersonate a server",
             "Set `secretFile` to a file with the output of `openssl rand -hex 32`, the same on all servers",
             f => f.Server.HasGuessableSecret),
         Listing(
@@ -236,7 +236,13 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
         };
 
     public ProductionFinding? OfPair(StandbyRecord pair) =>
-        EmptyRegion.Find(new(configuration, pair)) ? EmptyRegion.Finding : null;
+        pair is { IsDetached: false, Own.UsesTls: false }
+        && configuration.Clients.GatewayRequiresTls && !new Facts(configuration, pair).HasPlainPort
+            ? new(
+                "standby-tls",
+                "the other ensemble cannot reach this server, which requires TLS, because the pair was formed without",
+                "Set gateway.portUnification=true, or end the pair, and form it again with --tls")
+            : EmptyRegion.Find(new(configuration, pair)) ? EmptyRegion.Finding : null;
 
     /// <summary>Creates an item whose finding lists its causes.</summary>
     private static Item<Facts, bool> Listing(

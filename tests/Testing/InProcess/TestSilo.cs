@@ -98,9 +98,10 @@ public sealed class TestSilo : IAsyncDisposable
     }
 
     /// <summary>Starts a server that can join a pair: it has no observer, and is founded by <c>gk init</c>.</summary>
-    public static async Task<TestSilo> StartForPairAsync(Func<ServerConfiguration, ServerConfiguration>? change = null)
+    public static async Task<TestSilo> StartForPairAsync(
+        Func<ServerConfiguration, ServerConfiguration>? change = null, ClientTlsOptions? tls = null)
     {
-        var silo = await StartNewAsync(change: c => ForPair(change?.Invoke(c) ?? c));
+        var silo = await StartNewAsync(tls: tls, change: c => ForPair(change?.Invoke(c) ?? c));
         var (code, _, error) = await Gk.RunAsync(silo, ["--auth", Administrator, "init"]);
         if (code != 0)
         {
