@@ -93,6 +93,20 @@ public sealed class OwnServerTests : IDisposable
     }
 
     [Fact]
+    public async Task Host_with_its_own_clustering_starts_only_if_it_chooses_a_service_id()
+    {
+        void Before(ISiloBuilder silo) => silo.UseLocalhostClustering(_ports[0], _ports[1]);
+
+        var error = await Assert.ThrowsAsync<OrleansConfigurationException>(() => StartAsync(1, Before));
+        Assert.Contains("replace the ServiceId 'default' ('dev' with", error.Message, StringComparison.Ordinal);
+        await StopAsync();
+
+        await StartAsync(1, Before, silo => silo.Configure<ClusterOptions>(o => o.ServiceId = "grainkeeper"));
+        Assert.Equal(1, await AccountOf(_hosts[0].Services).AddAsync(1));
+        await StopAsync();
+    }
+
+    [Fact]
     public async Task Filters_still_apply_to_the_grains_of_the_application()
     {
         await StartAsync(1, after: silo => silo.AddIncomingGrainCallFilter(
@@ -104,6 +118,7 @@ public sealed class OwnServerTests : IDisposable
 
     [Theory]
     [InlineData("UseTls")]
+    [InlineData("gateway.portUnification")]
     [InlineData("UseGrainKeeperClustering")]
     [InlineData("ConfigureEndpoints")]
     public async Task Start_names_a_conflicting_call(string call)
@@ -111,6 +126,13 @@ public sealed class OwnServerTests : IDisposable
         var error = await Record.ExceptionAsync(() => call switch
         {
             "UseTls" => StartAsync(1, before: silo => UseTls(silo)),
+            "gateway.portUnification" => StartAsync(1, before: silo =>
+            {
+                File.WriteAllText(_directory.Below("own.pem"), _authority.IssuePem("CN=shop"));
+                silo.Configuration["GrainKeeperServer:secureClientPort"] = $"{_ports[4]}";
+                silo.Configuration["GrainKeeperServer:ssl.keyStore.location"] = _directory.Below("own.pem");
+                silo.Configuration["GrainKeeperServer:ssl.clientAuth"] = "none";
+            }),
             "UseGrainKeeperClustering" => StartAsync(1, after: silo => silo.UseGrainKeeperClustering()),
             _ => StartAsync(2, after: silo => silo.ConfigureEndpoints(IPAddress.Loopback, _ports[4], _ports[5])),
         });

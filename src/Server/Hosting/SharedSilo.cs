@@ -11,6 +11,7 @@ namespace GrainKeeper.Silo.Hosting;
 internal sealed partial class SharedSilo(IServiceCollection services, ServerConfiguration configuration)
 {
     private readonly bool _hasTlsBeforeServer = services.Any(IsTls);
+    private readonly bool _hasOwnClustering = services.Any(s => s.ServiceType == typeof(IMembershipTable));
     private string? _earlierServiceId;
 
     /// <summary>Whether <c>UseTls</c> handles the connections that the gateway passes to Orleans.</summary>
@@ -63,14 +64,17 @@ internal sealed partial class SharedSilo(IServiceCollection services, ServerConf
         PlaintextProblem = _hasTlsBeforeServer
             ? "UseTls before AddGrainKeeperServer makes the gateway refuse this host's GrainKeeper client: call "
                 + "UseTls after AddGrainKeeperServer, or set Tls in the client's settings"
-            : null,
+            : configuration.Clients.GatewayRequiresTls
+                ? "the gateway of this host's server requires TLS: set TlsTrustFile and TlsCertificateFile in the "
+                    + "client's settings, or the server's key gateway.portUnification=true"
+                : null,
     };
 
     private void ReportEarlierSettings()
     {
         const string UseLine = "set it in the server's line";
         var own = configuration.SelfEntry;
-        var clustering = services.Any(s => s.ServiceType == typeof(IMembershipTable)) ? "of UseOrleans" : null;
+        var clustering = _hasOwnClustering ? "of UseOrleans" : null;
         services.AddOptions<ClusterOptions>().Configure<ILogger<SharedSilo>>((o, log) =>
         {
             _earlierServiceId = o.ServiceId;
@@ -90,16 +94,15 @@ internal sealed partial class SharedSilo(IServiceCollection services, ServerConf
     private void CheckLaterSettings()
     {
         services.AddOptions<SiloOptions>().PostConfigure<ILogger<SharedSilo>>(RestoreName);
+
+        // Only this instance shows that the host has set no id later, not even an equal one.
+        var unset = new string(GrainKeeperServer.ServiceId);
+        services.Configure<ClusterOptions>(o => o.ServiceId = unset);
         services.PostConfigure<ClusterOptions>(o =>
         {
-            // Neither id can be chosen silently: the host may have stored its states under either.
-            if (o.ServiceId == GrainKeeperServer.ServiceId
-                && _earlierServiceId is not (null or ClusterOptions.DefaultServiceId or GrainKeeperServer.ServiceId))
+            if (ReferenceEquals(o.ServiceId, unset) && FindHiddenStates() is { } problem)
             {
-                throw new OrleansConfigurationException(
-                    $"AddGrainKeeperServer would replace the ServiceId '{_earlierServiceId}' by '{o.ServiceId}', which "
-                    + "hides stored states: set ClusterOptions after AddGrainKeeperServer; or, if this host has "
-                    + $"already stored states under '{o.ServiceId}', remove your ServiceId");
+                throw new OrleansConfigurationException(problem);
             }
         });
         services.PostConfigure<EndpointOptions>(o =>
@@ -112,6 +115,26 @@ internal sealed partial class SharedSilo(IServiceCollection services, ServerConf
                     + "ConfigureEndpoints and UseLocalhostClustering, and set the ports in the server's line");
             }
         });
+    }
+
+    /// <summary>Neither id can be chosen silently: the host may have stored its states under either.</summary>
+    private string? FindHiddenStates()
+    {
+        const string Own = GrainKeeperServer.ServiceId;
+        var (earlier, setting) = _earlierServiceId switch
+        {
+            Own => default,
+            not (null or ClusterOptions.DefaultServiceId) => ($"'{_earlierServiceId}'", "ServiceId"),
+
+            // A host that has formed its own cluster has states under one of Orleans' ids.
+            _ when _hasOwnClustering => ("'default' ('dev' with UseLocalhostClustering)", "clustering"),
+            _ => default((string?, string?)),
+        };
+        return earlier is null
+            ? null
+            : $"AddGrainKeeperServer would replace the ServiceId {earlier} by '{Own}', which hides stored states: set "
+                + "ClusterOptions after AddGrainKeeperServer; or, if this host has already stored states under "
+                + $"'{Own}', remove your {setting}";
     }
 
     private void RestoreName(SiloOptions options, ILogger logger)
