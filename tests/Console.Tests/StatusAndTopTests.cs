@@ -92,11 +92,7 @@ public sealed class StatusAndTopTests
         await File.WriteAllTextAsync(certificate, authority.IssuePem("CN=localhost"));
         await using var silo = await TestSilo.StartNewAsync(
             tls: new ClientTlsOptions(certificate, null, null, null, ClientCertificateRule.None),
-            change: c => c with
-            {
-                Clients = c.Clients with { AdminPort = port },
-                Warnings = [new(false, "gateway.portUnification", null, null, "is not set", "set it")],
-            });
+            change: c => c with { Clients = c.Clients with { AdminPort = port } });
         using var http = new HttpClient { BaseAddress = new Uri($"http://127.0.0.1:{port}") };
         var (status, dashboard) = (string.Empty, string.Empty);
         await Eventually.Is(
@@ -110,7 +106,7 @@ public sealed class StatusAndTopTests
             },
             () => $"{status}differs from\n{dashboard}");
         string[] reports = [status, dashboard, await http.GetStringAsync("readyz")];
-        Assert.All(reports, text => Assert.Matches("(?s)expires.*gateway.portUnification: is not set. Set it", text));
+        Assert.All(reports, text => Assert.Matches("he certificate CN=localhost .*expires", text));
     }
 
     [Fact]

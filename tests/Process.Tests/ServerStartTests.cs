@@ -69,23 +69,30 @@ public sealed class ServerStartTests(StandaloneServerFixture other) : IClassFixt
     }
 
     [Theory]
-    [InlineData("$$", 2)]
-    [InlineData("1", 0)]
-    public async Task Data_directory_in_private_tmp_is_an_error_for_the_service_itself(string service, int exitCode)
+    [InlineData("$$", "zookeeper", 2)]
+    [InlineData("1", "zookeeper", 0)]
+    [InlineData("$$", "volume", 0)]
+    public async Task Data_directory_in_private_tmp_is_an_error_for_the_service_itself(
+        string service, string data, int exitCode)
     {
         using var folder = new TemporaryDirectory();
-        Directory.CreateDirectory(folder.Below("systemd-private-1/tmp"));
+        Directory.CreateDirectory(folder.Below("systemd-private-1/tmp/volume"));
         Directory.CreateDirectory(folder.Below("tmp"));
+        Directory.CreateDirectory(folder.Below("lasting"));
         using var check = ServerProgram.Start(
             "unshare",
             [
                 "--user", "--map-root-user", "--mount", "sh", "-c",
-                $"mount --bind \"$1\" \"$2\" && shift 2 && SYSTEMD_EXEC_PID={service} exec \"$@\"",
-                "sh", folder.Below("systemd-private-1/tmp"), folder.Below("tmp"),
-                ServerProgram.Executable, "check", "--set", "dataDir=" + folder.Below("tmp/zookeeper"), "--set", "clientPort=2181",
+                "mount --bind \"$1\" \"$2\" && mount --bind \"$3\" \"$2/volume\" && shift 3 "
+                    + $"&& SYSTEMD_EXEC_PID={service} exec \"$@\"",
+                "sh", folder.Below("systemd-private-1/tmp"), folder.Below("tmp"), folder.Below("lasting"),
+                ServerProgram.Executable, "check",
+                "--set", "dataDir=" + folder.Below("tmp", data), "--set", "clientPort=2181",
             ]);
         Assert.Equal(exitCode, await check.WaitForExitAsync(TimeSpan.FromSeconds(90)));
-        Assert.Contains("which systemd deletes with all data when the server stops", check.Output, StringComparison.Ordinal);
+        Assert.Equal(
+            data != "volume",
+            check.Output.Contains("which systemd deletes with all data when the server", StringComparison.Ordinal));
     }
 
     [Fact]

@@ -2,7 +2,7 @@ using GrainKeeper.Silo.Configuration;
 
 namespace GrainKeeper.Silo.Tests;
 
-/// <summary>Tests the defaults and refusals that keep a configuration of ZooKeeper as safe as it was there.</summary>
+/// <summary>Tests the defaults and refusals that preserve the protections of a ZooKeeper configuration.</summary>
 public sealed class DependentDefaultsTests : IDisposable
 {
     private const string Secret = "secret=0123456789abcdef";
@@ -17,13 +17,16 @@ public sealed class DependentDefaultsTests : IDisposable
     [InlineData("gateway.portUnification=false", true, "x509", true)]
     [InlineData("gateway.portUnification=true", false, "", true)]
     [InlineData("ssl.clientAuth=want", true, "", true)]
-    [InlineData("enforce.auth.enabled=false", true, "", true)]
+    [InlineData("enforce.auth.enabled=false", true, "", false)]
+    [InlineData("sessionRequireClientSASLAuth=false", true, "", false)]
     [InlineData("enforce.auth.enabled=true enforce.auth.schemes=digest", true, "digest", true)]
     [InlineData("sessionRequireClientSASLAuth=true", true, "sasl", true)]
     [InlineData("clientPort=2181", false, "", true)]
     [InlineData("server.1=a:11:12;2181", false, "", true)]
     [InlineData("server.2=b:11:12;2181", false, "", true)]
     [InlineData("clientPort=2181 clientPortAddress=127.0.0.1", true, "", false)]
+    [InlineData("clientPort=2181 clientPortAddress=0:0:0:0:0:0:0:1", true, "", false)]
+    [InlineData("clientPort=2181 clientPortAddress=LOCALHOST", true, "", false)]
     [InlineData("server.1=a:11:12;localhost:2181", true, "", false)]
     [InlineData("server.1=a:11:12;[::1]:2181 admin.remoteReads=true", true, "", true)]
     [InlineData("server.1=127.0.0.1:11:12;127.0.0.1:2181", false, "", true)]

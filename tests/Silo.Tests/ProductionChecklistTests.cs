@@ -66,7 +66,8 @@ public sealed class ProductionChecklistTests : IDisposable
     [InlineData($"X509AuthenticationProvider.superUser= {Digest}", "")]
     [InlineData("gateway.orleansClients=true", "orleans-clients")]
     [InlineData("admin.serverAddress=0.0.0.0", "")]
-    [InlineData("admin.serverAddress=0.0.0.0 enforce.auth.enabled=false", "admin-reads")]
+    [InlineData("admin.serverAddress=0.0.0.0 enforce.auth.enabled=false", "")]
+    [InlineData("admin.serverAddress=0.0.0.0 enforce.auth.enabled=false admin.remoteReads=true", "admin-reads")]
     [InlineData($"admin.serverAddress=0.0.0.0 admin.remoteReads=false {Digest}", "admin-tls")]
     [InlineData($"admin.serverAddress=0.0.0.0 admin.forceHttps=true admin.needClientAuth=true {Digest}", "")]
     [InlineData(Super + "DyNYQEQvajljsxlhf5uS4PJ9R28=", "admin-password")]
@@ -162,6 +163,22 @@ public sealed class ProductionChecklistTests : IDisposable
         var checklist = new ProductionChecklist(configuration);
         Assert.Equal(items, string.Join(' ', checklist.OfSettings(configuration.Servers, pair).Select(f => f.Item)));
         Assert.Equal(items.Split(' ').Contains("standby"), checklist.OfPair(pair) is not null);
+    }
+
+    [Theory]
+    [InlineData("clientPort=0", false, "standby-tls")]
+    [InlineData("clientPort=0", true, null)]
+    [InlineData("clientPort=2181", false, null)]
+    [InlineData("gateway.portUnification=true", false, null)]
+    public void Server_reports_that_a_pair_without_TLS_cannot_reach_it(string setting, bool usesTls, string? item)
+    {
+        var side = new StandbyEnsemble("eu", []) { UsesTls = usesTls };
+        var pair = new StandbyRecord
+        {
+            Pair = 1, Generation = 1, IsSecond = false, Base = default, Key = default, First = side, Second = side,
+        };
+
+        Assert.Equal(item, new ProductionChecklist(_file.Load([setting])).OfPair(pair)?.Item);
     }
 
     [Fact]

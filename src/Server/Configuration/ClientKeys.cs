@@ -1,4 +1,5 @@
 using System.Collections.Frozen;
+using System.Net;
 using System.Text.RegularExpressions;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
@@ -85,7 +86,10 @@ internal static class ClientKeys
 
     /// <summary>Whether only this machine reaches an address, which may be followed by a port.</summary>
     public static bool IsLoopback(string? address) =>
-        address is not null && Regex.IsMatch(address, @"^\s*(127\.|localhost(:|$)|\[::1\]|::1$)");
+        address is not null
+        && (Regex.IsMatch(address, @"^\s*(127\.|localhost(:|$))", RegexOptions.IgnoreCase)
+            || (IPAddress.TryParse(address.Trim().TrimStart('[').Split(']')[0], out var parsed)
+                && IPAddress.IsLoopback(parsed)));
 
     private static ServerConfiguration ReadPorts(ServerConfiguration configuration, ValueReader values)
     {

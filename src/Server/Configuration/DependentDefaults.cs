@@ -29,9 +29,10 @@ internal sealed class DependentDefaults(SettingSet settings, string origin)
     public bool MayRequireTls => ClientKeys.SecurePort.Read(_values) > 0
         && !(_values.Has(TlsKeys.GatewayPortUnification) && TlsKeys.GatewayPortUnification.Read(_values));
 
-    /// <summary>Whether the port with TLS admits only certificates, and no key states whom the server admits.</summary>
-    public bool AdmitsOnlyCertificates =>
-        _values.Text("ssl.clientAuth")?.ToUpperInvariant() is null or "NEED" && !Enforcing.Any(_values.Has);
+    /// <summary>Whether the port with TLS admits only certificates, and no key requires authentication.</summary>
+    public bool AdmitsOnlyCertificates => NeedsCertificates && !Enforcing.Any(_values.Has);
+
+    private bool NeedsCertificates => _values.Text("ssl.clientAuth")?.ToUpperInvariant() is null or "NEED";
 
     public static void Add(SettingSet settings)
     {
@@ -65,6 +66,11 @@ internal sealed class DependentDefaults(SettingSet settings, string origin)
         {
             Set(Enforcing[0], "true");
             Set(Enforcing[1], "x509");
+        }
+        else if (NeedsCertificates
+            && !SaslKeys.RequireAuthentication.IsOn(_values) && !SaslKeys.RequireSasl.IsOn(_values))
+        {
+            HideRemoteReads();
         }
     }
 

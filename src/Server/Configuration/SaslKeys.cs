@@ -38,9 +38,13 @@ internal static class SaslKeys
 
     private static readonly BooleanKey AllowFailedSasl = new("allowSaslFailedClients", false, "clients stay connected if SASL authentication fails") { IsLenient = true };
 
-    private static readonly BooleanKey RequireSasl = new("sessionRequireClientSASLAuth", false, "serves only clients authenticated by SASL") { IsLenient = true };
+    public static readonly BooleanKey RequireSasl = new(
+        "sessionRequireClientSASLAuth", false, "serves only clients authenticated by SASL")
+    {
+        IsLenient = true,
+    };
 
-    private static readonly BooleanKey RequireAuthentication = new(
+    public static readonly BooleanKey RequireAuthentication = new(
         "enforce.auth.enabled", false, "serves only authenticated clients. Needs `enforce.auth.schemes`")
     {
         IsLenient = true,

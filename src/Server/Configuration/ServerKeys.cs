@@ -95,8 +95,12 @@ internal static class ServerKeys
     {
         try
         {
-            return Platform.IsLinux && File.ReadLines(LinuxFiles.Mounts).Any(l =>
-                l.Split(' ') is [_, _, _, var source, var target, ..] && source.Contains("/systemd-private-", StringComparison.Ordinal) && $"{directory}/".StartsWith($"{target}/", StringComparison.Ordinal));
+            // Only the innermost mount counts, because a lasting volume can be bound into that directory.
+            return Platform.IsLinux && File.ReadLines(LinuxFiles.Mounts).Select(line => line.Split(' '))
+                .Where(fields => fields is [_, _, _, _, var target, ..]
+                    && $"{directory}/".StartsWith($"{target}/", StringComparison.Ordinal))
+                .OrderBy(fields => fields[4].Length).LastOrDefault() is [_, _, _, var source, ..]
+                && source.Contains("/systemd-private-", StringComparison.Ordinal);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
