@@ -4,6 +4,7 @@ using GrainKeeper.Client.Administration;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Administration;
 
@@ -18,7 +19,7 @@ internal static class HardQuotaCheck
     internal static async Task RequireAsync(
         CommandContext context, ParseResult parsed, GrainKeeperClient session, CancellationToken token)
     {
-        var isEnforced = (await session.ReadSettingsAsync(token)).GetValueOrDefault("enforceQuota") == "true";
+        var isEnforced = await IsEnforcedAsync(session, token);
         await context.SelectActiveAsync(parsed, token);
         await using var client = new RecoveryClient(context.ClientOptions(parsed), [], secret: null);
         var statuses = (await client.ReadAsync(onlyRoot: true, token))[0].Servers;
@@ -36,6 +37,18 @@ internal static class HardQuotaCheck
         await context.Terminal.WarnAsync(voters[null].Select(id =>
             $"server {id} does not answer, or is not upgraded: check that it has enforceQuota=true too"));
     }
+
+    /// <summary>Returns a warning if some of the limits are hard, and the session's server ignores them.</summary>
+    internal static async Task<string[]> FindWarningsAsync(
+        GrainKeeperClient session, IEnumerable<QuotaLimits> limits, CancellationToken token) =>
+        limits.Any(IsHard) && !await IsEnforcedAsync(session, token)
+            ? ["hard limits are not enforced: set enforceQuota=true on all servers, and restart them"]
+            : [];
+
+    internal static bool IsHard(QuotaLimits limits) => limits.CountHard >= 0 || limits.BytesHard >= 0;
+
+    private static async Task<bool> IsEnforcedAsync(GrainKeeperClient session, CancellationToken token) =>
+        (await session.ReadSettingsAsync(token)).GetValueOrDefault("enforceQuota") == "true";
 
     private static bool? EnforcesQuota(ServerStatus? status) =>
         status is not null && status.Settings.HasFlag(ReportedSettings.Known)

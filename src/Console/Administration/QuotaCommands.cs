@@ -37,7 +37,7 @@ internal static class QuotaCommands
                 {
                     var quotas = new QuotaStore(client);
                     var top = TopOf(context, parsed, path, chroot);
-                    if (wanted.CountHard >= 0 || wanted.BytesHard >= 0)
+                    if (HardQuotaCheck.IsHard(wanted))
                     {
                         await HardQuotaCheck.RequireAsync(context, parsed, client, limited);
                     }
@@ -61,6 +61,8 @@ internal static class QuotaCommands
             {
                 var quotas = await new QuotaStore(client).ListAsync(chroot + context.PathOf(parsed, path).TrimEnd('/'), limited);
                 Show(context, quotas, chroot, OutputFormat.IsJson(parsed, output), context.ScopeOf(parsed, path));
+                await context.Terminal.WarnAsync(
+                    await HardQuotaCheck.FindWarningsAsync(client, quotas.Select(q => q.Limits), limited));
             },
             token));
         return command;

@@ -4,6 +4,7 @@ using System.Runtime.ExceptionServices;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Bulk;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Console.Administration;
 using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Tree;
@@ -77,6 +78,8 @@ internal sealed class Importer(GrainKeeperClient client, ExportReader reader, st
             RaiseVersions = Versions is not { } versions ? null : async () =>
                 Warnings.AddRange(await versions.RaiseAsync(client, token) is { } warning ? [warning] : []),
         }.RunAsync();
+        var limits = _quotaLimits.Select(node => QuotaLimits.Parse(node.Data.Span));
+        Warnings.AddRange(await HardQuotaCheck.FindWarningsAsync(client, limits, token));
         if (!_different.IsEmpty)
         {
             var first = _different.Keys.Min(StringComparer.Ordinal);

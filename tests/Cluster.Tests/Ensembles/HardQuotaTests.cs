@@ -30,6 +30,28 @@ public sealed class HardQuotaTests
         Assert.Equal(1, (await RunAsync(cluster, 1, "create /shop/child")).Code);
     }
 
+    [Fact]
+    public async Task Restore_and_list_report_hard_limits_that_are_not_enforced()
+    {
+        using var directory = new TemporaryDirectory();
+        var file = directory.Below("backup");
+        await using var source = await Ensemble.StartAsync(
+            1, c => c with { Replica = c.Replica with { EnforceQuota = true } });
+        await using var target = await Ensemble.StartAsync(1);
+        foreach (var command in new[] { "create /shop", "setquota /shop -N 5", $"backup {file}" })
+        {
+            Assert.Equal(0, (await RunAsync(source, 1, command)).Code);
+        }
+
+        var (code, _, error) = await RunAsync(target, 1, $"restore {file} --yes");
+
+        const string Ignored = "hard limits are not enforced: set enforceQuota=true on all servers, and restart them";
+        Assert.Equal(0, code);
+        Assert.Contains($"gk: warning: tree root: {Ignored}\n", error, StringComparison.Ordinal);
+        Assert.Equal($"gk: warning: {Ignored}\n", (await RunAsync(target, 1, "listquota")).Error);
+        Assert.Empty((await RunAsync(source, 1, "listquota")).Error);
+    }
+
     private static Task<(int Code, string Output, string Error)> RunAsync(
         MiniCluster cluster, int server, string command) => Gk.RunAsync(
     [
