@@ -48,6 +48,23 @@ public sealed class CreateAclTests(SharedSilo silo) : IClassFixture<SharedSilo>
         Assert.Contains("upgrade the servers, or set DefaultAcl", output + error, StringComparison.Ordinal);
     }
 
+    [Theory]
+    [InlineData("/s", "/copy", "/copy/open")]
+    [InlineData("/s/open", "/s/copy", "/s/copy")]
+    public async Task Open_node_below_a_protected_one_stays_open_in_a_copy(string from, string to, string node)
+    {
+        var servers = await silo.NewChrootAsync();
+        await RunAsync("create /s x auth::cdrwa");
+        await RunAsync("create /s/open x world:anyone:cdrwa");
+
+        await RunAsync($"import - --to {to}", await RunAsync($"export {from} -"));
+
+        Assert.Equal("world:anyone:cdrwa\n", await RunAsync($"getAcl {node}"));
+
+        async Task<string> RunAsync(string command, string input = "") =>
+            (await SharedSilo.RunAsync(servers, ["--auth", "digest:ann:pw", .. command.Split(' ')], input)).Output;
+    }
+
     [Fact]
     public async Task Create_inherits_through_new_parents()
     {

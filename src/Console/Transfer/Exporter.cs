@@ -2,6 +2,7 @@ using System.Text;
 using System.Text.Json;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Sessions;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Tree;
@@ -66,7 +67,7 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
         await client.SyncAsync(from, token);
         var total = await client.GetAllChildrenNumberAsync(from, cancellationToken: token) + 1;
         await WriteAsync(new ExportHeader(ExportFormat.Header, ExportFormat.Version, tree, from, DateTime.UtcNow.ToString("O"), $"0x{client.LastZxid:x}"), token);
-        await WriteNodesAsync([from], isBelowProtected: false, token);
+        await WriteNodesAsync([from], from != "/" && await HasProtectedParentAsync(token), token);
         while (_parents.TryPop(out var parent))
         {
             await WriteChildrenAsync(parent, () => progress.Report(_nodes + _ephemerals + _unreadable, total), token);
@@ -77,6 +78,19 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
         await output.FlushAsync(token);
         progress.Report(1, 1);
         return end;
+    }
+
+    private async Task<bool> HasProtectedParentAsync(CancellationToken token)
+    {
+        try
+        {
+            var parent = await client.GetAclAsync(Chroot.Parent(from), cancellationToken: token);
+            return !parent.Acl.AllowsAnyone(Permissions.Create);
+        }
+        catch (NoAuthException)
+        {
+            return true;
+        }
     }
 
     private async Task WriteChildrenAsync(
