@@ -109,6 +109,12 @@ public sealed class BackupTests : IAsyncLifetime, IDisposable
         await Task.WhenAll(trees.Select(tree => RunAsync("--tree", tree, "set", "/n", "new")));
 
         Assert.Equal(2, (await GkAsync(_from, "restore", file, "--only", "c", "--yes")).Code);
+        Assert.Equal(2, (await GkAsync(_from, "--tree", "a", "restore", file, "--yes", "--overwrite")).Code);
+        string[] below = ["--server", $"{_from.ClientOptions.Servers}/n", "restore", file, "--yes", "--overwrite"];
+        Assert.StartsWith(
+            "gk: the path /n after the servers does not limit a restore",
+            (await Gk.RunAsync(below)).Error,
+            StringComparison.Ordinal);
         await RunAsync("restore", file, "--only", "b", "--yes", "--overwrite");
 
         var values = await Task.WhenAll(trees.Select(tree => RunAsync("--tree", tree, "get", "/n")));

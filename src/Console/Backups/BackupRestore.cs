@@ -41,12 +41,16 @@ internal static class BackupRestore
             await using var stream = await BackupFile.OpenAsync(context.Terminal, file, token);
             var whole = await BackupFile.CheckAsync(stream, token);
             var (backup, skipped) = Select(whole, only);
-            if (only is null && context.ExplicitTreeOf(parsed) is { } named && backup.Trees.Any(t => t.Tree != named))
-            {
-                await context.Terminal.WarnAsync([$"--tree does not limit a restore: use --only {named} for that"]);
-            }
-
             var options = context.ClientOptions(parsed);
+            var ignored = only is null && context.ExplicitTreeOf(parsed) is { } named
+                && backup.Trees.Any(t => t.Tree != named)
+                ? $"--tree does not limit a restore: use --only {named} for that"
+                : overwrites && options.Servers.Chroot is [_, ..] chroot
+                    ? $"the path {chroot} after the servers does not limit a restore: omit it"
+                    : null;
+            await context.Terminal.WarnAsync(
+                ignored is null ? [] : overwrites ? throw new UsageException(ignored) : [ignored]);
+
             var names = string.Join(", ", backup.Trees.Select(t => $"tree '{t.Tree}'"));
             var what = $"this creates all nodes of {names}, as they were at {backup.Time}, "
                 + $"in the ensemble at {options.Servers with { Chroot = string.Empty }}";
@@ -77,6 +81,13 @@ internal static class BackupRestore
             }
 
             await using var root = await ConnectAsync(context, parsed, TreeName.Root, token);
+            if (isPart && only != TreeName.Root && await new RestoreMark(root, backup, false).IsUnfinishedAsync(token))
+            {
+                // Its mark would remain, and let a later restore overwrite all trees.
+                throw new IOException(
+                    "nothing was restored, because a restore of this whole backup is unfinished: omit --only");
+            }
+
             var isClosed = await IsClosedAsync(root, token);
             var mark = new RestoreMark(root, backup, overwrites || isPart);
             var isDue = !await mark.IsWrittenAsync(isClosed, token);

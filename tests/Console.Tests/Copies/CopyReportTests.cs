@@ -42,7 +42,7 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
             await Gk.RunAsync(empty, [.. raise, "--auth", TestSilo.Administrator]));
 
         // The shared server has nodes, so only its administrator may cause an election.
-        var (code, _, error) = await GkAsync(["restore", "-", "--yes", "--overwrite"], backup);
+        var (code, _, error) = await WithoutChrootAsync(["restore", "-", "--yes", "--overwrite"], backup);
         Assert.Equal(0, code);
         Assert.StartsWith("gk: warning: tree root: fencing tokens may be lower", error, StringComparison.Ordinal);
     }
@@ -52,13 +52,14 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
     {
         var backup = Backup(2, """{"path":"/fenced"}""");
         string[] restore = ["restore", "-", "--yes", "--overwrite", "--timeout", "60"];
-        var (code, _, error) = await GkAsync(restore, backup);
+        var (code, _, error) = await WithoutChrootAsync(restore, backup);
         Assert.Equal(1, code);
         Assert.Matches("^gk: nothing was restored, because the fencing tokens .*GK_AUTH.* add --keep-epoch\n$", error);
         await using var client = await GrainKeeperClient.ConnectAsync(silo.Options(_servers.Split('/')[0]));
         Assert.Null(await client.ExistsAsync("/fenced"));
         Assert.Equal(
-            (0, "2 nodes of 1 tree restored\n", string.Empty), await GkAsync([.. restore, "--keep-epoch"], backup));
+            (0, "2 nodes of 1 tree restored\n", string.Empty),
+            await WithoutChrootAsync([.. restore, "--keep-epoch"], backup));
     }
 
     [Fact]
@@ -128,7 +129,7 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
             $$"""{"path":"{{top}}","data":"eA=="}""",
             $$"""{"path":"{{top}}/z","acl":[{"perms":"{{restored}}","scheme":"world","id":"anyone"}]}""",
             $$"""{"path":"{{top}}/z/child"}""");
-        var (code, _, error) = await GkAsync(["restore", "-", "--yes", "--overwrite", "--keep-epoch"], backup);
+        var (code, _, error) = await WithoutChrootAsync(["restore", "-", "--yes", "--overwrite", "--keep-epoch"], backup);
         Assert.Matches(refusal is null ? "^$" : $"^gk: {refusal}. Nothing was changed: ", error);
         await using var client = await GrainKeeperClient.ConnectAsync(silo.Options(_servers));
         Assert.Equal(refusal is null ? (0, 1) : (1, 0), (code, (await client.GetDataAsync("/")).Stat.Version));
@@ -245,4 +246,7 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
 
     private Task<(int Code, string Output, string Error)> GkAsync(string[] args, string input = "") =>
         Gk.RunAsync(["--server", _servers, "--cluster", TestSilo.Cluster, .. args], input);
+
+    private Task<(int Code, string Output, string Error)> WithoutChrootAsync(string[] args, string input) =>
+        Gk.RunAsync(["--server", _servers.Split('/')[0], "--cluster", TestSilo.Cluster, .. args], input);
 }

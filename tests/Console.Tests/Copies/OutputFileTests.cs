@@ -47,6 +47,7 @@ public sealed class OutputFileTests(SharedSilo silo) : IClassFixture<SharedSilo>
     [Trait("Tier", "Full")]
     public async Task Named_pipe_carries_the_file_and_is_not_replaced(string writer, string reader)
     {
+        _servers = writer == "backup" ? _servers.Split('/')[0] : _servers;
         var pipe = _directory.Below("pipe");
         using (var mkfifo = Process.Start("mkfifo", [pipe]))
         {

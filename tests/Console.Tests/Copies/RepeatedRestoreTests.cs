@@ -124,6 +124,11 @@ public sealed class RepeatedRestoreTests : IAsyncLifetime
             await RunAsync(_to, $"--tree {other} create /live");
             Assert.Equal(1, (await Gk.RunAsync(_to, restore, backup)).Code);
         }
+        else
+        {
+            var part = await Gk.RunAsync(_to, [.. restore, "--only", "t", "--overwrite"], backup);
+            Assert.EndsWith("of this whole backup is unfinished: omit --only\n", part.Error, StringComparison.Ordinal);
+        }
 
         await RunAsync(_to, $"restore - --yes{only}", backup);
 
