@@ -98,7 +98,7 @@ public sealed class OwnServerTests : IDisposable
         void Before(ISiloBuilder silo) => silo.UseLocalhostClustering(_ports[0], _ports[1]);
 
         var error = await Assert.ThrowsAsync<OrleansConfigurationException>(() => StartAsync(1, Before));
-        Assert.Contains("replace the ServiceId 'default' ('dev' with", error.Message, StringComparison.Ordinal);
+        Assert.Matches("replace the ServiceId 'default' by .* remove your clustering$", error.Message);
         await StopAsync();
 
         await StartAsync(1, Before, silo => silo.Configure<ClusterOptions>(o => o.ServiceId = "grainkeeper"));

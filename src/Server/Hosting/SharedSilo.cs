@@ -121,20 +121,14 @@ internal sealed partial class SharedSilo(IServiceCollection services, ServerConf
     private string? FindHiddenStates()
     {
         const string Own = GrainKeeperServer.ServiceId;
-        var (earlier, setting) = _earlierServiceId switch
-        {
-            Own => default,
-            not (null or ClusterOptions.DefaultServiceId) => ($"'{_earlierServiceId}'", "ServiceId"),
+        var isDefault = _earlierServiceId is null or ClusterOptions.DefaultServiceId;
 
-            // A host that has formed its own cluster has states under one of Orleans' ids.
-            _ when _hasOwnClustering => ("'default' ('dev' with UseLocalhostClustering)", "clustering"),
-            _ => default((string?, string?)),
-        };
-        return earlier is null
+        // A host that has formed its own cluster has states under Orleans' default id.
+        return _earlierServiceId == Own || (isDefault && !_hasOwnClustering)
             ? null
-            : $"AddGrainKeeperServer would replace the ServiceId {earlier} by '{Own}', which hides stored states: set "
-                + "ClusterOptions after AddGrainKeeperServer; or, if this host has already stored states under "
-                + $"'{Own}', remove your {setting}";
+            : $"AddGrainKeeperServer would replace the ServiceId '{_earlierServiceId}' by '{Own}', which hides stored "
+                + "states: set ClusterOptions after AddGrainKeeperServer; or, if this host has already stored states "
+                + $"under '{Own}', remove your {(isDefault ? "clustering" : "ServiceId")}";
     }
 
     private void RestoreName(SiloOptions options, ILogger logger)
