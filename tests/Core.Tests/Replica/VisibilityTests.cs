@@ -95,14 +95,23 @@ public sealed class VisibilityTests
         Assert.Equal(["Delete /a "], History("bob", "/"));
     }
 
-    [Fact]
-    public void Former_ACLs_are_exact_within_their_limit_also_if_some_are_dropped_during_a_snapshot()
+    [Theory]
+    [InlineData(1)]
+    [InlineData(170)]
+    [InlineData(450)]
+    [InlineData(2_000)]
+    public void Former_ACLs_are_exact_within_their_limit_also_if_some_are_dropped_during_a_snapshot(int searchesEach)
     {
         var (tree, history, copy) = (new DataTree(), new AclHistory(Zxid.Zero, max: 300), new AclHistory(Zxid.Zero));
         var next = 0L;
         for (var i = 1; i <= 1_000; i++)
         {
             history.NodeDeleted(new Zxid(i), OpCode.Delete, PathOf(i), AclOf($"u{i}"), tree.Root);
+            if (i % searchesEach == 0)
+            {
+                Assert.Equal(AclOf($"u{i}"), history.Find(tree, PathOf(i), new(new Zxid(i), 0), out _).Then);
+            }
+
             if (i % 100 == 0)
             {
                 var slice = new ArrayBufferWriter<byte>();
@@ -120,6 +129,21 @@ public sealed class VisibilityTests
         }
 
         static byte[] PathOf(int i) => Encoding.UTF8.GetBytes(i % 3 == 0 ? $"/once{i}" : "/often");
+    }
+
+    [Theory]
+    [InlineData(1, 0)]
+    [InlineData(40, 24)]
+    public void Limit_of_former_ACLs_counts_each_path_once(int paths, int dropped)
+    {
+        var (tree, history) = (new DataTree(), new AclHistory(Zxid.Zero));
+        for (var i = 1; i <= 40; i++)
+        {
+            var path = Encoding.ASCII.GetBytes($"/{i % paths}".PadRight(1024 * 1024, 'x'));
+            history.NodeDeleted(new Zxid(i), OpCode.Delete, path, AclOf("bob"), tree.Root);
+        }
+
+        Assert.Equal(dropped, history.Since.Value);
     }
 
     [Fact]

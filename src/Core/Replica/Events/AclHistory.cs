@@ -12,12 +12,17 @@ namespace GrainKeeper.Core.Replica.Events;
 /// created or deleted, and when such an ACL is set or replaced. A missing node counts as public. So changes of data,
 /// and trees that everyone may read, cost nothing. Beyond the limits, the oldest entries are dropped.
 /// </summary>
+/// <remarks>
+/// Few entries are ever searched, and a hash table of their paths would slow down each protected create by a fifth. So
+/// they are indexed only at the next search.
+/// </remarks>
 /// <param name="since">The ACLs of all transactions after this one are known.</param>
 /// <param name="max">The maximum number of entries.</param>
 internal sealed class AclHistory(Zxid since, int max = 250_000) : ITreeChangeListener
 {
     private const int MaxAclBytes = 8 * 1024 * 1024;
     private const int MaxPathBytes = 16 * 1024 * 1024;
+    private const int MaxKeptCopies = 64 * 1024;
     private const int MaxExamined = 32;
     private const int BytesOfEntry = 8;
     private const byte Format = 1;
@@ -29,6 +34,11 @@ internal sealed class AclHistory(Zxid since, int max = 250_000) : ITreeChangeLis
     // For each number of a path, the number of its newest entry. Entries are numbered from the start of the process.
     private readonly List<long> _newest = [];
     private long _dropped;
+
+    // The entries from this number on are not indexed. Each has its own copy of its path.
+    private long _indexed;
+    private PathArena _copies = new();
+    private long _copiedBytes;
 
     // A fuzzy tree may report wrong ACLs for the transactions up to this one, so they add no entries.
     private Zxid _recordedTo = since;
@@ -106,7 +116,7 @@ internal sealed class AclHistory(Zxid since, int max = 250_000) : ITreeChangeLis
         for (next = Math.Max(next, _dropped); next < end && size < targetBytes; next++)
         {
             var entry = _entries[(int)(next - _dropped)];
-            var path = _paths.PathOf(entry.Path);
+            var path = next < _indexed ? _paths.PathOf(entry.Path) : _copies.Get(entry.Path, entry.Length);
             var shared = path.CommonPrefixLength(before);
             writer.Unsigned((ulong)(entry.Zxid.Value - zxid));
             writer.Unsigned(((uint)entry.Ordinal << 1) | (entry.EndsGeneration ? 1u : 0));
@@ -224,43 +234,90 @@ internal sealed class AclHistory(Zxid since, int max = 250_000) : ITreeChangeLis
             return;
         }
 
-        var id = _paths.FindOrAdd(path, out var isFirst);
-        var entry = new Entry(until.Zxid, until.Ordinal, id, _acls.Intern(acl), endsGeneration);
+        var copy = _copies.Add(path);
+        var entry = new Entry(until.Zxid, until.Ordinal, copy, path.Length, _acls.Intern(acl), endsGeneration);
         _acls.Acquire(entry.Acl);
-        if (!isFirst)
+        _entries.Add(entry);
+        _copiedBytes += path.Length;
+        if (_paths.Bytes + _copiedBytes > MaxPathBytes)
         {
-            var index = (int)(_newest[id] - _dropped);
-            var previous = _entries[index];
-            entry.Generation = previous.Generation + (endsGeneration ? 1 : 0);
-            entry.Previous = entry.Jump = _entries.Count - index;
-            if (previous.Jump > 0 && previous.Jump <= index
-                && _entries[index - previous.Jump] is { Jump: > 0 } target && target.Level == previous.Level)
-            {
-                entry.Jump += previous.Jump + target.Jump;
-                entry.Level = (byte)(previous.Level + 1);
-            }
-        }
-        else if (id == _newest.Count)
-        {
-            _newest.Add(0);
+            // The limit counts each path once.
+            Index();
         }
 
-        _newest[id] = End;
-        _entries.Add(entry);
         while (_entries.Count > max || _acls.EncodedBytes > MaxAclBytes || _paths.Bytes > MaxPathBytes)
         {
-            var first = _entries.RemoveFirst();
-            _acls.Release(first.Acl);
-            Forget(first.Zxid);
-            if (_newest[first.Path] == _dropped++)
-            {
-                _paths.Remove(first.Path);
-            }
+            DropFirst();
         }
     }
 
-    private int NewestOf(ReadOnlySpan<byte> path) =>
-        _paths.Find(path) is >= 0 and var id ? (int)(_newest[id] - _dropped) : -1;
+    private void DropFirst()
+    {
+        var first = _entries.RemoveFirst();
+        _acls.Release(first.Acl);
+        Forget(first.Zxid);
+        if (_dropped == _indexed)
+        {
+            FreeCopy(first);
+        }
+        else if (_newest[first.Path] == _dropped)
+        {
+            _paths.Remove(first.Path);
+        }
+
+        _dropped++;
+    }
+
+    private void FreeCopy(in Entry entry)
+    {
+        _copies.Free(entry.Path, entry.Length);
+        _copiedBytes -= entry.Length;
+        _indexed++;
+    }
+
+    /// <summary>Enters the paths of the new entries in the table, and links each entry to its earlier ones.</summary>
+    private void Index()
+    {
+        var isLarge = _copiedBytes > MaxKeptCopies;
+        for (var position = (int)(_indexed - _dropped); position < _entries.Count; position++)
+        {
+            ref var entry = ref _entries[position];
+            var id = _paths.FindOrAdd(_copies.Get(entry.Path, entry.Length), out var isFirst);
+            if (!isFirst)
+            {
+                Link(ref entry, position, (int)(_newest[id] - _dropped));
+            }
+            else if (id == _newest.Count)
+            {
+                _newest.Add(0);
+            }
+
+            _newest[id] = _indexed;
+            FreeCopy(entry);
+            entry.Path = id;
+        }
+
+        _copies = isLarge ? new() : _copies;
+    }
+
+    private void Link(ref Entry entry, int position, int index)
+    {
+        var previous = _entries[index];
+        entry.Generation = previous.Generation + (entry.EndsGeneration ? 1 : 0);
+        entry.Previous = entry.Jump = position - index;
+        if (previous.Jump > 0 && previous.Jump <= index
+            && _entries[index - previous.Jump] is { Jump: > 0 } target && target.Level == previous.Level)
+        {
+            entry.Jump += previous.Jump + target.Jump;
+            entry.Level = (byte)(previous.Level + 1);
+        }
+    }
+
+    private int NewestOf(ReadOnlySpan<byte> path)
+    {
+        Index();
+        return _paths.Find(path) is >= 0 and var id ? (int)(_newest[id] - _dropped) : -1;
+    }
 
     private void Forget(Zxid upTo) => Since = upTo > Since ? upTo : Since;
 
@@ -278,7 +335,8 @@ internal sealed class AclHistory(Zxid since, int max = 250_000) : ITreeChangeLis
     }
 
     /// <summary>The ACL that a path had up to an event. A creation or deletion ends a generation of the path.</summary>
-    private record struct Entry(Zxid Zxid, int Ordinal, int Path, int Acl, bool EndsGeneration)
+    /// <remarks><c>Path</c> is the handle of its copy until the entry is indexed, and then its number.</remarks>
+    private record struct Entry(Zxid Zxid, int Ordinal, int Path, int Length, int Acl, bool EndsGeneration)
     {
         /// <summary><see cref="Jump"/> leads back by 2^(Level + 1) − 1 entries of the path.</summary>
         public byte Level { get; set; }
