@@ -118,7 +118,7 @@ public sealed class OwnServerTests : IDisposable
 
     [Theory]
     [InlineData("UseTls")]
-    [InlineData("gateway.portUnification")]
+    [InlineData("TlsTrustFile")]
     [InlineData("UseGrainKeeperClustering")]
     [InlineData("ConfigureEndpoints")]
     public async Task Start_names_a_conflicting_call(string call)
@@ -126,7 +126,7 @@ public sealed class OwnServerTests : IDisposable
         var error = await Record.ExceptionAsync(() => call switch
         {
             "UseTls" => StartAsync(1, before: silo => UseTls(silo)),
-            "gateway.portUnification" => StartAsync(1, before: silo =>
+            "TlsTrustFile" => StartAsync(1, before: silo =>
             {
                 File.WriteAllText(_directory.Below("own.pem"), _authority.IssuePem("CN=shop"));
                 silo.Configuration["GrainKeeperServer:secureClientPort"] = $"{_ports[4]}";
