@@ -129,7 +129,8 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
             $$"""{"path":"{{top}}","data":"eA=="}""",
             $$"""{"path":"{{top}}/z","acl":[{"perms":"{{restored}}","scheme":"world","id":"anyone"}]}""",
             $$"""{"path":"{{top}}/z/child"}""");
-        var (code, _, error) = await WithoutChrootAsync(["restore", "-", "--yes", "--overwrite", "--keep-epoch"], backup);
+        var (code, _, error) = await WithoutChrootAsync(
+            ["restore", "-", "--yes", "--overwrite", "--keep-epoch"], backup);
         Assert.Matches(refusal is null ? "^$" : $"^gk: {refusal}. Nothing was changed: ", error);
         await using var client = await GrainKeeperClient.ConnectAsync(silo.Options(_servers));
         Assert.Equal(refusal is null ? (0, 1) : (1, 0), (code, (await client.GetDataAsync("/")).Stat.Version));
