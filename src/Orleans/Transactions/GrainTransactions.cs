@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;
@@ -21,7 +22,7 @@ public sealed class GrainTransactions : IEnlistableGrains
     internal GrainTransactions(IServiceProvider services)
     {
         var id = services.GetRequiredService<IOptions<ClusterOptions>>().Value.ServiceId;
-        Name = id.Length <= MaxServiceId ? "orleans:" + id : throw new OrleansConfigurationException(
+        Name = id.Length <= MaxServiceId ? EnlistedDatabase.GrainsPrefix + id : throw new OrleansConfigurationException(
             $"UseGrainKeeperTransactions needs a ServiceId of at most {MaxServiceId} characters: shorten it");
         Services = services;
         Agent = services.GetRequiredService<ITransactionAgent>();

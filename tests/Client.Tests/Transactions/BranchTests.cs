@@ -297,12 +297,34 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
         Assert.Equal(("committed", true), (_row.State, error.IsTransient));
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Second_call_over_another_transport_is_refused_and_has_no_effect(bool isThroughAnother)
+    {
+        Row first = new(), second = new();
+        await CallAsync(_transaction, first);
+
+        var refusal = await Assert.ThrowsAsync<JoinFailedException>(() => isThroughAnother
+            ? _transaction.CallServiceAsync(async token =>
+            {
+                var gateway = await _service.Transactions.JoinAsync(token, (own, _) => CallAsync(own, second));
+                return (0, (string?)gateway.Vote);
+            })
+            : CallAsync(_transaction, second));
+        await _transaction.CommitOrThrowAsync();
+        await _service.Branches.Idle;
+
+        Assert.Equal((JoinFailure.Separate, false), (refusal.Reason, refusal.IsTransient));
+        Assert.Equal(("committed", "rolled back"), (first.State, second.State));
+    }
+
     [Fact]
     public async Task Waiting_branches_do_not_delay_the_writes_of_other_transactions()
     {
         for (var i = 0; i < RecordWriteGroups.MinCommits; i++)
         {
-            await CallAsync(_transaction, new());
+            await CallAsync(_transaction, new(), options: new() { Continues = false, Timeout = TimeSpan.FromHours(1) });
         }
 
         Assert.Same(Task.CompletedTask, _service.WriteGroups.Join());

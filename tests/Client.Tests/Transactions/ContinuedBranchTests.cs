@@ -225,14 +225,13 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
     public async Task Calls_through_another_service_are_its_own_and_count_only_with_its_call(string relay)
     {
         await StartAsync();
-        await CallAsync("add/own");
         Assert.Equal("409", await CallAsync($"{relay}/x?status=409"));
-        Assert.Equal("200 a=2 old=1", await CallAsync($"{relay}/a"));
         await DropAsync($"{relay}/b");
+        Assert.Equal("200 a=2 old=1", await CallAsync($"{relay}/a"));
 
         await _order.CommitOrThrowAsync();
 
-        Assert.Equal("a=2 old=1 own=1", await Stock.ReadAsync(_cart));
+        Assert.Equal("a=2 old=1", await Stock.ReadAsync(_cart));
     }
 
     [Theory]
@@ -289,26 +288,92 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
         Assert.Equal("a=1 b=1 old=1", await Stock.ReadAsync(_cart));
     }
 
-    [Fact]
-    public async Task Endpoint_without_Continues_refuses_a_call_that_would_miss_an_open_branch()
+    [Theory]
+    [InlineData("separate", "separate")]
+    [InlineData("separate", "callback")]
+    [InlineData("callback", "separate")]
+    [InlineData("independent", "separate")]
+    [InlineData("add", "separate")]
+    [InlineData("add", "independent")]
+    [InlineData("separate", "add")]
+    [InlineData("independent", "sql")]
+    [InlineData("via/separate", "separate")]
+    [InlineData("separate", "via/separate")]
+    [InlineData("via/add", "add")]
+    [InlineData("add", "via/add")]
+    [InlineData("via/add", "via/add")]
+    public async Task Second_call_that_would_not_see_the_first_is_refused_and_has_no_effect(string first, string second)
     {
         await StartAsync();
-        await CallAsync("add/a");
+        Assert.StartsWith("200", await CallAsync($"{first}/a"));
 
-        var refusal = await Assert.ThrowsAsync<HttpRequestException>(() => CallAsync("separate"));
+        var response = "";
+        var refusal = await Record.ExceptionAsync(async () =>
+            response = await _order.CallAsync(() => SendAsync(Stock, $"{second}/b", hasErrors: true)));
+        await _order.CommitOrThrowAsync();
 
-        Assert.Equal((false, true), (refusal.IsTransient, refusal.Message.Contains("set it on all endpoints")));
+        Assert.Contains("set Continues = true on all endpoints", refusal?.Message ?? response);
+        Assert.Equal((false, "a=1 old=1"), (refusal?.IsTransient ?? false, await Stock.ReadAsync(_cart)));
+    }
+
+    [Theory]
+    [InlineData("separate", "independent")]
+    [InlineData("independent", "via/independent")]
+    public async Task Call_that_is_declared_independent_may_follow_another(string first, string second)
+    {
+        await StartAsync();
+        await CallAsync($"{first}/a");
+        await CallAsync($"{second}/b");
+
+        await _order.CommitOrThrowAsync();
+
+        Assert.Equal("a=1 b=1 old=1", await Stock.ReadAsync(_cart));
+    }
+
+    [Theory]
+    [InlineData("separate")]
+    [InlineData("via/separate")]
+    [InlineData("via/add")]
+    public async Task Retry_of_a_failed_call_is_no_second_call(string path)
+    {
+        await StartAsync();
+        await DropAsync($"{path}/a");
+        Assert.StartsWith("200", await CallAsync($"{path}/b"));
+
+        await _order.CommitOrThrowAsync();
+
+        Assert.Equal("b=1 old=1", await Stock.ReadAsync(_cart));
     }
 
     [Fact]
-    public async Task Endpoint_with_Continues_refuses_a_call_that_would_miss_a_prepared_branch()
+    public async Task Open_branch_of_a_gateway_continues_its_own_branches()
     {
         await StartAsync();
-        Assert.Equal(("200 0", "200 0"), (await CallAsync("separate"), await CallAsync("separate")));
+        Assert.Equal(("200 a=2 old=1", "200 a=4 old=1"), (await CallAsync("relay/a"), await CallAsync("relay/a")));
 
-        var refusal = await Assert.ThrowsAsync<HttpRequestException>(() => CallAsync("add/a"));
+        await _order.CommitOrThrowAsync();
 
-        Assert.Equal((false, true), (refusal.IsTransient, refusal.Message.Contains("set it on all endpoints")));
+        Assert.Equal("a=4 old=1", await Stock.ReadAsync(_cart));
+    }
+
+    [Theory]
+    [InlineData(StoreKind.PooledPostgres)]
+    [InlineData(StoreKind.PooledMySql)]
+    public async Task Connection_that_joins_in_a_later_call_can_undo_the_earlier_ones_too(StoreKind kind)
+    {
+        await StartAsync(kind);
+        _entered.SetResult();
+        await CallAsync("wait");
+        await Assert.ThrowsAsync<IOException>(() => _order.CallAsync(async () =>
+        {
+            Assert.Equal(("200", "200 a=1 old=1"), (await SendAsync(Stock, "wait"), await SendAsync(Stock, "add/a")));
+            throw new IOException();
+        }));
+        Assert.Equal("200 b=1 old=1", await CallAsync("add/b"));
+
+        await _order.CommitOrThrowAsync();
+
+        Assert.Equal("b=1 old=1", await Stock.ReadAsync(_cart));
     }
 
     [Fact]
@@ -320,7 +385,7 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
 
         var refusal = await _order.CallAsync(() => SendAsync(Stock, "add/old?early=tracked", hasErrors: true));
 
-        Assert.StartsWith("500 CartStore tracks a CartLine from before its endpoint", refusal);
+        Assert.StartsWith("500 CartStore cannot join the transaction of its work: it tracks a CartLine from", refusal);
         await _order.CommitOrThrowAsync();
         Assert.Equal("old=3", await Stock.ReadAsync(_cart));
     }
@@ -477,7 +542,13 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
             group.MapPost("relay/{item}", RelayAsync);
             app.MapPost("plain-relay/{item}", (HttpContext http, string item, int? status) =>
                 http.JoinTransactionAsync((branch, end) => branch.CallAsync(() => RelayAsync(item, status), end)));
-            app.MapPost("separate", () => 0).JoinTransaction<CartStore>();
+            app.MapPost("separate/{item}", (Cart cart, string item) => cart.SaveAsync(item))
+                .JoinTransaction<CartStore>();
+            app.MapPost("independent/{item}", (Cart cart, string item) => cart.SaveAsync(item))
+                .JoinTransaction<CartStore>(new() { Continues = false });
+            app.MapPost("callback/{item}", (HttpContext http, int cart, string item) =>
+                http.JoinTransactionAsync(database, (_, own, _) => AddAsync(own, cart, item, null)));
+            app.MapPost("via/{**path}", (string path) => SendAsync(service, path)).JoinTransaction<CartStore>();
             group.MapPost("tenant", (CartStore store) =>
                 store.Database.SqlQuery<string>($"SELECT current_setting('shop.tenant') AS \"Value\"").SingleAsync());
             app.MapPost("run", (HttpContext http, string sql) =>
@@ -495,7 +566,7 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
             app.MapPost("fan-out", () =>
                 Task.WhenAll(Enumerable.Range(0, 31).Select(Task (_) => SendAsync(service, "empty"))))
                 .JoinTransaction<CartStore>();
-            app.MapPost("serializable", () => 0)
+            app.MapPost("serializable", (Cart cart) => cart.SaveAsync("b"))
                 .JoinTransaction<CartStore>(Continues with { IsolationLevel = IsolationLevel.Serializable });
             app.MapPost("sql/{item}", (HttpContext http, int cart, string item, int? status) =>
                 http.JoinTransactionAsync(database, (_, own, _) => AddAsync(own, cart, item, status), Continues));

@@ -35,9 +35,15 @@ public sealed class EnlistedWorkFaultTests(ShopDatabases shop, GrainKeeperTestSe
             var session = await ask(mySql ? "SELECT CONNECTION_ID()" : "SELECT pg_backend_pid()");
             var kill = mySql ? $"KILL {session}" : $"SELECT pg_terminate_backend({session}, 30000)";
             await insert(_ids[0]);
-            await other.ExecuteAsync(_attempts == 1 ? kill : "SELECT 1");
+            await KillInAsync(attempt: 1);
             await insert(_ids[1]);
-            await other.ExecuteAsync(_attempts == 2 ? kill : "SELECT 1");
+            await KillInAsync(attempt: 2);
+
+            async Task KillInAsync(int attempt)
+            {
+                using var separately = TransactionWork.Separately();
+                await other.ExecuteAsync(_attempts == attempt ? kill : "SELECT 1");
+            }
         });
 
         Assert.Equal((3, 2), (_attempts, await other.ExecuteScalarAsync<int>(Count())));

@@ -84,6 +84,7 @@ public sealed class HttpBranchTests(ShopDatabases shop, GrainKeeperTestServer se
         await OrderAsync(async transaction =>
         {
             await transaction.CallAsync(PostAsync);
+            using var separately = TransactionWork.Separately();
             Assert.Equal((false, false), await shop.FindAsync(_order));
             _ = _requests == 1 ? throw new ThrottledException("busy", null) : 0;
         });
@@ -231,7 +232,7 @@ public sealed class HttpBranchTests(ShopDatabases shop, GrainKeeperTestServer se
         await StartAsync(http => http.JoinTransactionAsync(
             isMySql ? shop.MySql.Stock : shop.Stock,
             (_, connection, _) => connection.ExecuteAsync(Insert),
-            new() { LockWait = TimeSpan.FromMilliseconds(50) }));
+            new() { LockWait = TimeSpan.FromMilliseconds(50), Continues = false }));
 
         await OrderAsync(async transaction =>
         {

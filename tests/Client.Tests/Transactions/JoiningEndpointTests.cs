@@ -37,7 +37,7 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         ("Create", "201 7", "old=1 sent=7"), ("Remove", "204", ""), ("BulkUpdate", "200 1", "old=5"),
         ("BulkDelete", "200 1", ""), ("Sql", "200 1", A), ("Dapper", "200 1", A), ("Query", """200 ["a","old"]""", A),
         ("Stream", "200 [1,1]", AB), ("Write", "200 begun,done", A), ("Download", "200 a;1 text/csv", A),
-        ("Unsaved", "200", Unchanged), ("Duplicate", "200 exists", A), ("Concurrency", "200", "old=6"),
+        ("Duplicate", "200 exists", A), ("Concurrency", "200", "old=6"),
         ("Commit", "200", ABC), ("Rollback", "200", AC), ("Forget", "200", AC), ("Savepoint", "200", ABC),
         ("FailAndRollBack", "200", AC), ("UnitOfWork", "200 true", AB), ("LeaveOpen", "200", A),
         ("OpenAndClose", "200", AB), ("DisposeContext", "200", A), ("Forward", "200", AB), ("Serializable", "200", ABC),
@@ -50,7 +50,8 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     [
         ("Refuse", "409 sold out", A), ("Throw", "500 sold out", A), ("group/missing", "404", A),
         ("HigherIsolation", "set IsolationLevel", ABC), ("RawCommit", "500", ABC), ("RawTransaction", "500", A),
-        ("CloseConnection", "was closed within a transaction", AB), ("Scope", "500", A),
+        ("CloseConnection", "was closed within a transaction", AB), ("Scope", "this TransactionScope", A),
+        ("Unsaved", "has unsaved changes", Unchanged),
         ("Guard", "cannot be guarded", A), ("Large", "more than 16 MiB", A),
     ];
 
@@ -146,8 +147,8 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Theory]
-    [InlineData("begins a transaction", "before its endpoint runs")]
-    [InlineData("saves", "instead of in a middleware")]
+    [InlineData("begins a transaction", "a lock from before")]
+    [InlineData("saves", "has unsaved changes")]
     [InlineData("saves after a failure", "500")]
     public async Task Middleware_cannot_commit_the_changes_of_an_endpoint_alone(string middleware, string text)
     {
@@ -172,38 +173,27 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         Assert.Equal((Unchanged, A), (lines, (await service.PostAsync("/", commits: null)).Lines));
     }
 
-    [Theory]
-    [InlineData("nothing", "200 [added]")]
-    [InlineData("saves", "500")]
-    [InlineData("saves, and ignores the error", "500")]
-    public async Task Response_with_unsaved_changes_counts_only_if_no_middleware_wants_them(string later, string status)
+    [Fact]
+    public async Task Unsaved_changes_fail_the_call_with_a_complete_response_that_is_not_repeated()
     {
         await using var service = Create(StoreKind.PooledPostgres);
         await service.StartAsync(app =>
         {
             app.Use(async (http, next) =>
             {
-                // It wraps the body, and does not restore the stream.
-                await using var own = new MemoryStream();
-                (var outer, http.Response.Body) = (http.Response.Body, own);
-                await next();
-                http.Response.ContentLength = null;
-                await outer.WriteAsync((byte[])[(byte)'[', .. own.ToArray(), (byte)']']);
-                var store = http.RequestServices.GetRequiredService<CartStore>();
-                var saving = later == "nothing" ? Task.CompletedTask : store.SaveChangesAsync();
-                await (later == "saves" ? saving : Record.ExceptionAsync(() => saving));
+                http.Response.StatusCode = await Record.ExceptionAsync(next) is null ? 200 : 500;
+                await http.Response.WriteAsync("failed");
             });
             app.MapPost("/", async (Cart cart) =>
             {
                 cart.Add("b", await cart.SaveAsync("a"));
-                return Results.Text("added");
+                return Results.Text("a response of another length");
             }).JoinTransaction<CartStore>();
         });
 
         var (response, lines) = await service.PostAsync("/", commits: true);
 
-        Assert.StartsWith(status, response, StringComparison.Ordinal);
-        Assert.Equal(later == "nothing" ? A : Unchanged, lines);
+        Assert.Equal(("500 failed text/plain; charset=utf-8", Unchanged), (response, lines));
     }
 
     [Theory]
@@ -241,9 +231,10 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Theory]
-    [InlineData(302)]
-    [InlineData(409)]
-    public async Task Redirect_to_another_joined_endpoint_fails_the_call(int status)
+    [InlineData("/", 302)]
+    [InlineData("/", 409)]
+    [InlineData("/callback", 302)]
+    public async Task Redirect_to_another_joined_endpoint_fails_the_call(string path, int status)
     {
         await using var service = Create(StoreKind.Postgres);
         await service.StartAsync(app =>
@@ -253,10 +244,12 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
             group.MapGet("/lines", () => "shown");
             group.MapPost("/", async (Cart cart) =>
                 await cart.SaveAsync("a") > 0 && status == 302 ? Results.Redirect("/lines") : Results.Conflict());
+            app.MapPost("/callback", (HttpContext http, int cart) =>
+                http.JoinTransactionAsync((_, _) => Task.FromResult(Results.Redirect("/lines"))));
         });
 
         Assert.StartsWith("200 shown", (await service.PostAsync("/", commits: null)).Response);
-        Assert.Equal(("500", JoiningService.Unchanged), await service.PostAsync("/", commits: true));
+        Assert.Equal(("500", JoiningService.Unchanged), await service.PostAsync(path, commits: true));
     }
 
     [Theory]
@@ -316,6 +309,30 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         }
     }
 
+    [Theory]
+    [InlineData(StoreKind.PooledPostgres)]
+    [InlineData(StoreKind.PooledMySql)]
+    public async Task Lock_wait_of_a_raw_command_that_the_endpoint_catches_fails_the_call(StoreKind kind)
+    {
+        await using var service = Create(kind);
+        await service.StartAsync(app => app.MapPost("/", async (CartStore store, int cart) =>
+        {
+            await using var own = await store.Database.BeginTransactionAsync();
+            var failure = await Record.ExceptionAsync(() =>
+                store.Database.GetDbConnection().ExecuteAsync($"UPDATE line SET n = 2 WHERE cart = {cart}"));
+            await (failure is null ? own.CommitAsync() : own.RollbackAsync());
+        }).JoinTransaction<CartStore>(new() { LockWait = TimeSpan.FromMilliseconds(50) }));
+        var cart = await service.CreateCartAsync();
+        await using var first = await service.Keeper.Transactions.BeginAsync();
+        await using var second = await service.Keeper.Transactions.BeginAsync();
+        await first.CallAsync(() => service.Http.PostAsync($"/?cart={cart}", null));
+
+        var error = await Assert.ThrowsAsync<HttpRequestException>(
+            () => second.CallAsync(() => service.Http.PostAsync($"/?cart={cart}", null)));
+
+        Assert.Equal(JoinFailure.LockWait, Assert.IsType<JoinFailedException>(error.InnerException).Reason);
+    }
+
     [Fact]
     public async Task Caught_lock_wait_of_another_context_of_the_same_type_does_not_fail_the_call()
     {
@@ -329,6 +346,7 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         static async Task<string> ProbeAsync(Cart cart, IServiceScopeFactory scopes)
         {
             await cart.Store.Database.ExecuteSqlAsync($"UPDATE line SET n = 2 WHERE cart = {cart.Id}");
+            using var separately = TransactionWork.Separately();
             await using var scope = scopes.CreateAsyncScope();
             var lines = scope.ServiceProvider.GetRequiredService<CartStore>().Set<CartLine>()
                 .FromSql($"SELECT * FROM line WHERE cart = {cart.Id} FOR UPDATE NOWAIT");
@@ -378,7 +396,7 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
 
     [Theory]
     [InlineData(StoreKind.PooledPostgres, "200 ReadCommitted")]
-    [InlineData(StoreKind.PooledMySql, "500 the endpoint begins a transaction with the isolation level RepeatableRead")]
+    [InlineData(StoreKind.PooledMySql, "200 Serializable")]
     public async Task Own_transaction_does_not_fall_below_the_default_level_of_its_driver(StoreKind kind, string start)
     {
         await using var service = Create(kind);
@@ -445,6 +463,7 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
                 var (timeout, text) = (database.GetCommandTimeout(), database.GetConnectionString());
                 await cart.SaveAsync("a");
                 await cart.Store.DisposeAsync();
+                using var separately = TransactionWork.Separately();
                 await using var next = pool.CreateDbContext();
                 await next.Database.ExecuteSqlAsync($"INSERT INTO line VALUES ({cart.Id}, 'b', 1)");
                 return $"{timeout} {text!.Contains("secret", StringComparison.Ordinal)} {next == cart.Store}";

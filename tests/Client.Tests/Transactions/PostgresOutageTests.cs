@@ -173,6 +173,7 @@ public sealed class PostgresOutageTests(PostgresOutageTests.Servers servers, Gra
         {
             if (++attempts == 1)
             {
+                using var separately = TransactionWork.Separately();
                 await Servers.RunAsync(servers.Primary, $"SELECT pg_terminate_backend({connection.ProcessID})");
                 await Eventually.Is(() => connection.State == System.Data.ConnectionState.Closed, "the keepalive");
             }

@@ -110,6 +110,9 @@ internal sealed class EnlistedCommit : IAsyncDisposable
     /// <inheritdoc cref="EnlistedTransactionRecord.Continues"/>
     public bool Continues { get; set; }
 
+    /// <inheritdoc cref="EnlistedTransactionRecord.Follows"/>
+    public bool Follows { get; set; }
+
     /// <summary>The calls to other services; null before the first.</summary>
     public OutgoingCalls? Calls => _calls;
 

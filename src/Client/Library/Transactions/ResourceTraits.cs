@@ -1,3 +1,5 @@
+using System.Data.Common;
+
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>A resource whose next transaction must see all changes of this one, so that it commits last.</summary>
@@ -18,6 +20,21 @@ internal interface IEndableResource : ITransactionResource
 
     /// <summary>Whether the driver has lost the connection, and the program has not closed it.</summary>
     bool IsBroken => false;
+}
+
+/// <summary>A resource that is one connection of Npgsql or MySqlConnector.</summary>
+internal interface IConnectionResource : IEndableResource
+{
+    DbConnection Connection { get; }
+
+    /// <summary>Whether a branch has created the connection, so that it outlives the request.</summary>
+    bool IsBranch { get; }
+
+    /// <summary>
+    /// The statements that reset the settings of the session as its pool would; empty if that does not. Null if the
+    /// database cannot do so in a transaction.
+    /// </summary>
+    string? Reset { get; }
 }
 
 /// <summary>A resource that stands for all connections of a scope to its database.</summary>

@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Transactions.Continuing;
 using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;
@@ -23,10 +24,39 @@ internal sealed class ServiceCall(OutgoingCalls calls, CallToken token)
 
     /// <summary>Adds the votes of a successful response, and returns them.</summary>
     /// <param name="text">The votes.</param>
-    /// <param name="request">The <see cref="CallRequest.Number"/>; 0 if the request had none.</param>
-    public BranchVote[] Accept(string text, int request = 0)
+    /// <param name="request">The <see cref="CallRequest.Number"/>.</param>
+    /// <param name="keys">The text of its <see cref="IncomingRequest.Keys"/>.</param>
+    public BranchVote[] Accept(string text, int request, string? keys)
     {
-        var votes = Array.ConvertAll(BranchVote.Parse(text, token.Record), vote => vote with { Request = request });
+        var separate = CallHeader.KeysOf(keys) ?? throw BranchVote.Malformed();
+        return Accept(Parse(text, request), separate);
+    }
+
+    /// <summary>
+    /// Adds the votes of a transport that carries no keys. Its services could not refuse a second call, so this does.
+    /// </summary>
+    public void AcceptWithoutKeys(string text, CallRequest request)
+    {
+        var votes = Parse(text, request.Number);
+        var uses = votes.Select(vote => EnlistedTransactionRecord.Decode(vote.Committed))
+            .SelectMany(record => record?.Databases.Where(each => !each.IsOfGrains)
+                .Select(each => (Key: IncomingRequest.KeyOf(record.Program, each.Id), record.Follows)) ?? [])
+            .ToList();
+        if (!uses.TrueForAll(use => request.AdmitsSeparate(use.Key, use.Follows)))
+        {
+            calls.Drop(votes, token.Record);
+            throw new JoinFailedException(JoinFailure.Separate);
+        }
+
+        Accept(votes, uses.Select(use => use.Key));
+    }
+
+    private BranchVote[] Parse(string text, int request) =>
+        Array.ConvertAll(BranchVote.Parse(text, token.Record), vote => vote with { Request = request });
+
+    private BranchVote[] Accept(BranchVote[] votes, IEnumerable<string> separate)
+    {
+        calls.NoteKeys(votes[0].Request, separate, votes.Select(vote => vote.Call?.Key).OfType<string>());
         if (!calls.Receive(votes))
         {
             calls.Drop(votes, token.Record);

@@ -8,10 +8,18 @@ internal sealed class CallLedger(long sender)
 {
     private readonly Dictionary<string, string> _records = new(StringComparer.Ordinal);
     private readonly HashSet<string> _known = new(StringComparer.Ordinal);
-    private readonly HashSet<string> _separate = new(StringComparer.Ordinal);
+
+    // The keys of the responses that may still count, by their requests, and how many of them have each key.
+    private readonly Dictionary<int, (string Key, bool IsOpen)[]> _keys = [];
+    private readonly Dictionary<(string Key, bool IsOpen), int> _uses = [];
     private readonly HashSet<(string Record, int Number)> _counted = [];
     private readonly Queue<int> _failed = new();
-    private int _requests;
+
+    /// <summary>The number of the last request.</summary>
+    public int Requests { get; private set; }
+
+    /// <summary>In a branch: the keys of the earlier calls of its callers, which its own calls would not see.</summary>
+    public IReadOnlyCollection<string> Inherited { get; set; } = [];
 
     /// <summary>Whether a call has missed the branch of another one. Then the transaction must not commit.</summary>
     public bool HasMissed { get; private set; }
@@ -24,11 +32,44 @@ internal sealed class CallLedger(long sender)
         [.. _counted.Order().GroupBy(c => c.Record, c => c.Number).Select(g => new CountedCalls(g.Key, [.. g]))];
 
     /// <summary>Returns the description of a new request.</summary>
-    public CallRequest Begin() =>
-        new(sender, ++_requests, [.. _failed], new Dictionary<string, string>(_records)) { Separate = [.. _separate] };
+    public CallRequest Begin() => new(sender, ++Requests, [.. _failed], new Dictionary<string, string>(_records))
+    {
+        // A caller returns the keys of this branch's own open branches to it.
+        Separate =
+        [
+            .. _uses.Keys.Where(use => !use.IsOpen).Select(use => use.Key)
+                .Union(Inherited.Where(key => !_uses.ContainsKey((key, true)))),
+        ],
+    };
 
-    /// <summary>Notes the keys of branches that have answered, and do not continue.</summary>
-    public void NoteSeparate(IEnumerable<string> keys) => _separate.UnionWith(keys);
+    /// <summary>Notes the keys of a successful response.</summary>
+    /// <param name="request">Its request.</param>
+    /// <param name="separate">Those of the branches that the caller's next request cannot continue.</param>
+    /// <param name="open">Those of its open branches.</param>
+    public void NoteKeys(int request, IEnumerable<string> separate, IEnumerable<string> open)
+    {
+        Forget(request);
+        foreach (var use in _keys[request] = [.. separate.Select(k => (k, false)).Union(open.Select(k => (k, true)))])
+        {
+            _uses[use] = _uses.GetValueOrDefault(use) + 1;
+        }
+    }
+
+    /// <summary>Returns the keys of the responses that may count, for the requests after one.</summary>
+    public IReadOnlyList<string> KeysAfter(int request) =>
+    [
+        .. Enumerable.Range(request + 1, Requests - request).SelectMany(each => _keys.GetValueOrDefault(each) ?? [])
+            .Select(use => use.Key).Distinct(),
+    ];
+
+    /// <summary>Notes that a response does not count, so that a retry is no second call.</summary>
+    public void Forget(int request)
+    {
+        foreach (var use in _keys.Remove(request, out var uses) ? uses : [])
+        {
+            _ = --_uses[use] == 0 && _uses.Remove(use);
+        }
+    }
 
     /// <summary>Notes a successful response. Returns false if its service has another branch for this caller.</summary>
     public bool Receive(string record, OpenCall call)
@@ -48,6 +89,8 @@ internal sealed class CallLedger(long sender)
     /// <summary>Notes that a request will never count, so that later ones need not see its changes.</summary>
     public void Fail(int request)
     {
+        Forget(request);
+
         // A branch that misses an older failure notices it when it prepares.
         _failed.Enqueue(request);
         if (_failed.Count > CallRequest.MaxFailed)
@@ -67,8 +110,14 @@ internal sealed record CallRequest(
 {
     public const int MaxFailed = 32;
 
-    /// <summary>The keys of services that have run an earlier call in a branch that does not continue.</summary>
+    /// <summary>The keys of earlier calls whose branches this request cannot continue.</summary>
     public IReadOnlyList<string> Separate { get; init; } = [];
+
+    /// <summary>Whether a branch of its own may run the request in a service's database.</summary>
+    /// <param name="key">See <see cref="OpenCall.Key"/>.</param>
+    /// <param name="follows">See <see cref="EnlistedTransactionRecord.Follows"/>.</param>
+    public bool AdmitsSeparate(string key, bool follows) =>
+        !Open.ContainsKey(key) && !(follows && Separate.Contains(key));
 }
 
 /// <summary>A call that an open branch has run.</summary>

@@ -50,6 +50,9 @@ internal sealed record EnlistedTransactionRecord
     /// <summary>Whether it is an <see cref="OpenBranch"/> until its caller commits.</summary>
     public bool Continues { get; init; }
 
+    /// <summary>In a branch: whether it must see the earlier calls of its program that use its databases.</summary>
+    public bool Follows { get; init; }
+
     /// <summary><see cref="Commit"/>, <see cref="Lost"/>, <see cref="Abort"/>, or null without a decision.</summary>
     public string? Decision { get; init; }
 
@@ -197,6 +200,13 @@ internal enum EnlistedTransactionState
 /// <param name="Id">Identifies the database itself, regardless of its host names and of which host is the primary.</param>
 internal sealed record EnlistedDatabase(string Name, string Id)
 {
+    /// <summary>Begins the <see cref="Id"/> of the grains of an Orleans service.</summary>
+    public const string GrainsPrefix = "orleans:";
+
+    /// <summary>Whether it stands for the grains of an Orleans service.</summary>
+    [JsonIgnore]
+    public bool IsOfGrains => Id.StartsWith(GrainsPrefix, StringComparison.Ordinal);
+
     /// <summary>The ids that the database assigned to its prepared transactions. They are used later to query whether these committed or aborted.</summary>
     public IReadOnlyList<string> Xids { get; init; } = [];
 

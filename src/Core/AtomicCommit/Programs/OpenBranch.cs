@@ -20,6 +20,12 @@ internal sealed class OpenBranch(string record, string key)
     /// <summary>Whether a request would replace the last call, whose response may still be on its way.</summary>
     public bool IsRepetition(CallRequest request) => _calls is [.., var last] && last.Request == request.Number;
 
+    /// <summary>Returns why a request must not use the database with a key in this branch; null if it may.</summary>
+    public CallRefusal? FindRefusal(CallRequest request, string used) =>
+        request.Open.GetValueOrDefault(used, record) != record ? CallRefusal.Misdirected
+        : request.Separate.Contains(used) ? CallRefusal.Separate
+        : null;
+
     /// <summary>Handles an input, and appends its effects. The host carries them out in order.</summary>
     public void Step(OpenBranchInput input, List<OpenBranchEffect> effects)
     {
@@ -53,13 +59,9 @@ internal sealed class OpenBranch(string record, string key)
 
         // A call must not see one that will never count. A repeated request replaces its earlier run.
         var kept = _calls.TakeWhile(c => !IsVoid(c.Request)).Count();
-        if (request.Open.GetValueOrDefault(key, record) != record)
+        if (FindRefusal(request, key) is { } refusal)
         {
-            effects.Add(new OpenBranchEffect.Refuse(CallRefusal.Misdirected));
-        }
-        else if (request.Separate.Contains(key))
-        {
-            effects.Add(new OpenBranchEffect.Refuse(CallRefusal.Separate));
+            effects.Add(new OpenBranchEffect.Refuse(refusal));
         }
         else if (_failed.Contains(request.Number) || !_calls.Skip(kept).All(c => IsVoid(c.Request))
             || !TryKeep(kept, effects))

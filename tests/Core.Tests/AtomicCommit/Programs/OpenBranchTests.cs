@@ -87,7 +87,7 @@ public sealed class OpenBranchTests
     public void Request_after_a_separate_branch_of_the_same_service_is_refused(string key, string expected)
     {
         var ledger = new CallLedger(7);
-        ledger.NoteSeparate([key]);
+        ledger.NoteKeys(0, [key], []);
         Assert.Equal(expected, Step(new OpenBranchInput.Request(ledger.Begin())));
     }
 

@@ -91,6 +91,7 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
                     Transaction = transaction,
                     Caller = commit.Caller?.Record,
                     Continues = commit.Continues,
+                    Follows = commit.Follows,
                 };
                 Trace = TransactionTrace.Start("Execute");
                 Creating = CreateAsync();

@@ -14,9 +14,14 @@ internal static class TransactionHeaders
     /// <summary>In a successful response: one <see cref="BranchVote"/> or more.</summary>
     public const string Vote = "GrainKeeper-Vote";
 
-    /// <summary>Beside votes: the <see cref="Continuing.IncomingRequest.SeparateKey"/> of each own branch.</summary>
+    /// <summary>Beside votes: the <see cref="Continuing.IncomingRequest.Keys"/>.</summary>
     public const string Separate = "GrainKeeper-Separate";
 
     /// <summary>In a failed response: the name of a <see cref="JoinFailure"/>.</summary>
     public const string Failure = "GrainKeeper-Failure";
+
+    /// <summary>Names the target of a request in messages. The query and the user's part may have secrets.</summary>
+    public static string NameOf(HttpRequestMessage request) => request.RequestUri is { IsAbsoluteUri: true } uri
+        ? uri.GetComponents(UriComponents.SchemeAndServer | UriComponents.Path, UriFormat.UriEscaped)
+        : "the service";
 }

@@ -1,0 +1,115 @@
+#pragma warning disable EF1001 // No public service of EF Core runs both before and after the program's interceptors.
+using System.Diagnostics;
+using Microsoft.EntityFrameworkCore.Diagnostics;
+using Microsoft.EntityFrameworkCore.Diagnostics.Internal;
+using Microsoft.EntityFrameworkCore.Infrastructure;
+using Microsoft.EntityFrameworkCore.Storage;
+using Microsoft.Extensions.Logging;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>Surrounds the program's interceptors of connections, and reports to <see cref="JoiningContext"/>.</summary>
+internal sealed class ConnectionOpenings(
+    JoiningContext joining,
+    ILoggerFactory loggers,
+    ILoggingOptions logging,
+    DiagnosticSource source,
+    LoggingDefinitions definitions,
+    IDbContextLogger logger,
+    IDbContextOptions options,
+    IInterceptors interceptors)
+    : RelationalConnectionDiagnosticsLogger(loggers, logging, source, definitions, logger, options, interceptors)
+{
+    public override bool ShouldLogConnectionOpen(DateTimeOffset now) =>
+        (joining.IsOpening = joining.BeginOpening()) || base.ShouldLogConnectionOpen(now);
+
+    public override bool ShouldLogConnectionClose(DateTimeOffset now) =>
+        joining.Held is not null || base.ShouldLogConnectionClose(now);
+
+    public override InterceptionResult ConnectionOpening(IRelationalConnection connection, DateTimeOffset startTime)
+    {
+        var result = base.ConnectionOpening(connection, startTime);
+        return joining.IsOpening ? AttachAsync(CancellationToken.None).GetAwaiter().GetResult() : result;
+    }
+
+    public override async ValueTask<InterceptionResult> ConnectionOpeningAsync(
+        IRelationalConnection connection, DateTimeOffset startTime, CancellationToken cancellationToken)
+    {
+        var result = await base.ConnectionOpeningAsync(connection, startTime, cancellationToken).ConfigureAwait(false);
+        return joining.IsOpening ? await AttachAsync(cancellationToken).ConfigureAwait(false) : result;
+    }
+
+    public override InterceptionResult ConnectionClosing(IRelationalConnection connection, DateTimeOffset startTime)
+    {
+        var result = base.ConnectionClosing(connection, startTime);
+        return joining.Held is null ? result : CloseAsync().GetAwaiter().GetResult();
+    }
+
+    public override async ValueTask<InterceptionResult> ConnectionClosingAsync(
+        IRelationalConnection connection, DateTimeOffset startTime)
+    {
+        var result = await base.ConnectionClosingAsync(connection, startTime).ConfigureAwait(false);
+        return joining.Held is null ? result : await CloseAsync().ConfigureAwait(false);
+    }
+
+    public override void ConnectionError(
+        IRelationalConnection connection,
+        Exception exception,
+        DateTimeOffset startTime,
+        TimeSpan duration,
+        bool logErrorAsDebug)
+    {
+        Abandon();
+        base.ConnectionError(connection, exception, startTime, duration, logErrorAsDebug);
+    }
+
+    public override Task ConnectionErrorAsync(
+        IRelationalConnection connection,
+        Exception exception,
+        DateTimeOffset startTime,
+        TimeSpan duration,
+        bool logErrorAsDebug,
+        CancellationToken cancellationToken = default)
+    {
+        Abandon();
+        return base.ConnectionErrorAsync(
+            connection, exception, startTime, duration, logErrorAsDebug, cancellationToken);
+    }
+
+    public override void ConnectionCanceled(
+        IRelationalConnection connection, DateTimeOffset startTime, TimeSpan duration)
+    {
+        Abandon();
+        base.ConnectionCanceled(connection, startTime, duration);
+    }
+
+    public override Task ConnectionCanceledAsync(
+        IRelationalConnection connection,
+        DateTimeOffset startTime,
+        TimeSpan duration,
+        CancellationToken cancellationToken = default)
+    {
+        Abandon();
+        return base.ConnectionCanceledAsync(connection, startTime, duration, cancellationToken);
+    }
+
+    private async Task<InterceptionResult> AttachAsync(CancellationToken token)
+    {
+        joining.IsOpening = false;
+        await joining.AttachAsync(token).ConfigureAwait(false);
+        return InterceptionResult.Suppress();
+    }
+
+    private async Task<InterceptionResult> CloseAsync()
+    {
+        await joining.CloseAsync().ConfigureAwait(false);
+        return InterceptionResult.Suppress();
+    }
+
+    // An interceptor has failed. EF Core would regard the connection as one that the program has opened.
+    private void Abandon()
+    {
+        joining.IsOpening = false;
+        joining.Detach();
+    }
+}

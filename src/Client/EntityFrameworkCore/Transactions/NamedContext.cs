@@ -1,0 +1,186 @@
+using System.Data;
+using System.Data.Common;
+using System.Runtime.CompilerServices;
+using GrainKeeper.Client.Recipes;
+using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.Infrastructure;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <inheritdoc cref="INamedContext"/>
+internal sealed class NamedContext(DbContext context) : INamedContext
+{
+    private static readonly ConditionalWeakTable<DbContext, NamedContext> _all = [];
+
+    // A pooled context gets a new id for each user.
+    private readonly DbContextId _lease = context.ContextId;
+    private volatile bool _hasLeft;
+    private IsolationLevel _isolation;
+    private bool _hasForcedTransactions;
+    private (string Text, LentConnection Connection)? _last;
+
+    /// <summary>The work, after it has joined.</summary>
+    public AmbientWork Work { get; private set; } = null!;
+
+    /// <summary>The connection that the program has got from <c>GetDbConnection()</c>, and may use at any time.</summary>
+    public LentConnection? Taken { get; set; }
+
+    private string Name => context.GetType().Name;
+
+    // An endpoint may dispose of its context, which a pool then passes on.
+    private bool IsOwn
+    {
+        get
+        {
+            try
+            {
+                return context.ContextId == _lease && context.Database is not null;
+            }
+            catch (ObjectDisposedException)
+            {
+                return false;
+            }
+        }
+    }
+
+    // Most members of a context would run OnConfiguring.
+    private bool IsInUse => IsOwn && ContextHooks.IsInitialized(context);
+
+    /// <summary>Returns null unless a running work has named the context.</summary>
+    public static NamedContext? In(DbContext context) =>
+        _all.TryGetValue(context, out var named) && !named._hasLeft && named._lease == context.ContextId ? named : null;
+
+    public string? FindObstacle() =>
+        !context.Database.IsRelational() ? "its provider is not relational: use PostgreSQL, MySQL or MariaDB"
+        : JoiningContext.Of(context) is { } joining ? joining.FindObstacle()
+        : "call UseGrainKeeperTransactions() on its options";
+
+    public void Join(AmbientWork work, IsolationLevel isolation) => Join(work, isolation, mustBeFresh: false);
+
+    /// <summary>Joins, and may refuse tracked entities, which a repeated work would lose.</summary>
+    public void Join(AmbientWork work, IsolationLevel isolation, bool mustBeFresh)
+    {
+        (Work, _isolation) = (work, isolation);
+        ContextEvents.Listen();
+        if (In(context) is { } earlier)
+        {
+            // Two service types may stand for one context.
+            _ = earlier.Work == work ? work : throw Refuse("another work has named it: name it only once");
+            return;
+        }
+
+        if (IsInUse && (FindObstacle() ?? FindEarlierUse()) is { } obstacle)
+        {
+            throw Refuse(obstacle);
+        }
+
+        if (mustBeFresh && IsInUse && context.ChangeTracker.Entries().Any())
+        {
+            throw Refuse("it tracks entities that are older. Use a new context, or call ChangeTracker.Clear()");
+        }
+
+        work.Add(this);
+        _all.AddOrUpdate(context, this);
+
+        // Even a save of one statement needs a savepoint, because its error would fail PostgreSQL's transaction.
+        if (_hasForcedTransactions = context.Database.AutoTransactionBehavior == AutoTransactionBehavior.WhenNeeded)
+        {
+            context.Database.AutoTransactionBehavior = AutoTransactionBehavior.Always;
+        }
+    }
+
+    public async Task LeaveAsync(bool hasReturned)
+    {
+        try
+        {
+            if (IsInUse)
+            {
+                await (JoiningContext.Of(context)?.LeaveAsync() ?? Task.CompletedTask).ConfigureAwait(false);
+                RequireSaved(hasReturned);
+            }
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            Work.Fail(e);
+        }
+
+        _hasLeft = true;
+        Work.Transaction!.Connections.Release(this);
+        if (_hasForcedTransactions && IsOwn)
+        {
+            context.Database.AutoTransactionBehavior = AutoTransactionBehavior.WhenNeeded;
+        }
+    }
+
+    public void Clear() => (IsInUse ? context : null)?.ChangeTracker.Clear();
+
+    /// <summary>Returns the exception for a step of the context that cannot join, and makes the work fail.</summary>
+    public Exception Refuse(string reason) =>
+        Work.Refuse(new InvalidOperationException($"{Name} cannot join the transaction of its work: {reason}"));
+
+    /// <summary>The context would ignore <c>Separately</c>, or mix entities that commit alone with the work's.</summary>
+    public void RequireNotLeft()
+    {
+        if (Work.IsLeft)
+        {
+            throw Work.Refuse(new InvalidOperationException(
+                $"{Name} belongs to the running transaction, so it cannot run in Separately: create another context "
+                + "there, with a factory or a new scope"));
+        }
+    }
+
+    /// <summary>Returns the enlisted connection that stands for the context's own, with its present settings.</summary>
+    public async ValueTask<LentConnection> BorrowAsync(DbConnection own, CancellationToken token)
+    {
+        var text = own.ConnectionString;
+        if (_last is { } last && last.Text == text)
+        {
+            return last.Connection;
+        }
+
+        var all = (Work.Transaction ?? throw AmbientWork.Ended()).Connections;
+        var lent = await all.LendAsync(this, own, _isolation, token).ConfigureAwait(false);
+        try
+        {
+            all.Use(lent, _isolation);
+        }
+        catch (Exception e)
+        {
+            throw Work.Refuse(e);
+        }
+
+        _last = (text, lent);
+        return lent;
+    }
+
+    /// <summary>Returns null unless the service is a context. Found by its name.</summary>
+    internal static INamedContext? Of(object service) => service is DbContext own ? new NamedContext(own) : null;
+
+    private string? FindEarlierUse()
+    {
+        var own = JoiningContext.Of(context)!.Connection;
+        if ((own.State != ConnectionState.Closed && !Work.Statements.IsEnlisted(own))
+            || GuardedContext.Of(context) is { Holdings.Count: > 0 })
+        {
+            return "it has an open connection, a transaction or a lock from before: skip that step in requests with a "
+                + "transaction";
+        }
+
+        // It would hide the changes of earlier calls. A reload would miss new children, and replace a checked version.
+        return Work.Transaction is { Continues: true, Connections.All.Count: > 0 }
+            && context.ChangeTracker.Entries().FirstOrDefault(entry => entry.State != EntityState.Added) is { } loaded
+            ? $"it tracks a {loaded.Metadata.DisplayName()} from before its endpoint, which misses the earlier calls "
+                + "of its branch. Load it with AsNoTracking, or in the endpoint, or in a filter of actions or endpoints"
+            : null;
+    }
+
+    private void RequireSaved(bool hasReturned)
+    {
+        if (hasReturned && context.ChangeTracker.HasChanges())
+        {
+            throw new InvalidOperationException(
+                $"{Name} has unsaved changes at the end of its work, and a later save would commit alone: save them "
+                + "in the work, or in a filter of actions or endpoints. To discard them, call ChangeTracker.Clear()");
+        }
+    }
+}

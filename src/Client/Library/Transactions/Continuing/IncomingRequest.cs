@@ -1,0 +1,59 @@
+using System.Security.Cryptography;
+using System.Text;
+using GrainKeeper.Core.AtomicCommit.Programs;
+
+namespace GrainKeeper.Client.Transactions.Continuing;
+
+/// <summary>What a transport knows about the request that joins a transaction.</summary>
+/// <param name="header">The text of <see cref="CallHeader"/>; null if the caller has sent none.</param>
+/// <param name="service">The name of the program, alike in all its instances.</param>
+/// <param name="identity">Is the same object for each join of one request.</param>
+internal sealed class IncomingRequest(string? header, string service, object identity)
+{
+    private readonly HashSet<string> _keys = new(StringComparer.Ordinal);
+    private int _earlierRequests;
+
+    /// <summary>Null if the caller does not number its requests.</summary>
+    public CallRequest? Call { get; } = CallHeader.TryParse(header);
+
+    public string Service => service;
+
+    public object Identity => identity;
+
+    /// <summary>Whether the work includes the response. Otherwise a lazy result may still use the connection.</summary>
+    public bool EndsWithWork { get; init; }
+
+    /// <summary>After the work: the keys of its branches, and those below, that the caller cannot continue.</summary>
+    public IEnumerable<string> Keys => Call is null ? [] : _keys;
+
+    /// <summary>Returns an <see cref="OpenCall.Key"/>. Instances may reach a database under different names.</summary>
+    /// <param name="service">The name of the program.</param>
+    /// <param name="database">The id of the database; null for a branch that begins without one.</param>
+    public static string KeyOf(string service, string? database) =>
+        Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes($"{service}\n{database}")))
+            [..CallHeader.KeyLength];
+
+    /// <summary>Precedes the work, whose own calls must not miss those of its callers either.</summary>
+    public void Begin(TransactionBuilder branch)
+    {
+        branch.InheritedKeys = Call is null ? [] : [.. Call.Separate.Union(Call.Open.Keys)];
+        _earlierRequests = branch.Enlisted?.Calls?.Requests ?? 0;
+    }
+
+    /// <summary>Precedes the work of a branch that does not continue.</summary>
+    public void BeginSeparate(TransactionBuilder branch)
+    {
+        Begin(branch);
+        branch.Connections.Admit = database =>
+        {
+            var key = KeyOf(service, database);
+            _keys.Add(Call?.AdmitsSeparate(key, branch.Follows) == false
+                ? throw new JoinFailedException(JoinFailure.Separate)
+                : key);
+        };
+    }
+
+    /// <summary>Follows a work that has succeeded.</summary>
+    public void End(TransactionBuilder branch) =>
+        _keys.UnionWith(branch.Enlisted?.Calls?.KeysAfter(_earlierRequests) ?? []);
+}

@@ -1,0 +1,23 @@
+using System.Data;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>A context of EF Core that one work names. It may not have been initialized yet.</summary>
+internal interface INamedContext
+{
+    /// <summary>Returns why the options of the context prevent it from joining, or null. Initializes it.</summary>
+    string? FindObstacle();
+
+    /// <summary>Makes the context join the work whenever it opens its connection, on whichever thread.</summary>
+    /// <param name="work">The running work.</param>
+    /// <param name="isolation">See <see cref="BranchOptions.IsolationLevel"/>.</param>
+    /// <exception cref="InvalidOperationException">The context is in a state in which it cannot join.</exception>
+    void Join(AmbientWork work, IsolationLevel isolation);
+
+    /// <summary>Rolls back its own transaction and closes it, as the end of a request would. Never throws.</summary>
+    /// <param name="hasReturned">Whether the work has ended without an exception.</param>
+    Task LeaveAsync(bool hasReturned);
+
+    /// <summary>Detaches the entities of a work that has not committed.</summary>
+    void Clear();
+}

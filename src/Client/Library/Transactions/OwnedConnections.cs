@@ -1,0 +1,169 @@
+using System.Data;
+using System.Data.Common;
+using GrainKeeper.Client.Scheduling;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>
+/// The connections that a transaction has created: that of a branch's callback, and those that named contexts borrow.
+/// They outlive the work, and end with the transaction. Thread-safe.
+/// </summary>
+/// <param name="transaction">The transaction.</param>
+internal sealed class OwnedConnections(TransactionBuilder transaction)
+{
+    private readonly Lock _lock = new();
+    private readonly Dictionary<string, BranchConnection> _ofDatabase = new(StringComparer.Ordinal);
+    private volatile BranchConnection[] _all = [];
+    private bool _hasEnded;
+
+    /// <summary>See <see cref="BranchOptions.Unused"/>.</summary>
+    public Task? Unused { get; set; }
+
+    /// <summary>The level of the contexts that the running work names by <c>EnlistAsync</c>.</summary>
+    public IsolationLevel Isolation { get; set; } = IsolationLevel.ReadCommitted;
+
+    /// <summary>In an open branch: returns the savepoints of its calls, which a new connection needs too.</summary>
+    public Func<string>? Savepoints { get; set; }
+
+    /// <summary>Receives the id of each database that the running call uses. It throws to refuse the call.</summary>
+    public Action<string>? Admit { get; set; }
+
+    public IReadOnlyList<BranchConnection> All => _all;
+
+    /// <summary>Opens a connection, and begins its transaction. It is disposed of if that fails.</summary>
+    public async Task AddAsync(BranchConnection connection, IsolationLevel isolation, CancellationToken token)
+    {
+        // An initializer of physical connections runs statements, and so does a pool of finishing sessions.
+        AmbientWork.Leave();
+        try
+        {
+            await connection.EnlistAsync(transaction, isolation, Unused, token).OnPool();
+            await (Savepoints is null ? Task.CompletedTask : connection.ExecuteAsync(Savepoints())).OnPool();
+            lock (_lock)
+            {
+                _all = _hasEnded ? throw AmbientWork.Ended() : [.. _all, connection];
+            }
+        }
+        catch
+        {
+            await connection.EndAsync(hasCommitted: false).EndedOnPool();
+            throw;
+        }
+    }
+
+    /// <summary>
+    /// Returns a connection with the settings of a context's own, which no other context has until this one leaves.
+    /// </summary>
+    /// <param name="context">The context.</param>
+    /// <param name="own">Its closed connection.</param>
+    /// <param name="isolation">The level of a new connection.</param>
+    /// <param name="token">Cancels the attempt.</param>
+    public async Task<LentConnection> LendAsync(
+        INamedContext context, DbConnection own, IsolationLevel isolation, CancellationToken token)
+    {
+        var settings = DriverEnlistment.SettingsOf(own);
+        lock (_lock)
+        {
+            var fitting = _all.OfType<LentConnection>().Where(each => each.Settings == settings).ToList();
+            if ((fitting.Find(each => each.User == context) ?? fitting.Find(each => each.User is null)) is { } known)
+            {
+                known.User = context;
+                return known;
+            }
+        }
+
+        var created = new LentConnection((DbConnection)((ICloneable)own).Clone(), settings) { User = context };
+        await AddAsync(created, isolation, token).OnPool();
+        return created;
+    }
+
+    /// <summary>Lets the contexts of later calls borrow the connections of one that leaves.</summary>
+    public void Release(INamedContext context)
+    {
+        lock (_lock)
+        {
+            foreach (var lent in _all.OfType<LentConnection>().Where(each => each.User == context))
+            {
+                lent.User = null;
+            }
+        }
+    }
+
+    /// <summary>Precedes the statements of a call on a connection. Throws if they could miss earlier calls.</summary>
+    public void Use(BranchConnection connection, IsolationLevel isolation)
+    {
+        lock (_lock)
+        {
+            var id = connection.Resource.DatabaseId;
+            if (transaction.Continues && !_ofDatabase.TryAdd(id, connection) && _ofDatabase[id] != connection)
+            {
+                throw JoinedInAnotherWay();
+            }
+
+            if (isolation != connection.Isolation)
+            {
+                throw new InvalidOperationException(
+                    $"a call with the isolation level {isolation} cannot continue a branch with "
+                    + $"{connection.Isolation}: set the same IsolationLevel in all endpoints with Continues");
+            }
+
+            Admit?.Invoke(id);
+        }
+    }
+
+    /// <summary>Returns the exception for a second connection of a caller's open branches to one database.</summary>
+    public static InvalidOperationException JoinedInAnotherWay() => new(
+        "an earlier call or another context has joined the same database in another way, so this one would not see "
+        + "its rows: with Continues, use one connection string and one context for a database in each call, and only "
+        + "the attribute or only JoinTransactionAsync");
+
+    /// <summary>Runs a statement of the branch itself on all connections, between the calls of its work.</summary>
+    public Task ExecuteAsync(string statement)
+    {
+        return Task.WhenAll(_all.Select(RunAsync));
+
+        async Task RunAsync(BranchConnection connection)
+        {
+            AmbientWork.Leave();
+            await connection.ExecuteAsync(statement).OnPool();
+        }
+    }
+
+    /// <inheritdoc cref="BranchConnection.ReturnAsync"/>
+    public Task ReturnAsync(Task decided) => Task.WhenAll(_all.Select(each => each.ReturnAsync(decided)));
+
+    /// <inheritdoc cref="BranchConnection.EndAsync"/>
+    public Task EndAsync(bool hasCommitted)
+    {
+        lock (_lock)
+        {
+            _hasEnded = true;
+        }
+
+        return Task.WhenAll(_all.Select(each => each.EndAsync(hasCommitted)));
+    }
+}
+
+/// <summary>A connection that a named context borrows from each opening to its closing.</summary>
+/// <param name="connection">A clone of the context's own, which stays closed.</param>
+/// <param name="settings">See <see cref="DriverEnlistment.SettingsOf"/>.</param>
+internal sealed class LentConnection(DbConnection connection, string settings)
+    : BranchConnection(connection, new LentRun(connection))
+{
+    public string Settings => settings;
+
+    /// <summary>The context that has it in the running work; null if it is free.</summary>
+    public INamedContext? User { get; set; }
+
+    /// <summary>Whether an earlier opening may have left settings in the session, which a pool would reset.</summary>
+    public bool IsSetUp { get; set; }
+
+    private sealed class LentRun(DbConnection connection) : EnlistedRun(connection, new())
+    {
+        internal override async Task EnlistAsync(DriverEnlistment enlistment, CancellationToken token)
+        {
+            enlistment = enlistment with { NeedsLocal = true, RefusesCommit = enlistment.BranchEnd is not null };
+            Local = await enlistment.RunAsync(token).OnPool();
+        }
+    }
+}

@@ -1,0 +1,54 @@
+using System.Diagnostics;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>
+/// Reports statements to the <see cref="WorkStatements"/> of their flow. Before MySqlConnector sends one, it passes
+/// the tags of its session to the listeners of traces.
+/// </summary>
+internal static class MySqlStatements
+{
+    private const string Statement = "Execute";
+    private static readonly AsyncLocal<MySqlResource?> _enlisting = new();
+
+    /// <summary>Starts the listener, which lasts as long as the process. Call it once.</summary>
+    public static void Listen() => ActivitySource.AddActivityListener(new()
+    {
+        ShouldListenTo = source => source.Name == "MySqlConnector",
+        Sample = Sample,
+        ActivityStarted = Trace,
+    });
+
+    /// <summary>Sets <see cref="MySqlResource.Tags"/> by the next statement of the calling async method.</summary>
+    public static void Identify(MySqlResource resource)
+    {
+        WorkStatements.Listen();
+        _enlisting.Value = resource;
+    }
+
+    private static ActivitySamplingResult Sample(ref ActivityCreationOptions<ActivityContext> options)
+    {
+        if (options.Name != Statement)
+        {
+            return ActivitySamplingResult.None;
+        }
+
+        var tags = options.Tags;
+        _enlisting.Value?.Tags ??= tags;
+        if (AmbientWork.Current?.Statements is not { } statements)
+        {
+            return ActivitySamplingResult.None;
+        }
+
+        WorkStatements.Require(statements.Count<MySqlResource>(resource => ReferenceEquals(resource.Tags, tags)) > 0);
+        return statements.NeedsTraces ? ActivitySamplingResult.AllData : ActivitySamplingResult.None;
+    }
+
+    private static void Trace(Activity statement)
+    {
+        if (AmbientWork.Current?.Statements is { NeedsTraces: true } statements)
+        {
+            statements.Trace(statement);
+        }
+    }
+}
