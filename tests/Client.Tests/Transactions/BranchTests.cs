@@ -308,15 +308,18 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
         var refusal = await Assert.ThrowsAsync<JoinFailedException>(() => isThroughAnother
             ? _transaction.CallServiceAsync(async token =>
             {
-                var gateway = await _service.Transactions.JoinAsync(token, (own, _) => CallAsync(own, second));
+                var gateway = await _service.Transactions.JoinAsync(token, (own, _) => CallAgainAsync(own));
                 return (0, (string?)gateway.Vote);
             })
-            : CallAsync(_transaction, second));
+            : CallAgainAsync(_transaction));
         await _transaction.CommitOrThrowAsync();
         await _service.Branches.Idle;
 
         Assert.Equal((JoinFailure.Separate, false), (refusal.Reason, refusal.IsTransient));
         Assert.Equal(("committed", "rolled back"), (first.State, second.State));
+
+        Task<PreparedBranch<int>> CallAgainAsync(TransactionBuilder caller) =>
+            CallAsync(caller, second, options: new());
     }
 
     [Fact]
@@ -324,7 +327,7 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
     {
         for (var i = 0; i < RecordWriteGroups.MinCommits; i++)
         {
-            await CallAsync(_transaction, new(), options: new() { Continues = false, Timeout = TimeSpan.FromHours(1) });
+            await CallAsync(_transaction, new());
         }
 
         Assert.Same(Task.CompletedTask, _service.WriteGroups.Join());
@@ -432,7 +435,7 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
                 await (more?.Invoke(branch) ?? Task.CompletedTask);
                 return 0;
             },
-            options ?? new() { Timeout = TimeSpan.FromHours(1) });
+            options ?? new() { Timeout = TimeSpan.FromHours(1), Continues = false });
 
     private sealed class Row : ITransactionResource
     {

@@ -418,7 +418,7 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
                 Request = new(header, "bank", new object()) { EndsWithWork = true },
             };
             var branch = await _bank.Keeper.Transactions.JoinAsync(call.Token.ToString(), (_, _) => work(), options);
-            call.Accept(branch.Vote, number);
+            call.Accept(branch.Vote, number, keys: null);
             return branch.Result;
         },
         default);

@@ -187,7 +187,7 @@ public sealed class PairServices : IDisposable
             var token = call.Token.ToString();
             var (vote, voted) = await RequestAsync(token, order, depth) ?? await RequestAsync(token, order, depth)
                 ?? throw new IOException("the service does not answer");
-            call.Accept(vote);
+            call.Accept(vote, request: 0, keys: null);
             return _random.Chance(0.1) ? throw new IOException("the response was cut off") : voted;
         }
     }
