@@ -104,12 +104,18 @@ internal sealed class NamedContext(DbContext context) : INamedContext
             Work.Fail(e);
         }
 
-        _hasLeft = true;
-        Work.Transaction!.Connections.Release(this);
+        Release();
         if (_hasForcedTransactions && IsOwn)
         {
             context.Database.AutoTransactionBehavior = AutoTransactionBehavior.WhenNeeded;
         }
+    }
+
+    /// <summary>Ends the use of the context. The next one that the work names continues on its connections.</summary>
+    public void Release()
+    {
+        _hasLeft = true;
+        Work.Transaction?.Connections.Release(this);
     }
 
     public void Clear() => (IsInUse ? context : null)?.ChangeTracker.Clear();

@@ -1,0 +1,119 @@
+using System.Xml.Linq;
+using GrainKeeper.Client.Hosting;
+using GrainKeeper.Client.Transactions;
+using GrainKeeper.Testing;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.DataProtection;
+using Microsoft.AspNetCore.DataProtection.KeyManagement;
+using Microsoft.AspNetCore.DataProtection.Repositories;
+using Microsoft.AspNetCore.Hosting;
+using Microsoft.Extensions.Caching.Distributed;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+
+namespace GrainKeeper.Client.Tests.Hosting;
+
+/// <summary>The two services that a host takes out of a transaction's work by itself.</summary>
+public sealed class SeparateServicesTests(GrainKeeperTestServer server) : IClassFixture<GrainKeeperTestServer>
+{
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Caches_and_keys_run_outside_of_a_work_wherever_they_are_registered(bool isWeb)
+    {
+        var (steps, given) = (new Steps(), new Cache(new()));
+        IHostApplicationBuilder builder = isWeb
+            ? WebApplication.CreateEmptyBuilder(new())
+            : Host.CreateEmptyApplicationBuilder(new());
+        (builder as WebApplicationBuilder)?.WebHost.UseKestrelCore();
+        builder.Services.AddSingleton(steps).AddKeyedSingleton<IDistributedCache, Cache>("before")
+            .AddGrainKeeperClient(settings => settings.Servers = server.ConnectString)
+            .AddSingleton<IDistributedCache>(_ => new Cache(steps)).AddKeyedSingleton<IDistributedCache>("given", given)
+            .Configure<KeyManagementOptions>(o => o.XmlRepository = new Keys(steps)).AddDataProtection();
+        using (IHost host = isWeb ? ((WebApplicationBuilder)builder).Build() : ((HostApplicationBuilder)builder).Build())
+        {
+            var services = host.Services;
+            await using var transaction = await services.GetRequiredService<IGrainKeeperClient>().Transactions
+                .BeginAsync();
+            await transaction.CallAsync(async () =>
+            {
+                await services.GetRequiredService<IDistributedCache>().GetAsync("key");
+                await services.GetRequiredKeyedService<IDistributedCache>("before").SetStringAsync("key", "value");
+                await services.GetRequiredKeyedService<IDistributedCache>("given").RemoveAsync("key");
+                services.GetDataProtector("test").Protect("secret");
+                steps.Note("work");
+            });
+        }
+
+        Assert.Equal(["get", "set", "keys", "store", "work in a work", "dispose"], steps.Distinct());
+        Assert.Equal(2, steps.Count(step => step == "dispose"));
+        Assert.Equal(["remove"], given.Steps);
+    }
+
+    [Fact]
+    public void Cache_in_memory_keeps_its_type()
+    {
+        var builder = Host.CreateEmptyApplicationBuilder(new());
+        builder.Services.AddDistributedMemoryCache().AddGrainKeeperClient();
+        using var host = builder.Build();
+
+        Assert.IsType<MemoryDistributedCache>(host.Services.GetRequiredService<IDistributedCache>());
+    }
+
+    private sealed class Steps : List<string>
+    {
+        public void Note(string step) => Add(AmbientWork.IsRunning ? $"{step} in a work" : step);
+    }
+
+    private sealed class Keys(Steps steps) : IXmlRepository
+    {
+        private readonly List<XElement> _all = [];
+
+        public IReadOnlyCollection<XElement> GetAllElements()
+        {
+            steps.Note("keys");
+            return _all;
+        }
+
+        public void StoreElement(XElement element, string friendlyName)
+        {
+            steps.Note("store");
+            _all.Add(element);
+        }
+    }
+
+    private sealed class Cache(Steps steps) : IDistributedCache, IDisposable
+    {
+        public Steps Steps => steps;
+
+        public byte[]? Get(string key) => throw new NotSupportedException();
+
+        public async Task<byte[]?> GetAsync(string key, CancellationToken token = default)
+        {
+            await NoteAsync("get");
+            return null;
+        }
+
+        public void Set(string key, byte[] value, DistributedCacheEntryOptions options) => steps.Note("set");
+
+        public Task SetAsync(
+            string key, byte[] value, DistributedCacheEntryOptions options, CancellationToken token = default) =>
+            NoteAsync("set");
+
+        public void Refresh(string key) => steps.Note("refresh");
+
+        public Task RefreshAsync(string key, CancellationToken token = default) => NoteAsync("refresh");
+
+        public void Remove(string key) => steps.Note("remove");
+
+        public Task RemoveAsync(string key, CancellationToken token = default) => NoteAsync("remove");
+
+        public void Dispose() => steps.Note("dispose");
+
+        private async Task NoteAsync(string step)
+        {
+            await Task.Yield();
+            steps.Note(step);
+        }
+    }
+}

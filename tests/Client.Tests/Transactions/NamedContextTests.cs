@@ -1,0 +1,259 @@
+using System.Data;
+using System.Data.Common;
+using System.Reflection;
+using Dapper;
+using GrainKeeper.Client.Transactions;
+using GrainKeeper.Testing;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.Diagnostics;
+using Microsoft.EntityFrameworkCore.Infrastructure;
+using Microsoft.Extensions.DependencyInjection;
+using Npgsql;
+
+namespace GrainKeeper.Client.Tests.Transactions;
+
+/// <summary>The contexts that a work names, above all in <c>RunAsync</c>.</summary>
+[Collection(nameof(ShopDatabases))]
+[Trait("Tier", "Full")]
+public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer server)
+    : IClassFixture<GrainKeeperTestServer>, IAsyncLifetime
+{
+    private const string Unchanged = JoiningService.Unchanged;
+    private JoiningService _service = null!;
+    private int _cart;
+
+    private ITransactions Transactions => _service.Keeper.Transactions;
+
+    public Task InitializeAsync() => Task.CompletedTask;
+
+    public async Task DisposeAsync() => await (_service?.DisposeAsync() ?? default);
+
+    [Theory]
+    [InlineData(StoreKind.Postgres)]
+    [InlineData(StoreKind.PooledMySql)]
+    public async Task Own_transactions_are_savepoints_and_a_retrying_context_still_buffers(StoreKind kind)
+    {
+        await StartAsync(kind);
+        await using var store = new CartStore(Options());
+
+        await Transactions.RunAsync(store, async (_, token) =>
+        {
+            await foreach (var line in store.Set<CartLine>().Where(l => l.Cart == _cart).AsAsyncEnumerable())
+            {
+                await SaveAsync(store, $"{line.Item}er");
+            }
+
+            await using var undone = await store.Database.BeginTransactionAsync(token);
+            await SaveAsync(store, "undone");
+            await undone.RollbackAsync(token);
+        });
+
+        Assert.Equal("old=1 older=1", await _service.ReadAsync(_cart));
+    }
+
+    [Theory]
+    [InlineData(StoreKind.PooledPostgres)]
+    [InlineData(StoreKind.PooledMySql)]
+    public async Task Contexts_of_a_factory_join_each_attempt_as_the_manual_shows(StoreKind kind)
+    {
+        await StartAsync(kind);
+        var save = Remedy("SaveAsync", typeof(CartStore))
+            .CreateDelegate<Func<TransactionBuilder, IDbContextFactory<CartStore>, object, Task>>();
+        var (factory, attempts) = (new PooledDbContextFactory<CartStore>(Options()), 0);
+        await using var orders = shop.Orders.CreateConnection();
+
+        await Transactions.RunAsync(orders, async (transaction, _) =>
+        {
+            // More than a transaction has connections.
+            for (var i = 0; i < 70; i++)
+            {
+                await save(transaction, factory, new CartLine { Cart = _cart, Item = $"{i}", N = attempts });
+            }
+
+            attempts += attempts == 0 ? throw Busy(ref attempts) : 0;
+        });
+
+        Assert.Equal(71, (await _service.ReadAsync(_cart)).Split(' ').Count(line => line.EndsWith("=1")));
+    }
+
+    [Fact]
+    public async Task Further_context_forgets_a_failed_attempt_and_must_save_its_changes()
+    {
+        await StartAsync();
+        await using CartStore first = new(Options()), second = new(Options());
+        var attempts = 0;
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(() => Transactions.RunAsync(
+            first,
+            async (transaction, token) =>
+            {
+                await transaction.EnlistAsync(second, token);
+                await SaveAsync(second, "a");
+                second.Add(attempts == 0 ? throw Busy(ref attempts) : new CartLine { Cart = _cart, Item = "b" });
+            }));
+
+        Assert.Contains("has unsaved changes", error.Message, StringComparison.Ordinal);
+        Assert.Equal((Unchanged, false), (await _service.ReadAsync(_cart), second.ChangeTracker.Entries().Any()));
+    }
+
+    [Fact]
+    public async Task Work_without_a_statement_opens_no_connection()
+    {
+        await StartAsync(map: app => app.MapPost("/", () => 1).JoinTransaction<Unreachable>());
+        await using var scope = _service.App.Services.CreateAsyncScope();
+        var store = scope.ServiceProvider.GetRequiredService<Unreachable>();
+
+        Assert.Equal(7, await Transactions.RunAsync(store, (_, _) => Task.FromResult(7)));
+        Assert.StartsWith("200 1", (await _service.PostAsync("/", commits: true)).Response, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Two_contexts_and_a_logger_work_as_the_manual_shows()
+    {
+        var log = Remedy("Log").CreateDelegate<Action<NpgsqlDataSource, string>>();
+        await ShopDatabases.RunAsync(shop.Orders, "DROP TABLE IF EXISTS log; CREATE TABLE log (message text)");
+        await StartAsync(map: app => Remedy("NameBoth", typeof(CartStore), typeof(Users)).Invoke(null,
+        [
+            app.MapPost("/", async (Cart cart, Users users) =>
+            {
+                await cart.SaveAsync("a");
+                await users.Database.ExecuteSqlAsync($"INSERT INTO line VALUES ({cart.Id}, 'b', 1)");
+                log(shop.Orders, "registered");
+            }),
+        ]));
+
+        Assert.Equal(("200", "a=1 b=1 old=1"), await _service.PostAsync("/", commits: true));
+        Assert.Equal(("200", Unchanged), await _service.PostAsync("/", commits: false));
+        await using var orders = shop.Orders.CreateConnection();
+        Assert.Equal(["registered", "registered"], await orders.QueryAsync<string>("SELECT message FROM log"));
+    }
+
+    [Theory]
+    [InlineData(StoreKind.PooledPostgres, true)]
+    [InlineData(StoreKind.PooledMySql, true)]
+    [InlineData(StoreKind.PooledPostgres, false)]
+    public async Task Cancelled_save_is_undone_or_fails_the_work(StoreKind kind, bool canJoin)
+    {
+        await StartAsync(kind);
+        using var cancellation = new CancellationTokenSource();
+        var options = canJoin ? new(Options()) : Plain();
+        await using var store = new CartStore(options.AddInterceptors(new Canceller(cancellation)).Options);
+
+        var error = await Record.ExceptionAsync(() => Transactions.RunAsync(store, async (_, token) =>
+        {
+            await using var own = canJoin ? await store.Database.BeginTransactionAsync(token) : null;
+            store.AddRange(Enumerable.Range(0, 1_100).Select(i => new CartLine { Cart = _cart, Item = $"{i}" }));
+            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => store.SaveChangesAsync(cancellation.Token));
+            store.ChangeTracker.Clear();
+            await (own?.CommitAsync(token) ?? Task.CompletedTask);
+        }));
+
+        Assert.Equal(canJoin ? null : true, error?.Message.StartsWith("a cancelled save", StringComparison.Ordinal));
+        Assert.Equal(Unchanged, await _service.ReadAsync(_cart));
+    }
+
+    [Fact]
+    public async Task Context_without_the_option_is_refused_if_an_interceptor_could_choose_its_tenant()
+    {
+        await StartAsync();
+        await using var store = new CartStore(Plain().AddInterceptors(new Opener()).Options);
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(
+            () => Transactions.RunAsync(store, (_, _) => SaveAsync(store, "a")));
+
+        Assert.Matches("^Opener would run only once.*call UseGrainKeeperTransactions", error.Message);
+    }
+
+    [Theory]
+    [InlineData("read committed", IsolationLevel.Unspecified, "read committed")]
+    [InlineData("repeatable read", IsolationLevel.Unspecified, "repeatable read")]
+    [InlineData("serializable", IsolationLevel.Unspecified, "serializable")]
+    [InlineData("serializable", IsolationLevel.ReadCommitted, "read committed")]
+    public async Task Branch_has_the_level_of_its_session_unless_the_program_chooses(
+        string session, IsolationLevel chosen, string level)
+    {
+        await StartAsync(map: app => app.MapPost("/", async (Cart cart) =>
+        {
+            cart.Store.Database.SetConnectionString(new NpgsqlConnectionStringBuilder(shop.Stock.ConnectionString)
+            {
+                Options = "-c default_transaction_isolation=" + session.Replace(" ", "\\ ", StringComparison.Ordinal),
+                Pooling = false,
+            }.ToString());
+            await cart.SaveAsync("a");
+            return await cart.Store.Database.GetDbConnection().QuerySingleAsync<string>("SHOW transaction_isolation");
+        }).JoinTransaction<CartStore>(new() { IsolationLevel = chosen }));
+
+        Assert.Equal(($"200 {level} text/plain; charset=utf-8", "a=1 old=1"), await _service.PostAsync("/", true));
+    }
+
+    [Fact]
+    public void All_hooks_exist_and_a_missing_one_is_named()
+    {
+        Assert.Equal(Enumerable.Repeat(true, 6), ContextHooks.All.Select(hook => hook.Exists));
+
+        var error = Assert.Throws<NotSupportedException>(() => ContextHooks.Require([("a", true), ("b.c", false)]));
+
+        Assert.EndsWith("has changed b.c: use EF Core 10, or upgrade GrainKeeper", error.Message);
+    }
+
+    private static Errors.ThrottledException Busy(ref int attempts)
+    {
+        attempts++;
+        return new("busy", null);
+    }
+
+    private static MethodInfo Remedy(string name, params Type[] types)
+    {
+        var method = typeof(ShopProgram).Assembly.GetTypes().Single(t => t.Name == "Remedies").GetMethod(name)!;
+        return types is [] ? method : method.MakeGenericMethod(types);
+    }
+
+    private async Task StartAsync(StoreKind kind = StoreKind.PooledPostgres, Action<WebApplication>? map = null)
+    {
+        _service = new(shop, server.ConnectString, kind);
+        await _service.StartAsync(app => map?.Invoke(app), builder => builder.Services
+            .AddDbContext<Users>(_service.Configure)
+            .AddDbContext<Unreachable>(o => o.UseNpgsql("Host=127.0.0.1;Database=none;Port=" + shop.Port)
+                .UseGrainKeeperTransactions().EnableServiceProviderCaching(false)));
+        _cart = await _service.CreateCartAsync();
+    }
+
+    private DbContextOptions<CartStore> Options()
+    {
+        var options = new DbContextOptionsBuilder<CartStore>();
+        _service.Configure(options);
+        return options.Options;
+    }
+
+    private DbContextOptionsBuilder<CartStore> Plain() =>
+        new DbContextOptionsBuilder<CartStore>().UseNpgsql(shop.Stock).EnableServiceProviderCaching(false);
+
+    private Task<int> SaveAsync(CartStore store, string item)
+    {
+        store.Add(new CartLine { Cart = _cart, Item = item, N = 1 });
+        return store.SaveChangesAsync();
+    }
+
+    private sealed class Users(DbContextOptions<Users> options) : DbContext(options);
+
+    private sealed class Unreachable(DbContextOptions<Unreachable> options) : DbContext(options);
+
+    private sealed class Opener : DbConnectionInterceptor
+    {
+        public override void ConnectionOpened(DbConnection connection, ConnectionEndEventData eventData)
+        {
+        }
+    }
+
+    /// <summary>Cancels a save between its first batch and the second.</summary>
+    private sealed class Canceller(CancellationTokenSource cancellation) : DbCommandInterceptor
+    {
+        public override InterceptionResult DataReaderDisposing(
+            DbCommand command, DataReaderDisposingEventData eventData, InterceptionResult result)
+        {
+            cancellation.Cancel();
+            return result;
+        }
+    }
+}
