@@ -23,8 +23,11 @@ internal sealed class ConnectionOpenings(
     public override bool ShouldLogConnectionOpen(DateTimeOffset now) =>
         (joining.IsOpening = joining.BeginOpening()) || base.ShouldLogConnectionOpen(now);
 
-    public override bool ShouldLogConnectionClose(DateTimeOffset now) =>
-        joining.Held is not null || base.ShouldLogConnectionClose(now);
+    public override bool ShouldLogConnectionClose(DateTimeOffset now)
+    {
+        joining.BeginClosing();
+        return joining.Held is not null || base.ShouldLogConnectionClose(now);
+    }
 
     public override InterceptionResult ConnectionOpening(IRelationalConnection connection, DateTimeOffset startTime)
     {
@@ -37,6 +40,22 @@ internal sealed class ConnectionOpenings(
     {
         var result = await base.ConnectionOpeningAsync(connection, startTime, cancellationToken).ConfigureAwait(false);
         return joining.IsOpening ? await AttachAsync(cancellationToken).ConfigureAwait(false) : result;
+    }
+
+    public override void ConnectionOpened(IRelationalConnection connection, DateTimeOffset startTime, TimeSpan duration)
+    {
+        base.ConnectionOpened(connection, startTime, duration);
+        joining.NoteOpened();
+    }
+
+    public override async Task ConnectionOpenedAsync(
+        IRelationalConnection connection,
+        DateTimeOffset startTime,
+        TimeSpan duration,
+        CancellationToken cancellationToken = default)
+    {
+        await base.ConnectionOpenedAsync(connection, startTime, duration, cancellationToken).ConfigureAwait(false);
+        joining.NoteOpened();
     }
 
     public override InterceptionResult ConnectionClosing(IRelationalConnection connection, DateTimeOffset startTime)

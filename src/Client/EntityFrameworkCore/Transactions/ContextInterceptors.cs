@@ -27,8 +27,8 @@ internal sealed class ContextInterceptors(DbContext context)
     /// <summary>Whether one may change the session after an opening.</summary>
     public bool SetUp => Find<IDbConnectionInterceptor>("ConnectionOpened") is not null;
 
-    /// <summary>Whether one may undo that before the closing.</summary>
-    public bool CleanUp => Find<IDbConnectionInterceptor>("ConnectionClosing") is not null;
+    /// <summary>Whether one may change a command, or run its own before it.</summary>
+    public bool ChangeCommands => _all.Exists(each => each is IDbCommandInterceptor);
 
     private Type? Find<T>(string step) => _all.Find(each => each is T && _known.GetOrAdd(
         (each.GetType(), step),

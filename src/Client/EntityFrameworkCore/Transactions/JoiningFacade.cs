@@ -34,7 +34,7 @@ internal sealed record JoiningFacade : RelationalDatabaseFacadeDependencies
             ? base.RelationalConnection
             : field ??= Observer.Of(_joining);
 
-    /// <summary>Passes all calls on, and reports those that take or open the connection.</summary>
+    /// <summary>Passes all calls on, except the one that takes the connection.</summary>
 #pragma warning disable CA1852 // DispatchProxy derives from it.
     internal class Observer : DispatchProxy
 #pragma warning restore CA1852
@@ -48,12 +48,9 @@ internal sealed record JoiningFacade : RelationalDatabaseFacadeDependencies
             return proxy;
         }
 
-        protected override object? Invoke(MethodInfo? targetMethod, object?[]? args)
-        {
-            _joining.IsKeptOpen |= targetMethod!.Name is "Open" or "OpenAsync";
-            return targetMethod.Name == "get_DbConnection"
+        protected override object? Invoke(MethodInfo? targetMethod, object?[]? args) =>
+            targetMethod!.Name == "get_DbConnection"
                 ? _joining.Take()
                 : targetMethod.Invoke(_joining.Relational, BindingFlags.DoNotWrapExceptions, null, args, null);
-        }
     }
 }

@@ -25,6 +25,9 @@ internal sealed class NamedContext(DbContext context) : INamedContext
     /// <summary>The connection that the program has got from <c>GetDbConnection()</c>, and may use at any time.</summary>
     public LentConnection? Taken { get; set; }
 
+    /// <summary>Whether an endpoint has named it, whose code also runs without a transaction.</summary>
+    public bool IsOfEndpoint { get; private init; }
+
     private string Name => context.GetType().Name;
 
     // An endpoint may dispose of its context, which a pool then passes on.
@@ -135,6 +138,10 @@ internal sealed class NamedContext(DbContext context) : INamedContext
         }
     }
 
+    /// <summary>Returns whether its endpoint has run a <c>SET</c> on a connection since the last call.</summary>
+    public bool TakeSetting(LentConnection lent) =>
+        IsOfEndpoint && Work.Statements.Traces?.TakeSetting(lent.Resource) == true;
+
     /// <summary>Returns the enlisted connection that stands for the context's own, with its present settings.</summary>
     public async ValueTask<LentConnection> BorrowAsync(DbConnection own, CancellationToken token)
     {
@@ -160,7 +167,8 @@ internal sealed class NamedContext(DbContext context) : INamedContext
     }
 
     /// <summary>Returns null unless the service is a context. Found by its name.</summary>
-    internal static INamedContext? Of(object service) => service is DbContext own ? new NamedContext(own) : null;
+    internal static INamedContext? Of(object service) =>
+        service is DbContext own ? new NamedContext(own) { IsOfEndpoint = true } : null;
 
     private string? FindEarlierUse()
     {

@@ -85,6 +85,7 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
             foreach (var lent in _all.OfType<LentConnection>().Where(each => each.User == context))
             {
                 lent.User = null;
+                lent.IsSetUp |= lent is { MayHaveSettings: true, Resource.Reset: not null };
             }
         }
     }
@@ -155,8 +156,15 @@ internal sealed class LentConnection(DbConnection connection, string settings)
     /// <summary>The context that has it in the running work; null if it is free.</summary>
     public INamedContext? User { get; set; }
 
-    /// <summary>Whether an earlier opening may have left settings in the session, which a pool would reset.</summary>
-    public bool IsSetUp { get; set; }
+    /// <summary>Whether the last opening may have left settings in the session, which a pool would reset.</summary>
+    public bool IsSetUp
+    {
+        get;
+        set => (field, MayHaveSettings) = (value, MayHaveSettings || value);
+    }
+
+    /// <summary>Whether any may have. The return to the savepoint of a call can bring them back after a reset.</summary>
+    public bool MayHaveSettings { get; set; }
 
     private sealed class LentRun(DbConnection connection) : EnlistedRun(connection, new())
     {

@@ -27,6 +27,9 @@ internal interface IConnectionResource : IEndableResource
 {
     DbConnection Connection { get; }
 
+    /// <summary>The id of its session, as the driver's traces state it.</summary>
+    string Session { get; }
+
     /// <summary>Whether a branch has created the connection, so that it outlives the request.</summary>
     bool IsBranch { get; }
 
@@ -35,6 +38,9 @@ internal interface IConnectionResource : IEndableResource
     /// database cannot do so in a transaction.
     /// </summary>
     string? Reset { get; }
+
+    /// <summary>Without a <see cref="Reset"/>: the number of statements that works have run on it.</summary>
+    int Statements => 0;
 }
 
 /// <summary>A resource that stands for all connections of a scope to its database.</summary>

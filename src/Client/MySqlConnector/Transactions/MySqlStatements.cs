@@ -16,7 +16,7 @@ internal static class MySqlStatements
     {
         ShouldListenTo = source => source.Name == "MySqlConnector",
         Sample = Sample,
-        ActivityStarted = Trace,
+        ActivityStopped = statement => StatementTraces.Current?.Add(statement, "db.connection_id"),
     });
 
     /// <summary>Sets <see cref="MySqlResource.Tags"/> by the next statement of the calling async method.</summary>
@@ -40,15 +40,9 @@ internal static class MySqlStatements
             return ActivitySamplingResult.None;
         }
 
-        WorkStatements.Require(statements.Count<MySqlResource>(resource => ReferenceEquals(resource.Tags, tags)) > 0);
-        return statements.NeedsTraces ? ActivitySamplingResult.AllData : ActivitySamplingResult.None;
-    }
+        WorkStatements.Require(statements.Count<MySqlResource>(TryCount) > 0);
+        return statements.Traces is null ? ActivitySamplingResult.None : ActivitySamplingResult.AllData;
 
-    private static void Trace(Activity statement)
-    {
-        if (AmbientWork.Current?.Statements is { NeedsTraces: true } statements)
-        {
-            statements.Trace(statement);
-        }
+        bool TryCount(MySqlResource resource) => ReferenceEquals(resource.Tags, tags) && ++resource.Statements > 0;
     }
 }

@@ -22,8 +22,7 @@ internal static class NpgsqlStatements
         {
             ShouldListenTo = source => source.Name == Source,
             Sample = Sample,
-            ActivityStarted = Trace,
-            ActivityStopped = own => Count(IsCopy(own.OperationName) ? AmbientWork.Current?.Statements : null, -1),
+            ActivityStopped = End,
         });
     }
 
@@ -46,17 +45,15 @@ internal static class NpgsqlStatements
         }
 
         Count(IsCopy(options.Name) ? statements : null, 1);
-        return IsCopy(options.Name) || statements.NeedsTraces
+        return IsCopy(options.Name) || statements.Traces is not null
             ? ActivitySamplingResult.AllData
             : ActivitySamplingResult.None;
     }
 
-    private static void Trace(Activity statement)
+    private static void End(Activity statement)
     {
-        if (AmbientWork.Current?.Statements is { NeedsTraces: true } statements)
-        {
-            statements.Trace(statement);
-        }
+        Count(IsCopy(statement.OperationName) ? AmbientWork.Current?.Statements : null, -1);
+        StatementTraces.Current?.Add(statement, "db.npgsql.connection_id");
     }
 
     private static void Count(WorkStatements? statements, int change)
