@@ -90,7 +90,8 @@ internal sealed class EnlistedCommit : IAsyncDisposable
     public RequiredHoldings Required { get; init; } = new();
 
     /// <inheritdoc cref="TransactionSettings.WaitForParticipants"/>
-    public bool WaitsForParticipants { get; init; }
+    /// <remarks>False in a branch, because the outermost caller waits for all branches.</remarks>
+    public bool WaitsForParticipants { get => field && Caller is null; init; }
 
     /// <inheritdoc cref="GrainKeeperClientOptions.DetectRollbacks"/>
     public bool DetectsRollbacks { get; init; }

@@ -10,6 +10,9 @@ internal interface IDecider
 {
     Decider Kind { get; }
 
+    /// <summary>Whether the program may have added operations on nodes, which its next reads must show.</summary>
+    bool MayChangeNodes => true;
+
     /// <summary>Waits for a good moment to decide. Until then, the disposal still aborts the transaction.</summary>
     Task WaitForTurnAsync(EnlistedCommit commit) => Task.CompletedTask;
 
@@ -33,6 +36,8 @@ internal interface IDecider
 internal sealed class MultiDecider(IReadOnlyList<TreeOperation> operations) : IDecider
 {
     public Decider Kind => Decider.Program;
+
+    public bool MayChangeNodes => operations.Count > 0;
 
     public Task WaitForTurnAsync(EnlistedCommit commit) =>
         commit.Groups is { } groups ? groups.Block(groups.Join()) : Task.CompletedTask;

@@ -110,11 +110,21 @@ internal sealed class HostFinisher(EnlistedCommit commit, string id) : IFinisher
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(commit.Disposing);
         ProgramContext.CancelAfter(limit, BranchWait);
         _isWaitingForBranches = true;
+        await WaitOutsideOfGroupsAsync(calls, limit.Token).EndedOnPool();
+    }
 
-        // It sends no further write, so groups must not wait for it.
+    /// <summary>Waits for the branches. The commit sends no further write, so groups must not wait for it.</summary>
+    private async Task WaitOutsideOfGroupsAsync(OutgoingCalls calls, CancellationToken token)
+    {
         Groups.EndCommit();
-        await calls.WaitUntilAppliedAsync(limit.Token).EndedOnPool();
-        Groups.BeginCommit();
+        try
+        {
+            await calls.WaitUntilAppliedAsync(token).OnPool();
+        }
+        finally
+        {
+            Groups.BeginCommit();
+        }
     }
 
     /// <summary>
@@ -149,10 +159,11 @@ internal sealed class HostFinisher(EnlistedCommit commit, string id) : IFinisher
                 await commit.FinishAsync(decider, limit.Token).OnPool();
             }
 
-            await (commit.Calls?.WaitUntilAppliedAsync(otherLimit.Token) ?? Task.CompletedTask).OnPool();
+            await (commit.Calls is { } calls ? WaitOutsideOfGroupsAsync(calls, otherLimit.Token) : Task.CompletedTask)
+                .OnPool();
             var haveApplied = await decider.WaitForServersAsync(otherLimit.Token).OnPool();
             commit.Step(new CommitInput.ServersAnswered(haveApplied));
-            if (haveApplied && commit.WaitsForParticipants)
+            if (haveApplied && commit.WaitsForParticipants && decider.MayChangeNodes)
             {
                 commit.RefreshReads();
             }
