@@ -52,7 +52,7 @@ IHost Build(bool takesOrders)
 {
     var builder = Host.CreateApplicationBuilder();
     builder.Logging.AddFilter("Microsoft", LogLevel.Warning).AddFilter("GrainKeeper.Client.GrainKeeperClient", LogLevel.Warning);
-    builder.AddGrainKeeperClient(configure: client => client.DetectRollbacks = true);
+    builder.AddGrainKeeperClient();
     builder.Services.AddSingleton(shop);
 
     // Finishes the transactions of instances that have died.

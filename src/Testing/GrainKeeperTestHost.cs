@@ -22,7 +22,7 @@ public abstract class GrainKeeperTestHost : IAsyncDisposable, IDisposable
 
     /// <summary>The default options of a client of these servers. It detects rollbacks, as grains require.</summary>
     public GrainKeeperClientOptions ClientOptions =>
-        new() { Servers = Client.ConnectString.Parse(ConnectString), DetectRollbacks = true };
+        new() { Servers = Client.ConnectString.Parse(ConnectString) };
 
     private protected TestServers Servers { get; }
 

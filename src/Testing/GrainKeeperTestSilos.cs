@@ -41,7 +41,7 @@ public sealed class GrainKeeperTestSilos : IDisposable
     private const int DirectoryCache = 10_000;
     private static readonly byte[] _secret = Encoding.ASCII.GetBytes("the secret of a test");
     private static readonly GrainKeeperClientOptions _client =
-        new() { Servers = ConnectString.Parse(OwnCluster), DetectRollbacks = true };
+        new() { Servers = ConnectString.Parse(OwnCluster) };
 
     private readonly TestFolder _data = new();
     private readonly Lock _lock = new();

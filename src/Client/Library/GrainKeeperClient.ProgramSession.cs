@@ -18,12 +18,13 @@ public sealed partial class GrainKeeperClient
     internal RunningBranches Branches { get; } = new();
 
     /// <summary>Reads a stat that may show later writes of the session, which therefore do not wait for it.</summary>
-    internal async Task<Stat?> StatWithoutBlockingAsync(string path)
+    internal async Task<Stat?> StatWithoutBlockingAsync(
+        string path, ReadConsistency consistency = ReadConsistency.Sequential)
     {
         var body = RequestBodies.PathWatch(_session.Chroot.ToServer(path), false);
         var request = new PendingRequest<NodeStat?>(OpCode.Exists, body, path, ReplyBodies.StatIfAny)
         {
-            IsInternal = true,
+            IsInternal = true, Consistency = consistency,
         };
         return (await _session.Enqueue(request).ConfigureAwait(KeepsContext))?.Stat;
     }

@@ -46,9 +46,10 @@ public sealed record GrainKeeperClientOptions
 
     /// <summary>
     /// Whether recovery workers can notice that an undeclared rollback of the servers has lost the decision of a
-    /// transaction over this program's connections. All workers need version 0.6.0 for this. Default false.
+    /// transaction over this program's connections. It costs one linearizable read for each such transaction. All
+    /// workers need version 0.6.0 for this. Default true.
     /// </summary>
-    public bool DetectRollbacks { get; init; }
+    public bool DetectRollbacks { get; init; } = true;
 
     /// <summary>The maximum number of requests that wait or are in flight; further requests fail as throttled. 1 to 1,000,000; default 50,000.</summary>
     public int MaxOutstanding { get; init; } = 50_000;

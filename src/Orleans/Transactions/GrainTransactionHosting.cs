@@ -18,7 +18,7 @@ public static class GrainTransactionHosting
     /// <summary>
     /// Enables Orleans' transactions, lets the silo's grains take part in GrainKeeper's transactions, and runs a
     /// recovery worker. Call it in every silo. It uses the client of <c>AddGrainKeeperClient</c>, which needs the same
-    /// tree and chroot as the callers, and sets its <see cref="GrainKeeperClientSettings.DetectRollbacks"/>.
+    /// tree and chroot as the callers.
     /// </summary>
     /// <param name="silo">The silo.</param>
     /// <param name="recover">Names the databases that the worker finishes besides the grains.</param>
@@ -47,7 +47,7 @@ public static class GrainTransactionHosting
 
     /// <summary>
     /// Enables Orleans' transactions, and lets an Orleans client enlist grains. The client needs the ServiceId of the
-    /// silos. It also sets <see cref="GrainKeeperClientSettings.DetectRollbacks"/> of the host's client.
+    /// silos.
     /// </summary>
     /// <param name="client">The Orleans client.</param>
     public static IClientBuilder UseGrainKeeperTransactions(this IClientBuilder client)
@@ -85,9 +85,6 @@ public static class GrainTransactionHosting
         services.AddSingleton(provider => new GrainTransactions(provider));
         services.AddSingleton<IOutgoingGrainCallFilter, EnlistmentFilter>();
         services.AddSingleton<IGeneralizedCodec, ClientExceptionCodec>();
-
-        // Grains always detect a rollback. The databases of the same transaction must not abort while they wait.
-        services.PostConfigure<GrainKeeperClientSettings>(settings => settings.DetectRollbacks = true);
         return true;
     }
 

@@ -25,7 +25,7 @@ internal static class OrderLoadProgram
         var builder = Host.CreateEmptyApplicationBuilder(null);
         builder.Logging.AddSimpleConsole(o => o.SingleLine = true).SetMinimumLevel(LogLevel.Warning);
         builder.Configuration.AddInMemoryCollection([new("GrainKeeper:Servers", servers)]);
-        builder.AddGrainKeeperClient(configure: s => (s.DetectRollbacks, s.SessionTimeout) = (true, 4 * Second));
+        builder.AddGrainKeeperClient(configure: s => s.SessionTimeout = 4 * Second);
         builder.Services.AddGrainKeeperTransactions(
             o => o.Recover(databases.OfType<NpgsqlDataSource>()).Recover(databases.OfType<MySqlDataSource>()));
         using var host = builder.Build();

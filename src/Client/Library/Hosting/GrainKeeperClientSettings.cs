@@ -45,7 +45,7 @@ public sealed class GrainKeeperClientSettings
     public int MaxWritesInFlight { get; set; } = 1_024;
 
     /// <summary>See <see cref="GrainKeeperClientOptions.DetectRollbacks"/>.</summary>
-    public bool DetectRollbacks { get; set; }
+    public bool DetectRollbacks { get; set; } = true;
 
     /// <summary>See <see cref="GrainKeeperClientOptions.MaxOutstanding"/>.</summary>
     public int MaxOutstanding { get; set; } = 50_000;

@@ -8,9 +8,8 @@ namespace GrainKeeper.Client.Hosting;
 public static class MySqlRecoveryExtensions
 {
     /// <summary>
-    /// Sets a host up for transactions: registers a recovery worker for the databases, and a client with
-    /// <see cref="GrainKeeperClientSettings.DetectRollbacks"/>. The client reads the section <c>GrainKeeper</c>. For
-    /// other settings, call <c>AddGrainKeeperClient</c> first.
+    /// Sets a host up for transactions: registers a recovery worker for the databases, and a client. The client reads
+    /// the section <c>GrainKeeper</c>. For other settings, call <c>AddGrainKeeperClient</c> first.
     /// </summary>
     /// <param name="builder">The host's builder.</param>
     /// <param name="databases">The databases, as for <see cref="Recover"/>.</param>

@@ -462,7 +462,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     private void RequireRollbackDetection()
     {
         const string Problem =
-            "a database could abort alone after a rollback of the servers: set the client option DetectRollbacks";
+            "a database could abort alone after a rollback of the servers: do not set DetectRollbacks to false";
         if (transaction.Enlisted is { DetectsRollbacks: false } all && all.Resources.Any(r => r.DatabaseId != Name)
             && !_states.HasOnlyRead)
         {

@@ -168,12 +168,21 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
     private async Task<string> CreateAsync()
     {
         _creationGroup = commit.Groups?.Join() ?? Task.CompletedTask;
+        await CatchUpAsync().OnPool();
         await _creationGroup.OnPool();
         var record = _record;
         _storedDatabases = record.Databases.Count;
         return await Store.CreateAsync(record, id => _sentId = id, commit.DetectsRollbacks, at => Created = at)
             .OnPool();
     }
+
+    /// <summary>
+    /// Makes the session see all earlier writes. The id contains the session's next zxid, which each earlier snapshot
+    /// of the servers then lacks. A branch needs no read: its session has just seen the record of its caller.
+    /// </summary>
+    private Task CatchUpAsync() => commit is { DetectsRollbacks: true, Caller: null }
+        ? commit.Client.StatWithoutBlockingAsync(EnlistedTransactionStore.Root, ReadConsistency.Linearizable)
+        : Task.CompletedTask;
 
     /// <summary>Adds the databases that the stored record lacks.</summary>
     private async Task WriteAsync(Task<string> creating, Task before)
