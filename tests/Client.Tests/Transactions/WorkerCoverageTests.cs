@@ -1,7 +1,7 @@
+using System.Collections.Concurrent;
 using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Client.Transactions.Committing;
 using GrainKeeper.Core.AtomicCommit.Programs;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
@@ -10,7 +10,7 @@ using Microsoft.Extensions.Logging.Testing;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
-/// <summary>Tests the warnings about databases that no worker of a host recovers.</summary>
+/// <summary>Tests how a host treats databases that none of its workers recovers.</summary>
 public sealed class WorkerCoverageTests : RecipeTest
 {
     private readonly FakeLogger _logger = new();
@@ -19,34 +19,147 @@ public sealed class WorkerCoverageTests : RecipeTest
         _logger.Collector.GetSnapshot().Where(r => r.Level >= LogLevel.Warning).Select(r => r.Message);
 
     [Fact]
-    public async Task Host_without_a_worker_warns_once_for_each_database()
+    public async Task Program_without_a_host_prepares_without_a_worker()
     {
-        await using var client = await Replica.ConnectAsync(LoopbackReplica.Options() with { Logger = _logger });
+        var (client, orders) = (await ConnectAsync(LoopbackReplica.Options() with { Logger = _logger }), Db("orders"));
 
-        await CommitAsync(client, new Database("orders"));
-        await CommitAsync(client, new Database("orders"), new Database("stock"));
+        await CommitAsync(client, orders);
 
-        Assert.Collection(
-            Warnings, w => Assert.Matches(Missing("orders"), w), w => Assert.Matches(Missing("stock"), w));
+        Assert.Equal(["prepare", "commit"], orders.Calls);
+        Assert.Empty(Warnings);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Host_refuses_a_database_without_a_worker(bool hasOtherWorker)
+    {
+        var (orders, stock) = (Db("orders"), Db("stock"));
+        using var host = Build(hasOtherWorker ? [orders] : null);
+        await host.StartAsync();
+
+        var error = await Assert.ThrowsAsync<CommitAbortedException>(
+            () => CommitAsync(ClientOf(host), hasOtherWorker ? [orders, stock] : [stock]));
+
+        Assert.EndsWith($"db/stock: {Refusal("stock")}", error.Message, StringComparison.Ordinal);
+        Assert.Equal((true, false), (error.IsNotApplied, EnlistedRun.CanPass(error)));
+        Assert.Equal(["roll back"], stock.Calls);
+        Assert.Equal(hasOtherWorker ? ["prepare", "roll back"] : [], orders.Calls);
+        await host.StopAsync();
     }
 
     [Fact]
-    public async Task Host_warns_only_of_the_database_that_its_worker_lacks()
+    public async Task Commit_before_the_start_of_the_host_starts_its_workers_once()
     {
-        await using var client = await Replica.ConnectAsync(LoopbackReplica.Options() with { Logger = _logger });
-        var orders = new Database("orders");
-        await using var services = new ServiceCollection().AddLogging().AddSingleton<IGrainKeeperClient>(client)
-            .AddGrainKeeperTransactions(o => o.Recover(orders)).BuildServiceProvider();
-        var worker = services.GetRequiredService<IHostedService>();
+        var (orders, registrations) = (Db("orders"), 0);
+        using var host = Build(null, services => services.AddGrainKeeperTransactions(o =>
+        {
+            registrations++;
+            o.Recover(orders);
+        }));
 
-        // An earlier service of the host commits before the worker has started.
-        await CommitAsync(client, orders, new Database("stock"));
-        Assert.Empty(Warnings);
-        await worker.StartAsync(default);
-        await Eventually.Is(() => Warnings.Any(), "the warning");
-        await worker.StopAsync(default);
+        await CommitAsync(ClientOf(host), orders);
+        await host.StartAsync();
+        await host.StopAsync();
 
-        Assert.Matches(Missing("stock"), Assert.Single(Warnings));
+        Assert.Equal(["prepare", "commit", "dispose"], orders.Calls);
+        Assert.Equal(1, registrations);
+    }
+
+    [Fact]
+    public async Task Prepare_waits_for_its_own_worker_but_not_for_one_whose_database_is_down()
+    {
+        var answer = new TaskCompletionSource();
+        var (orders, down) = (Db("orders", answer.Task), Db("down", new TaskCompletionSource().Task));
+        using var host = Build([down, orders]);
+        await host.StartAsync();
+        var coverage = ClientOf(host).Workers;
+
+        var waiting = coverage.RequireAsync(orders, default);
+        Assert.False(waiting.IsCompleted);
+        answer.SetResult();
+        await SoonAsync(waiting);
+
+        Assert.True(coverage.RequireAsync(orders, default).IsCompletedSuccessfully);
+        await CommitAsync(ClientOf(host), orders);
+        Assert.Equal(["prepare", "commit"], orders.Calls);
+        await host.StopAsync();
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Refusal_names_a_worker_that_has_not_answered_in_time()
+    {
+        var down = Db("down", new TaskCompletionSource().Task);
+        using var host = Build([down]);
+        await host.StartAsync();
+
+        var error = await Assert.ThrowsAsync<CommitAbortedException>(() => CommitAsync(ClientOf(host), down));
+
+        Assert.Matches("no recovery worker for db/down.*for db/down have not answered within 5 s", error.Message);
+        Assert.Equal(["roll back"], down.Calls);
+        await host.StopAsync();
+    }
+
+    [Theory]
+    [InlineData("first", true)]
+    [InlineData("second", false)]
+    public async Task New_identity_is_admitted_and_the_former_one_only_on_the_same_server(string server, bool admits)
+    {
+        var (orders, pooled) = (Db("orders"), Db("orders"));
+        using var host = Build([orders]);
+        await host.StartAsync();
+        await CommitAsync(ClientOf(host), orders);
+
+        (orders.DatabaseId, orders.Server) = ("renamed", server);
+        await CommitAsync(ClientOf(host), orders);
+        var error = await Record.ExceptionAsync(() => CommitAsync(ClientOf(host), pooled));
+
+        Assert.Equal(["prepare", "commit", "prepare", "commit"], orders.Calls);
+        Assert.Equal(admits ? ["prepare", "commit"] : ["roll back"], pooled.Calls);
+        Assert.Equal(admits ? null : Refusal("orders"), error?.InnerException?.Message);
+        await host.StopAsync();
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Running_host_without_databases_adds_a_worker_once_and_outside_of_the_callers_flow(bool registers)
+    {
+        var (tenant, duplicate) = (Db("tenant"), Db("tenant"));
+        var host = Build(registers ? [] : null);
+        await host.StartAsync();
+        var workers = host.Services.GetRequiredService<RecoveryWorkers>();
+
+        Database.Flow.Value = "a work";
+        Assert.Throws<IOException>(() => workers.Add("tenant", _ => throw new IOException()));
+        workers.Add("tenant", o => o.Recover(tenant));
+        workers.Add("tenant", o => o.Recover(duplicate));
+        await CommitAsync(ClientOf(host), tenant);
+        await host.StopAsync();
+        await ((IAsyncDisposable)host).DisposeAsync();
+
+        Assert.Equal(["prepare", "commit", "dispose"], tenant.Calls);
+        Assert.Equal([null], tenant.ListedIn.Distinct());
+        Assert.Equal((0, 0), (duplicate.Calls.Count, duplicate.ListedIn.Count));
+    }
+
+    [Fact]
+    public async Task Added_worker_finishes_a_committed_transaction()
+    {
+        using var host = Build(null);
+        await host.StartAsync();
+        var (client, record) = (ClientOf(host), new EnlistedTransactionRecord { Databases = [new("db", "tenant")] });
+        var id = await client.EnlistedTransactions.CreateAsync(record);
+        Assert.True((await client.MultiAsync(EnlistedTransactionStore.Commit(id, record))).Succeeded);
+        var tenant = Db("tenant");
+        tenant.Prepared = [(id + "/1", TimeSpan.FromMinutes(1))];
+
+        host.Services.GetRequiredService<RecoveryWorkers>().Add("tenant", o => o.Recover(tenant));
+
+        await Eventually.Is(() => !tenant.Calls.IsEmpty, "the worker's commit");
+        Assert.Equal(["commit"], tenant.Calls);
+        await host.StopAsync();
     }
 
     [Fact]
@@ -58,7 +171,7 @@ public sealed class WorkerCoverageTests : RecipeTest
         var id = await client.EnlistedTransactions.CreateAsync(record);
         Assert.True((await client.MultiAsync(EnlistedTransactionStore.Commit(id, record))).Succeeded);
         await client.EnlistedTransactions.CreateAsync(record with { Databases = [new("db/running", "other")] });
-        var (recovery, database) = (new EnlistedTransactionRecovery(client, clock, _logger), new Database("orders"));
+        var (recovery, database) = (new EnlistedTransactionRecovery(client, clock, _logger), Db("orders"));
 
         await recovery.RecoverAsync(database, [], default);
         Assert.Empty(Warnings);
@@ -71,35 +184,75 @@ public sealed class WorkerCoverageTests : RecipeTest
         Assert.Matches($"wait for db/orders.*{id}.*before the upgrade.*pg_upgrade", Assert.Single(Warnings));
     }
 
-    private static string Missing(string name) =>
-        $"in db/{name}, but runs no recovery worker.*AddGrainKeeperTransactions";
+    private static string Refusal(string name) =>
+        $"this host runs no recovery worker for db/{name}, so a crash could leave half of a commit: pass that database "
+        + "to AddGrainKeeperTransactions, or to RecoveryWorkers.Add while the host runs";
+
+    private static Database Db(string name, Task? answering = null) => new(name, answering ?? Task.CompletedTask);
+
+    private static GrainKeeperClient ClientOf(IHost host) => host.Services.GetRequiredService<GrainKeeperClient>();
 
     private static async Task CommitAsync(GrainKeeperClient client, params Database[] databases)
     {
-        await using var transaction = new EnlistedCommit(client, "root:7:1", TimeSpan.FromSeconds(60));
-        Array.ForEach(databases, transaction.Enlist);
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync(new MultiDecider([]), default));
+        await using var transaction =
+            new TransactionBuilder((TransactionClient)client.Transactions, new(), new("root:7:1", [], 0, []));
+        Array.ForEach(databases, database => transaction.Enlist(database));
+        await transaction.CommitOrThrowAsync();
     }
 
-    private sealed class Database(string id) : ITransactionResource, IRecoverableDatabase
+    /// <summary>Builds a host whose client reaches the replica. With null, it registers only that client.</summary>
+    private IHost Build(Database[]? recovered, Action<IServiceCollection>? configure = null)
     {
-        public string Name => "db/" + id;
+        const string Servers = "one:1";
+        var builder = Host.CreateEmptyApplicationBuilder(null);
+        builder.Services.AddGrainKeeperClient(settings => settings.Servers = Servers)
+            .AddKeyedSingleton<Func<GrainKeeperClientOptions, GrainKeeperClient>>(
+                Servers, _ => GrainKeeperClient.Start(LoopbackReplica.Options(), Replica, new Random(1)));
+        _ = recovered is null ? null : builder.Services.AddGrainKeeperTransactions(o => o.Recover(recovered));
+        configure?.Invoke(builder.Services);
+        return builder.Build();
+    }
 
-        public string DatabaseId => id;
+    private sealed class Database(string name, Task answering) : ITransactionResource, IRecoverableDatabase
+    {
+        public static AsyncLocal<string?> Flow { get; } = new();
 
-        public Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken) =>
-            Task.FromResult<string?>(null);
+        public string Name { get; } = "db/" + name;
 
-        public Task CommitAsync(string branch, CancellationToken cancellationToken) => Task.CompletedTask;
+        public string DatabaseId { get; set; } = name;
 
-        public Task RollbackAsync(string? branch, CancellationToken cancellationToken) => Task.CompletedTask;
+        public string? Server { get; set; } = "first";
 
-        public Task<PreparedTransactions> ListAsync(string prefix, CancellationToken cancellationToken) =>
-            Task.FromResult(new PreparedTransactions(id, []));
+        public (string, TimeSpan)[] Prepared { get; set; } = [];
+
+        public ConcurrentQueue<string> Calls { get; } = [];
+
+        /// <summary>The value of <see cref="Flow"/> in each request of a worker.</summary>
+        public ConcurrentQueue<string?> ListedIn { get; } = [];
+
+        public Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken) => Note("prepare");
+
+        public Task CommitAsync(string branch, CancellationToken cancellationToken) => Note("commit");
+
+        public Task RollbackAsync(string? branch, CancellationToken cancellationToken) => Note("roll back");
+
+        public async Task<PreparedTransactions> ListAsync(string prefix, CancellationToken cancellationToken)
+        {
+            ListedIn.Enqueue(Flow.Value);
+            await answering.WaitAsync(cancellationToken);
+            return new PreparedTransactions(DatabaseId, Prepared) { Server = Server };
+        }
 
         public Task<string?> VerifyAsync(IReadOnlyList<string> xids, CancellationToken cancellationToken) =>
             Task.FromResult<string?>(null);
 
-        public ValueTask DisposeAsync() => ValueTask.CompletedTask;
+        public ValueTask DisposeAsync() => new(Note("dispose"));
+
+        private Task<string?> Note(string call)
+        {
+            Prepared = [];
+            Calls.Enqueue(call);
+            return Task.FromResult<string?>(null);
+        }
     }
 }

@@ -7,7 +7,7 @@ namespace GrainKeeper.Client.Transactions;
 /// A PostgreSQL database in which a worker finishes transactions. It keeps a connection of its own, because all
 /// connections of the program's pool may be waiting for locks that the unfinished transactions hold.
 /// </summary>
-internal sealed class NpgsqlRecoverableDatabase : IRecoverableDatabase
+internal sealed class NpgsqlRecoverableDatabase : IRenamableDatabase
 {
     // The connect timeout per host, in seconds, if the connection string names several hosts. It is short because a host without
     // power never answers. Every second attempt uses the program's Timeout instead, because the primary may need longer.
@@ -26,6 +26,7 @@ internal sealed class NpgsqlRecoverableDatabase : IRecoverableDatabase
     private readonly SeparateConnections[] _connections;
     private int _attempt;
     private NpgsqlConnection? _connection;
+    private string? _id;
 
     /// <param name="source">The database.</param>
     public NpgsqlRecoverableDatabase(NpgsqlDataSource source)
@@ -76,10 +77,20 @@ internal sealed class NpgsqlRecoverableDatabase : IRecoverableDatabase
                 ],
                 token).ConfigureAwait(false);
             return results[0][0] is [false, string id, string server]
-                ? new PreparedTransactions(id, [.. results[1].Select(r => ((string)r[0], TimeSpan.FromSeconds((double)r[1])))]) { Server = server }
+                ? new PreparedTransactions(
+                    _id = id, [.. results[1].Select(r => ((string)r[0], TimeSpan.FromSeconds((double)r[1])))])
+                {
+                    Server = server,
+                }
                 : throw new InvalidOperationException("the server is a standby: name all hosts of the database in the connection string");
         },
         cancellationToken);
+
+    // ALTER DATABASE … SET changes only what follows the numbers of the cluster and of the database.
+    public Task RefreshAsync(IEnumerable<string> identities) =>
+        _id?.Split('/')[..2] is { } own && identities.Any(id => id != _id && id.Split('/').Take(2).SequenceEqual(own))
+            ? CloseAsync()
+            : Task.CompletedTask;
 
     public Task CommitAsync(string branch, CancellationToken cancellationToken) => FinishAsync(
         async (connection, token) =>

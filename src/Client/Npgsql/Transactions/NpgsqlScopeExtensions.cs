@@ -201,6 +201,9 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
 
         var resource = await NpgsqlScopeResource.CreateAsync(connection, _named, cancellationToken)
             .ConfigureAwait(false);
+
+        // Npgsql prepares the connections of a scope before the coordinator could refuse that.
+        await _coordinator.Client.Workers.RequireAsync(resource, cancellationToken).ConfigureAwait(false);
         await resource.ReserveAsync(_transaction, cancellationToken).ConfigureAwait(false);
         if (await resource.HasNewPasswordsAsync(cancellationToken).ConfigureAwait(false))
         {
