@@ -36,6 +36,7 @@ else
         .UseGrainKeeperClustering((GrainKeeperClusteringOptions _) => { })
         .Configure<ClientMessagingOptions>(o => o.ResponseTimeout = TimeSpan.FromSeconds(10))
         .UseGrainKeeperTransactions());
+    builder.AddGrainKeeperTransactions(ledger);
 }
 
 builder.Services.Configure<ClusterOptions>(o => o.ClusterId = o.ServiceId = "bank");

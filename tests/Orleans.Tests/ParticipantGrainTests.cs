@@ -128,7 +128,8 @@ public sealed class ParticipantGrainTests(ParticipantSilo silo) : IClassFixture<
     public async Task Commit_that_cannot_be_applied_is_listed_and_measured_until_its_cause_is_repaired()
     {
         silo.IsBroken = true;
-        var transaction = (await Transactions.BeginAsync()).Grain("untyped", "broken", new byte[3]);
+        var transaction = (await Transactions.BeginAsync(new() { WaitForParticipants = false }))
+            .Grain("untyped", "broken", new byte[3]);
         Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
 
         await Eventually.Is(async () => await StateAsync() == "Failing", "the listed failure");

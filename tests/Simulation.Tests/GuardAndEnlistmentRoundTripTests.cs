@@ -24,11 +24,12 @@ public sealed class GuardAndEnlistmentRoundTripTests
         await held.CommitAsync(transaction);
     }));
 
-    // The grains of an outbox are one enlisted resource, and need DetectRollbacks.
+    // The grains of an outbox are one enlisted resource, and need DetectRollbacks, which adds a linearizable read.
     [Theory]
-    [InlineData(false)]
-    [InlineData(true)]
-    public void Two_enlisted_resources_wait_for_two_writes(bool detectsRollbacks) => Assert.Equal((3, 2), Count(
+    [InlineData(false, 3, 2)]
+    [InlineData(true, 4, 3)]
+    public void Two_enlisted_resources_wait_for_two_writes(
+        bool detectsRollbacks, double toServer, double between) => Assert.Equal((toServer, between), Count(
         async (client, _) =>
         {
             await using var transaction = await client.Transactions.BeginAsync();

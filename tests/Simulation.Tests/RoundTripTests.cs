@@ -22,26 +22,33 @@ public sealed class RoundTripTests
     }));
 
     [Theory]
-    [InlineData(CommitProtocol.TwoPhase, "stock", 3)]
-    [InlineData(CommitProtocol.TwoPhase, "root", 4)]
-    [InlineData(CommitProtocol.ThreePhase, "stock", 5)]
-    [InlineData(CommitProtocol.PaxosCommit, "stock", 2.5)]
+    [InlineData(CommitProtocol.TwoPhase, "stock", false, 3)]
+    [InlineData(CommitProtocol.TwoPhase, "root", false, 4)]
+    [InlineData(CommitProtocol.ThreePhase, "stock", false, 5)]
+    [InlineData(CommitProtocol.PaxosCommit, "stock", false, 2.5)]
+    [InlineData(CommitProtocol.TwoPhase, "stock", true, 5)]
+    [InlineData(CommitProtocol.TwoPhase, "root", true, 5)]
+    [InlineData(CommitProtocol.ThreePhase, "stock", true, 7)]
+    [InlineData(CommitProtocol.PaxosCommit, "stock", true, 4.5)]
     public void Transaction_of_two_trees_takes_the_round_trips_of_its_protocol(
-        CommitProtocol protocol, string other, double betweenServers) =>
+        CommitProtocol protocol, string other, bool waits, double betweenServers) =>
         Assert.Equal((2, betweenServers), Count(async client =>
         {
-            var settings = new TransactionSettings { Protocol = protocol };
+            var settings = new TransactionSettings { Protocol = protocol, WaitForParticipants = waits };
             await using var transaction = await client.Transactions.BeginAsync(settings);
             var create = new TreeOperation.Create($"/{transaction.Id}", default);
             transaction.Tree("orders", create).Tree(other, create);
             Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
         }));
 
-    [Fact]
-    public void Transaction_of_idle_typed_grains_waits_only_for_the_log() => Assert.Equal((2, 1), Count(async client =>
-    {
-        await using var transaction = await client.Transactions.BeginAsync();
-        transaction.Grain("account", "a", "1"u8.ToArray()).Grain("account", "b", "1"u8.ToArray());
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
-    }));
+    [Theory]
+    [InlineData(false, 1)]
+    [InlineData(true, 2)]
+    public void Transaction_of_idle_typed_grains_waits_only_for_the_log(bool waits, double betweenServers) =>
+        Assert.Equal((2, betweenServers), Count(async client =>
+        {
+            await using var transaction = await client.Transactions.BeginAsync(new() { WaitForParticipants = waits });
+            transaction.Grain("account", "a", "1"u8.ToArray()).Grain("account", "b", "1"u8.ToArray());
+            Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        }));
 }

@@ -32,7 +32,9 @@ internal sealed class CheckoutServices(ConnectString servers, string postgres) :
         var builder = WebApplication.CreateSlimBuilder(["--urls", "http://127.0.0.1:0"]);
         builder.Logging.ClearProviders();
         builder.AddGrainKeeperClient(configure: client => client.Servers = servers);
-        builder.Services.AddGrainKeeperTransactions(o => o.Recover(own));
+
+        // The caller also changes the databases of the services on its own connections.
+        builder.Services.AddGrainKeeperTransactions(o => o.Recover(called is [] ? [own] : sources.Values));
         builder.Services.AddHttpClient("called").AddGrainKeeperTransactionHandler()
             .ConfigurePrimaryHttpMessageHandler(() => new SocketsHttpHandler { UseProxy = false });
         await using var app = builder.Build();

@@ -46,6 +46,11 @@ internal sealed class OutboxTransfers(ConnectString servers, string postgres, bo
             b => b.UseOrleansClient(c => (isAtomic ? c.UseGrainKeeperTransactions() : c.UseTransactions())
                 .UseLocalhostClustering(ports[Silos..], _service, _service)),
             token);
+        if (isAtomic)
+        {
+            Get<RecoveryWorkers>().Add("outbox", o => o.Recover(_source));
+        }
+
         var counts = new int[clients];
         Operation transfer = isAtomic ? CommitTogetherAsync : CommitInTurnAsync;
         return (client, stop) => transfer((client * PairsOfClient) + (counts[client]++ % PairsOfClient), stop);

@@ -18,6 +18,9 @@ internal sealed class TreeCommits(ConnectString servers, ITransactions shared) :
     private const int MaxAttempts = 100;
     private const int AttemptPause = 200;
     private static readonly List<string> Trees = ["bench-tx-1", "bench-tx-2"];
+
+    // The loads differ in whether they wait for the tree of their session. None waits for the other tree.
+    private static readonly TransactionSettings Unawaited = new() { WaitForParticipants = false };
     private readonly byte[] _value = new byte[128];
     private GrainKeeperClient? _session;
 
@@ -25,7 +28,7 @@ internal sealed class TreeCommits(ConnectString servers, ITransactions shared) :
     public async Task<Operation> PlainAsync(CommitProtocol protocol, int clients, CancellationToken token)
     {
         await PrepareAsync(clients, token);
-        var settings = new TransactionSettings { Protocol = protocol };
+        var settings = Unawaited with { Protocol = protocol };
         return (client, stop) => CommitAsync(shared, settings, client, stop);
     }
 
@@ -79,7 +82,7 @@ internal sealed class TreeCommits(ConnectString servers, ITransactions shared) :
         ITransactions transactions, TransactionSettings? settings, int node, CancellationToken token)
     {
         var change = new TreeOperation.SetData(TxBenchmark.PathOf(node), _value);
-        var transaction = await transactions.BeginAsync(settings, token);
+        var transaction = await transactions.BeginAsync(settings ?? Unawaited, token);
         transaction.Tree(Trees[0], change).Tree(Trees[1], change);
         DatabasesBenchmark.RequireCommitted(await transaction.CommitAsync(token));
     }

@@ -93,7 +93,7 @@ internal static class TxBenchmark
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         limit.CancelAfter(options.Warmup + options.Measured + OperationTimeout);
-        var settings = new TransactionSettings { Protocol = protocol };
+        var settings = new TransactionSettings { Protocol = protocol, WaitForParticipants = false };
         var value = new byte[options.Size];
         await using var client = new TransactionClient(new GrainKeeperClientOptions { Servers = options.Servers });
         var loads = Enumerable.Range(0, clients).Select(i => new TxLoad(client, settings, trees, slow, i, value)).ToList();

@@ -20,7 +20,7 @@ public sealed class ClientSettingsTests
             ["MaxOutstanding"] = "7", ["MaxQueueDelay"] = "1h", ["MaxPendingEvents"] = "8", ["MaxFrame"] = "0x10000", ["ReadConsistency"] = "linearizable", ["GrowThreadPool"] = "no", ["Tls"] = "yes",
             ["TlsServerName"] = "keeper", ["TlsTrustFile"] = "trust", ["TlsTrustPassword"] = "1", ["TlsCertificateFile"] = "own", ["TlsCertificatePassword"] = "2", ["Credentials"] = "digest:alice:pw",
             ["ConnectAtStart"] = "off", ["RenewSession"] = "false", ["DefaultAcl"] = "inherit",
-            ["Description"] = "canary", ["MaxWritesInFlight"] = "9", ["DetectRollbacks"] = "true",
+            ["Description"] = "canary", ["MaxWritesInFlight"] = "9", ["DetectRollbacks"] = "false",
         };
         Assert.Equal(typeof(GrainKeeperClientSettings).GetProperties().Select(p => p.Name).Order(StringComparer.Ordinal), values.Keys.Order(StringComparer.Ordinal));
         var read = Read(values);
@@ -35,7 +35,7 @@ public sealed class ClientSettingsTests
         Assert.Equal(["digest:alice:pw"], read.Credentials);
         Assert.Equal("inherit", read.DefaultAcl);
         Assert.False(Read(new() { ["Servers"] = "a:1", ["RenewSession"] = "false" }).ToOptions().RenewSession);
-        Assert.True(Read(new() { ["Servers"] = "a:1", ["DetectRollbacks"] = "true" }).ToOptions().DetectRollbacks);
+        Assert.False(Read(new() { ["Servers"] = "a:1", ["DetectRollbacks"] = "false" }).ToOptions().DetectRollbacks);
     }
 
     [Fact]

@@ -68,6 +68,7 @@ public sealed partial class SharingTests : IAsyncLifetime
 
         // The record, the barrier and the claim exist only during the work.
         var database = new PausedDatabase();
+        host.Services.GetRequiredService<RecoveryWorkers>().Add(database.Name, o => o.Recover(database));
         await using var running = await client.Transactions.BeginAsync(new() { Timeout = TimeSpan.FromMinutes(2) });
         var outcome = running.Require(held).Enlist(database).CommitAsync();
         var processing = queue.ProcessAsync((_, _) => database.Resumed.Task);
@@ -186,7 +187,7 @@ public sealed partial class SharingTests : IAsyncLifetime
         protected override Task ExecuteAsync(CancellationToken stoppingToken) => Task.CompletedTask;
     }
 
-    private sealed class PausedDatabase : ITransactionResource
+    private sealed class PausedDatabase : ITransactionResource, IRecoverableDatabase
     {
         public TaskCompletionSource Resumed { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
@@ -203,5 +204,13 @@ public sealed partial class SharingTests : IAsyncLifetime
         public Task CommitAsync(string branch, CancellationToken cancellationToken) => Task.CompletedTask;
 
         public Task RollbackAsync(string? branch, CancellationToken cancellationToken) => Task.CompletedTask;
+
+        public Task<PreparedTransactions> ListAsync(string prefix, CancellationToken cancellationToken) =>
+            Task.FromResult(new PreparedTransactions(DatabaseId, []));
+
+        public Task<string?> VerifyAsync(IReadOnlyList<string> xids, CancellationToken cancellationToken) =>
+            Task.FromResult<string?>(null);
+
+        public ValueTask DisposeAsync() => ValueTask.CompletedTask;
     }
 }

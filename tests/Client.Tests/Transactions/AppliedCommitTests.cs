@@ -53,7 +53,7 @@ public sealed class AppliedCommitTests : RecipeTest
         _leader.Submit = (_, _) => Task.FromResult(Committed with { Unfinished = isNamed ? ["account.bob"] : [] });
         _leader.Query = _ => Task.FromResult(Committed with { IsFinished = finishes, IsFinishing = !finishes });
         var timeout = TimeSpan.FromMilliseconds(finishes ? 60_000 : 1_000);
-        var transaction = await Connect().BeginAsync(new() { WaitForParticipants = true, Timeout = timeout });
+        var transaction = await Connect().BeginAsync(new() { Timeout = timeout });
 
         var outcome = await transaction.Grain("account", "bob", default).CommitAsync();
 

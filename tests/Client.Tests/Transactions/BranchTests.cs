@@ -140,9 +140,9 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
     [InlineData(false)]
     [InlineData(true)]
     [Trait("Tier", "Full")]
-    public async Task WaitForParticipants_waits_until_the_branches_have_committed(bool hasOtherTree)
+    public async Task Commit_waits_until_the_branches_have_committed(bool hasOtherTree)
     {
-        await using var transaction = await _caller.Transactions.BeginAsync(new() { WaitForParticipants = true });
+        await using var transaction = await _caller.Transactions.BeginAsync();
         var (slow, path) = (new TaskCompletionSource(), $"/{Guid.NewGuid()}");
         var row = new Row { Committing = slow.Task };
         var branch = await CallAsync(transaction, row);
@@ -184,8 +184,10 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
     [InlineData(true)]
     [InlineData(false)]
     [Trait("Tier", "Full")]
-    public async Task Late_branch_does_not_change_the_outcome_of_a_commit(bool isCancelled)
+    public async Task Late_branch_does_not_change_the_outcome_without_WaitForParticipants(bool isCancelled)
     {
+        await _transaction.DisposeAsync();
+        _transaction = await _caller.Transactions.BeginAsync(new() { WaitForParticipants = false });
         var slow = new TaskCompletionSource();
         var row = new Row { Committing = slow.Task };
         var branch = await CallAsync(_transaction, row);
@@ -199,6 +201,25 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
         slow.SetResult();
         await _service.Branches.Idle;
         Assert.Equal("committed", row.State);
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
+    public async Task Branch_that_is_later_than_the_timeout_leaves_the_commit_in_doubt_until_it_has_committed()
+    {
+        var settings = new TransactionSettings { Timeout = TimeSpan.FromSeconds(2) };
+        await using var transaction = await _caller.Transactions.BeginAsync(settings);
+        var slow = new TaskCompletionSource();
+        var row = new Row { Committing = slow.Task };
+        await CallAsync(transaction, row);
+
+        var first = (await transaction.CommitAsync(), row.State);
+        slow.SetResult();
+        await _service.Branches.Idle;
+        var second = (await transaction.CommitAsync(), row.State);
+
+        Assert.Equal((TransactionOutcome.NotApplied(transaction.Id, "a participant"), "prepared"), first);
+        Assert.Equal((new TransactionOutcome.Committed(transaction.Id), "committed"), second);
     }
 
     [Theory]

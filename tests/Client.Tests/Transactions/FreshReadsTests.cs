@@ -35,11 +35,29 @@ public sealed class FreshReadsTests
         await using var server = await GrainKeeperTestServer.StartAsync();
         await using var writer = await server.ConnectAsync();
         await using var reader = await server.ConnectAsync();
-        await using var transaction = await writer.Transactions.BeginAsync(new() { WaitForParticipants = true });
+        await using var transaction = await writer.Transactions.BeginAsync();
 
         await transaction.Tree("root", TreeOperation.CreateText("/order", "paid")).CommitOrThrowAsync();
 
         Assert.True(await CatchesUpAsync(reader));
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Second_session_catches_up_after_a_commit_of_connections_only_if_it_changes_nodes(bool changes)
+    {
+        var (replica, options) = (new LoopbackReplica(), LoopbackReplica.Options() with { ClusterId = "fresh-nodes" });
+        await using var writer = await replica.ConnectAsync(options);
+        await using var reader = await replica.ConnectAsync(options);
+        await using var transaction =
+            new TransactionBuilder((TransactionClient)writer.Transactions, new(), new("root:1:1", [], 0, []));
+        _ = changes ? transaction.Tree("root", TreeOperation.CreateText("/order", "paid")) : null;
+
+        await transaction.Enlist(new Database()).CommitOrThrowAsync();
+
+        Assert.Equal(changes, await CatchesUpAsync(reader));
+        await replica.StopAsync();
     }
 
     private static async Task<bool> CatchesUpAsync(GrainKeeperClient client)

@@ -15,7 +15,8 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
     : IClassFixture<ShopWorkers>
 {
     private static readonly TimeSpan Limit = TimeSpan.FromMinutes(2);
-    private static readonly TransactionSettings Impatient = new() { Timeout = TimeSpan.FromMilliseconds(200) };
+    private static readonly TransactionSettings Unawaited = new() { WaitForParticipants = false };
+    private static readonly TransactionSettings Impatient = Unawaited with { Timeout = TimeSpan.FromMilliseconds(200) };
     private static readonly string[] _ways = ["tree", "trees", "connection", "connection and trees", "scope"];
     private static readonly Dictionary<int, bool> _hasLost = [];
     private readonly int _order = shop.NextOrder();
@@ -237,7 +238,7 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
     [InlineData(false)]
     public async Task Holding_is_lost_if_its_commit_ends_before_a_database_has_applied_it(bool enlists)
     {
-        var client = workers.Client;
+        await using var client = await ConnectAsync();
         await using var held = await AcquireAsync("lock", client);
         await using var first = await client.Transactions.BeginAsync(Impatient);
         first.Require(held).Enlist(new SlowDatabase(() => throw new IOException("it is down")));
@@ -296,6 +297,8 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
     [InlineData(false)]
     public async Task Cancelled_commit_tells_the_outcome_that_it_knows(bool commits)
     {
+        await using var client = await ConnectAsync();
+
         // A commit that takes longer than its grace knows no outcome, and loses the holding.
         await Eventually.Is(TryAsync, "a commit that ends soon after its cancellation");
 
@@ -303,8 +306,8 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
         {
             using var cancel = new CancellationTokenSource();
             var path = $"/{shop.NextOrder()}";
-            await using var held = await workers.Client.GetLock(path + "-lock").AcquireAsync();
-            await using var transaction = (await workers.Client.Transactions.BeginAsync()).Require(held)
+            await using var held = await client.GetLock(path + "-lock").AcquireAsync();
+            await using var transaction = (await client.Transactions.BeginAsync()).Require(held)
                 .Tree("root", TreeOperation.CreateText(commits ? path : path + "/orphan", ""))
                 .Enlist(new SlowDatabase(() => Task.CompletedTask, cancel.CancelAsync));
             var error = await Record.ExceptionAsync(() => transaction.CommitOrThrowAsync(cancel.Token));
@@ -314,7 +317,7 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
             }
 
             Assert.Equal((commits, !commits), (known.Outcome is TransactionOutcome.Committed, known.IsNotApplied));
-            Assert.Equal(commits, await workers.Client.ExistsAsync(path) is not null);
+            Assert.Equal(commits, await client.ExistsAsync(path) is not null);
             Assert.True(commits || known is
             {
                 IsNotApplied: true, InnerException: CommitAbortedException { IsTransient: false },
@@ -327,11 +330,13 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
     public async Task Holding_survives_a_short_outage_of_a_database_after_the_decision()
     {
         var attempts = 0;
-        await using var held = await AcquireAsync("lock", workers.Client);
-        await using var transaction = (await workers.Client.Transactions.BeginAsync()).Require(held);
+        await using var client = await ConnectAsync();
+        await using var held = await AcquireAsync("lock", client);
+        await using var transaction = (await client.Transactions.BeginAsync()).Require(held);
         transaction.Enlist(new SlowDatabase(() => ++attempts < 3 ? throw new IOException() : Task.CompletedTask));
         await transaction.CommitOrThrowAsync();
-        Assert.Equal((3, false, false), (attempts, held.Lost.IsCancellationRequested, await HasBarrierAsync(Queue)));
+        var hasBarrier = await HasBarrierAsync(Queue, client);
+        Assert.Equal((3, false, false), (attempts, held.Lost.IsCancellationRequested, hasBarrier));
     }
 
     [Fact]
@@ -339,8 +344,9 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
     {
         var failures = 2;
         using var cancel = new CancellationTokenSource();
-        await using var held = await AcquireAsync("lock", workers.Client);
-        await using var transaction = (await workers.Client.Transactions.BeginAsync()).Require(held);
+        await using var client = await ConnectAsync();
+        await using var held = await AcquireAsync("lock", client);
+        await using var transaction = (await client.Transactions.BeginAsync(Unawaited)).Require(held);
         transaction.Enlist(new SlowDatabase(async () =>
         {
             await cancel.CancelAsync();
@@ -352,7 +358,7 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
         await transaction.CommitOrThrowAsync(cancel.Token);
         Assert.True(held.Lost.IsCancellationRequested);
         await transaction.DisposeAsync();
-        Assert.False(await HasBarrierAsync(Queue));
+        Assert.False(await HasBarrierAsync(Queue, client));
     }
 
     [Fact]
@@ -375,8 +381,8 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
     public async Task Commit_that_waits_for_participants_is_in_doubt_until_its_database_has_applied_it()
     {
         var isDown = true;
-        await using var transaction =
-            await workers.Client.Transactions.BeginAsync(Impatient with { WaitForParticipants = true });
+        await using var client = await ConnectAsync();
+        await using var transaction = await client.Transactions.BeginAsync(new() { Timeout = Impatient.Timeout });
         transaction.Enlist(new SlowDatabase(() => isDown ? throw new IOException() : Task.CompletedTask));
         var doubt = await Assert.ThrowsAsync<CommitInDoubtException>(() => transaction.CommitOrThrowAsync());
         Assert.Equal((transaction.Id, true), (doubt.Outcome.Id, doubt.IsOutcomeUnknown));
@@ -524,11 +530,11 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
         _ => new LeaderElection(client, Queue).CampaignAsync("candidate"),
     };
 
-    private async Task<bool> HasBarrierAsync(string queue)
+    private async Task<bool> HasBarrierAsync(string queue, GrainKeeperClient? client = null)
     {
         try
         {
-            var children = await workers.Client.GetChildrenAsync(queue);
+            var children = await (client ?? workers.Client).GetChildrenAsync(queue);
             return children.Names.Any(name => EnlistedTransactionRecord.IsBarrier(name));
         }
         catch (NoNodeException)

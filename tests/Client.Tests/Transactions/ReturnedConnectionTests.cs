@@ -100,6 +100,7 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
     [InlineData(true, false)]
     public async Task Outcome_does_not_disturb_a_request_that_still_reads(bool isMySql, bool commits)
     {
+        await BeginWithoutWaitingAsync();
         await StartAsync(isMySql);
         _rows.Add(shop.NextOrder());
         using var request = new HttpRequestMessage(HttpMethod.Post, $"/open-reader?row={_rows[0]}");
@@ -195,6 +196,7 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
     [InlineData(true, true)]
     public async Task Branch_waits_for_a_place_after_its_finishing_session_was_lost(bool isMySql, bool commits)
     {
+        await BeginWithoutWaitingAsync();
         await StartAsync(isMySql, places: 2);
         await CallAsync("source");
         await ReturnedAsync();
@@ -242,6 +244,7 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
     [InlineData(true, false)]
     public async Task Branch_is_left_to_a_worker_if_new_sessions_reach_another_database(bool isMySql, bool commits)
     {
+        await BeginWithoutWaitingAsync();
         await StartAsync(isMySql);
         await CallAsync("source");
         await ReturnedAsync();
@@ -345,13 +348,16 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
         await ServeAsync(continues);
     }
 
-    private Task ServeAsync(bool continues)
+    private async Task ServeAsync(bool continues)
     {
         var own = new DbContextOptionsBuilder<Shelf>();
         Configure(own);
         _contexts = new(own.Options);
         var options = new BranchOptions { Continues = continues };
-        return _service.StartAsync(Map, builder => builder.Services.AddDbContextPool<Shelf>(Configure));
+        await _service.StartAsync(Map, builder => builder.Services.AddDbContextPool<Shelf>(Configure));
+
+        // The branches must finish by themselves, so the host prepares without a worker.
+        _service.Keeper.Workers.StartWorkers = null;
 
         // Each data source would take one of the twenty places that EF Core has for all tests.
         void Configure(DbContextOptionsBuilder builder) => (IsMySql
@@ -392,6 +398,13 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
                 yield return await at.ExecuteScalarAsync<int>($"SELECT {i}");
             }
         }
+    }
+
+    /// <summary>Replaces the order by one whose commit returns although its branch cannot finish yet.</summary>
+    private async Task BeginWithoutWaitingAsync()
+    {
+        await _order.DisposeAsync();
+        _order = await _caller.Transactions.BeginAsync(new() { WaitForParticipants = false });
     }
 
     private async Task<List<string>> CallAsync(string way, int count = 1)

@@ -58,7 +58,7 @@ public sealed class TransactionClientTests
     public async Task Client_follows_the_redirect_to_the_leader_and_submits_all_settings()
     {
         var leader = _servers.SetLeader(2);
-        leader.Submit = (s, _) => Task.FromResult(TransactionAnswer.Of(TransactionStatus.Committed, s.Transaction));
+        leader.Submit = (s, _) => Task.FromResult(Applied(s));
         var settings = new TransactionSettings { Protocol = CommitProtocol.PaxosCommit, LockWait = TimeSpan.FromMilliseconds(1.5), VoteTimeout = TimeSpan.FromSeconds(2) };
         var transaction = await Client.BeginAsync(settings);
         Assert.Equal("root:7:1", transaction.Id);
@@ -68,6 +68,7 @@ public sealed class TransactionClientTests
         var sent = Assert.Single(leader.Submissions);
         Assert.Equal(("root:7:1", 3, 2, 2_000, 1_900_000_000_000), (sent.Transaction, sent.Protocol, sent.LockWait, sent.VoteTimeout, sent.Until));
         Assert.Equal(["account.bob", "tree.root"], sent.Participants);
+        Assert.Equal(sent.Participants, sent.Awaited);
         Assert.Equal("10", Encoding.ASCII.GetString(sent.Operations[0]));
         Assert.Contains("/app/x", Encoding.UTF8.GetString(sent.Operations[1]), StringComparison.Ordinal);
         Assert.Equal([3, 1, 2], sent.Sites);
@@ -79,7 +80,7 @@ public sealed class TransactionClientTests
     public async Task Chroot_applies_only_to_the_clients_own_tree()
     {
         var leader = _servers.SetLeader(1);
-        leader.Submit = (s, _) => Task.FromResult(TransactionAnswer.Of(TransactionStatus.Committed, s.Transaction));
+        leader.Submit = (s, _) => Task.FromResult(Applied(s));
         await (await Client.BeginAsync()).Tree("orders", new TreeOperation.Delete("/x")).CommitAsync();
         Assert.DoesNotContain("app", Encoding.UTF8.GetString(leader.Submissions[0].Operations[0]), StringComparison.Ordinal);
     }
@@ -90,7 +91,8 @@ public sealed class TransactionClientTests
         var (first, second) = (_servers.SetLeader(1), _servers.Coordinators[3]);
         var client = Client;
         var transaction = await client.BeginAsync();
-        second.Submit = (s, _) => Task.FromResult(TransactionAnswer.Of(second.Submissions.Count < 3 ? TransactionStatus.Running : TransactionStatus.Committed, s.Transaction));
+        second.Submit = (s, _) => Task.FromResult(
+            second.Submissions.Count < 3 ? TransactionAnswer.Of(TransactionStatus.Running, s.Transaction) : Applied(s));
         first.Submit = (_, _) =>
         {
             // The leader has received the submission, and fails.
@@ -111,7 +113,7 @@ public sealed class TransactionClientTests
         var client = Client;
         _servers.SetLeader(3).Submit = (_, _) =>
         {
-            _servers.SetLeader(1).Submit = (s, _) => Task.FromResult(TransactionAnswer.Of(TransactionStatus.Committed, s.Transaction));
+            _servers.SetLeader(1).Submit = (s, _) => Task.FromResult(Applied(s));
             return new TaskCompletionSource<TransactionAnswer>().Task;
         };
         var transaction = (await client.BeginAsync()).Grain("account", "bob", default);
@@ -135,7 +137,7 @@ public sealed class TransactionClientTests
         hangs.Query = _ => new TaskCompletionSource<TransactionAnswer>().Task;
         hangs.Submit = (_, _) =>
         {
-            _servers.SetLeader(2).Submit = (s, _) => Task.FromResult(TransactionAnswer.Of(TransactionStatus.Committed, s.Transaction));
+            _servers.SetLeader(2).Submit = (s, _) => Task.FromResult(Applied(s));
             return new TaskCompletionSource<TransactionAnswer>().Task;
         };
         Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync().WaitAsync(Soon));
@@ -318,7 +320,7 @@ public sealed class TransactionClientTests
     [Fact]
     public async Task Ticket_continues_a_transaction_only_with_the_same_protocol()
     {
-        _servers.SetLeader(1).Submit = (s, _) => Task.FromResult(TransactionAnswer.Of(TransactionStatus.Committed, s.Transaction));
+        _servers.SetLeader(1).Submit = (s, _) => Task.FromResult(Applied(s));
         var paxos = new TransactionSettings { Protocol = CommitProtocol.PaxosCommit, Acceptors = 1 };
         var ticket = (await Client.BeginAsync(paxos)).Ticket;
         var read = TransactionTicket.Parse(ticket.ToString());
@@ -360,7 +362,7 @@ public sealed class TransactionClientTests
         }
 
         Assert.Throws<ArgumentException>(() => transaction.Grain("account", "more", default));
-        _servers.Coordinators[1].Submit = (s, _) => Task.FromResult(TransactionAnswer.Of(TransactionStatus.Committed, s.Transaction));
+        _servers.Coordinators[1].Submit = (s, _) => Task.FromResult(Applied(s));
         await transaction.CommitAsync();
         Assert.Throws<InvalidOperationException>(() => transaction.Grain("account", "late", default));
         await Assert.ThrowsAsync<TransactionRefusedException>(() => Client.BeginAsync(new TransactionSettings { Protocol = CommitProtocol.PaxosCommit, Acceptors = 5 }));
@@ -389,4 +391,7 @@ public sealed class TransactionClientTests
             Assert.Contains(name, Assert.Throws<ArgumentException>(settings.Validate).Message, StringComparison.Ordinal);
         }
     }
+
+    private static TransactionAnswer Applied(TransactionSubmission submission) =>
+        TransactionAnswer.Of(TransactionStatus.Committed, submission.Transaction) with { IsFinished = true };
 }

@@ -175,17 +175,17 @@ public sealed class CommitBarrierTests
 
     [Fact]
     [Trait("Tier", "Full")]
-    public async Task Commit_waits_for_another_tree_only_with_the_setting()
+    public async Task Commit_waits_for_another_tree_unless_the_setting_is_false()
     {
         await using var bank = await TreeBankCluster.OpenWithLongTimeoutsAsync();
         await using var client = await bank.Cluster.ConnectAsync(bank.Cluster.Ids);
         var create = new TreeOperation.Create("/invoice", "7"u8.ToArray());
         StopRight<TransactionRecord.Decided>(bank);
-        var first = await client.Transactions.BeginAsync();
+        var first = await client.Transactions.BeginAsync(new() { WaitForParticipants = false });
         await first.Tree("root", create).Tree(TreeBankCluster.Right, create).CommitOrThrowAsync();
 
         var waiting = client.Transactions
-            .Continue(first.Ticket, new() { WaitForParticipants = true, Timeout = TimeSpan.FromSeconds(1) })
+            .Continue(first.Ticket, new() { Timeout = TimeSpan.FromSeconds(1) })
             .Tree("root", create).Tree(TreeBankCluster.Right, create);
         Assert.IsType<TransactionOutcome.InDoubt>(await waiting.CommitAsync());
         await ResumeRightAsync(bank);

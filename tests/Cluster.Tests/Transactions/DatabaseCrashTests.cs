@@ -138,7 +138,8 @@ public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper 
     {
         for (var attempt = 1; ; attempt++)
         {
-            var transaction = await bank.BeginAsync(new TransactionSettings { Protocol = protocol }, FromTill, refused: false);
+            var settings = new TransactionSettings { Protocol = protocol, WaitForParticipants = false };
+            var transaction = await bank.BeginAsync(settings, FromTill, refused: false);
             var watch = Watch(transaction, new TransactionStep(BankToDatabase, nameof(PostgresStep.Commit), 1), refused: false);
             var outcome = await transaction.CommitAsync().WaitAsync(TimeSpan.FromMilliseconds(Ensemble.TimeoutMilliseconds));
             if (outcome is TransactionOutcome.Committed)

@@ -43,8 +43,8 @@ public sealed class UnfinishedCommitTests
                 Envelope.Message: TransactionMessage.Decide { Decision: Decision.Commit },
             };
         await Eventually.Is(
-            async () => await (await client.Transactions.BeginAsync()).Grain("a", new Payment(1)).CommitAsync()
-                is TransactionOutcome.Committed,
+            async () => await (await client.Transactions.BeginAsync(new() { WaitForParticipants = false }))
+                .Grain("a", new Payment(1)).CommitAsync() is TransactionOutcome.Committed,
             "the commit");
 
         var error = await Assert.ThrowsAsync<ServerUnavailableException>(

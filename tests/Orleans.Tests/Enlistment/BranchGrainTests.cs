@@ -340,7 +340,7 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
     public async Task Later_update_waits_for_the_rows_of_a_branch(bool isReader)
     {
         var row = new Row { Commit = new() };
-        await using var caller = await _bank.Keeper.Transactions.BeginAsync();
+        await using var caller = await _bank.Keeper.Transactions.BeginAsync(new() { WaitForParticipants = false });
         await CallAsync(caller, branch =>
         {
             branch.Enlist(row);

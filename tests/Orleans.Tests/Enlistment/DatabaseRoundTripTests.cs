@@ -1,6 +1,4 @@
-using GrainKeeper.Client;
 using GrainKeeper.Client.Transactions;
-using Microsoft.Extensions.DependencyInjection;
 using Npgsql;
 
 namespace GrainKeeper.Orleans.Tests.Enlistment;
@@ -20,7 +18,6 @@ public sealed class DatabaseRoundTripTests(GrainKeeperFixture keeper)
         await second.CreateCommand("create table outbox (id int)").ExecuteNonQueryAsync();
         await using var bank = await new PurseCluster(await PurseCluster.CreateChrootAsync(keeper), new()).StartAsync();
         IPurse[] purses = [bank.NewPurse(), bank.NewPurse()];
-        var caller = bank.Silo.GetRequiredService<GrainKeeperClient>();
 
         var ofTwoConnections = await link.CountRoundTripsAsync(() => CommitAsync([], hasSecond: true));
         var ofOutbox = await link.CountRoundTripsAsync(() => CommitAsync(purses, hasSecond: false));
@@ -34,7 +31,7 @@ public sealed class DatabaseRoundTripTests(GrainKeeperFixture keeper)
         async Task CommitAsync(IPurse[] grains, bool hasSecond)
         {
             await using NpgsqlConnection one = first.CreateConnection(), two = second.CreateConnection();
-            await using var transaction = await bank.AddAsync(1, grains, caller);
+            await using var transaction = await bank.AddAsync(1, grains);
             foreach (var connection in new[] { one, two }.Take(hasSecond ? 2 : 1))
             {
                 await transaction.EnlistAsync(connection);

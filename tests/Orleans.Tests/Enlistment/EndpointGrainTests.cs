@@ -48,7 +48,7 @@ public sealed class EndpointGrainTests(GrainKeeperFixture keeper)
 
         async Task CallAsync(int amount, HttpStatusCode status, bool commits)
         {
-            await using var caller = await bank.Keeper.Transactions.BeginAsync(new() { WaitForParticipants = true });
+            await using var caller = await bank.Keeper.Transactions.BeginAsync();
             await caller.CallAsync(() => PostAsync(amount, status));
             await (commits ? caller.CommitOrThrowAsync() : Task.CompletedTask);
         }

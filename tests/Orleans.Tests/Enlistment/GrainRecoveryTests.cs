@@ -28,7 +28,7 @@ public sealed class GrainRecoveryTests(GrainKeeperFixture keeper) : IAsyncLifeti
         foreach (var (write, isStored) in new[] { (1, false), (1, true), (2, false), (2, true) })
         {
             IPurse[] purses = [bank.NewPurse(), bank.NewPurse()];
-            await using var transaction = await bank.AddAsync(30, purses);
+            await using var transaction = await bank.AddAsync(30, purses, waits: false);
             bank.Silo.GetRequiredService<FailingStorage>().Fail(purses[1].GetGrainId(), write, isStored);
 
             var outcome = await transaction.CommitAsync();
@@ -64,7 +64,8 @@ public sealed class GrainRecoveryTests(GrainKeeperFixture keeper) : IAsyncLifeti
         var broken = await old.CommitHalfAsync();
         var purse = old.NewPurse();
         _storage.KeepPrepared(purse);
-        await using (var transaction = await old.Keeper.Transactions.BeginAsync(new() { Timeout = new(0, 0, 5) }))
+        var settings = new TransactionSettings { Timeout = new(0, 0, 5), WaitForParticipants = false };
+        await using (var transaction = await old.Keeper.Transactions.BeginAsync(settings))
         {
             transaction.Require(await old.Keeper.GetLock("/lock").AcquireAsync());
             await transaction.EnlistAsync(old.Grains, () => purse.Add(30));
@@ -116,7 +117,7 @@ public sealed class GrainRecoveryTests(GrainKeeperFixture keeper) : IAsyncLifeti
         await second.Find(purse).AsReference<ITransactionalResourceExtension>()
             .Confirm(PurseGrain.State, Guid.NewGuid(), DateTime.UtcNow);
         _storage.KeepPrepared(purse);
-        await using var transaction = await first.AddAsync(30, [purse]);
+        await using var transaction = await first.AddAsync(30, [purse], waits: false);
         await transaction.CommitOrThrowAsync();
 
         await first.DisposeAsync();
@@ -197,7 +198,8 @@ public sealed class GrainRecoveryTests(GrainKeeperFixture keeper) : IAsyncLifeti
         await using var held = await bank.Keeper.GetLock("/lock").AcquireAsync();
 
         var own = bank.Silo.GetRequiredService<GrainKeeperClient>();
-        foreach (var (caller, result) in new[] { (own, "Committed"), (own, "NodeExists"), (bank.Keeper, "DetectRoll") })
+        await using var blind = await bank.ConnectAsync(detectsRollbacks: false);
+        foreach (var (caller, result) in new[] { (own, "Committed"), (own, "NodeExists"), (blind, "DetectRoll") })
         {
             await using var one = first.CreateConnection();
             await using var two = second.CreateConnection();

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using GrainKeeper.Client;
+using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
@@ -257,7 +258,7 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
         await using var old = await new PurseCluster(servers, storage).StartAsync();
         _held.Vote.SetResult(null);
         _held.Commit.SetException(new IOException("the database is down"));
-        await using (var first = await old.AddAsync(30, [old.Find(_alice)], CallerOf(old)))
+        await using (var first = await old.AddAsync(30, [old.Find(_alice)], CallerOf(old), waits: false))
         {
             await first.Enlist(_held).CommitOrThrowAsync();
         }
@@ -292,7 +293,7 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
     {
         _held.Vote.SetResult(null);
         _held.Commit.SetException(new IOException("the database is down"));
-        await using var first = await _bank.AddAsync(30, [_alice], CallerOf(_bank));
+        await using var first = await _bank.AddAsync(30, [_alice], CallerOf(_bank), waits: false);
         await first.Enlist(_held).CommitOrThrowAsync();
 
         await using var plain = await new PurseCluster(await PurseCluster.CreateChrootAsync(keeper), _bank.Storage)
@@ -379,7 +380,7 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
         await using var database = await CreateTotalAsync(postgres.Port);
         await using var bank = await new PurseCluster(await PurseCluster.CreateChrootAsync(keeper), new())
         {
-            Configure = silo => silo.UseGrainKeeperTransactions().Services.AddSingleton(database),
+            Configure = silo => silo.UseGrainKeeperTransactions(o => o.Recover(database)).Services.AddSingleton(database),
         }.StartAsync();
 
         await Parallel.ForAsync(
@@ -415,7 +416,13 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
         Task<object?> ReadAsync(string query) => database.CreateCommand(query).ExecuteScalarAsync();
     }
 
-    private static GrainKeeperClient CallerOf(PurseCluster bank) => bank.Silo.GetRequiredService<GrainKeeperClient>();
+    /// <summary>Returns a silo's client, which prepares without a worker: the test decides when rows commit.</summary>
+    private static GrainKeeperClient CallerOf(PurseCluster bank)
+    {
+        var caller = bank.Silo.GetRequiredService<GrainKeeperClient>();
+        caller.Workers.StartWorkers = null;
+        return caller;
+    }
 
     private static async Task<NpgsqlDataSource> CreateTotalAsync(int port)
     {

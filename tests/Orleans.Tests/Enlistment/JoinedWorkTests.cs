@@ -1,4 +1,5 @@
 using GrainKeeper.Client;
+using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
 using Npgsql;
@@ -96,12 +97,13 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
     public async Task Client_without_DetectRollbacks_commits_and_warns_once_of_updates()
     {
         await using var bank = await StartAsync();
+        await using var keeper = await bank.ConnectAsync(detectsRollbacks: false);
         var purse = bank.NewPurse();
 
-        await RunAsync(bank.Keeper, _ => purse.Read());
+        await RunAsync(keeper, _ => purse.Read());
         Assert.Empty(bank.ClientLog.Problems);
-        await RunAsync(bank.Keeper, _ => purse.Add(1));
-        await RunAsync(bank.Keeper, _ => purse.Add(1));
+        await RunAsync(keeper, _ => purse.Add(1));
+        await RunAsync(keeper, _ => purse.Add(1));
 
         Assert.Equal((2, 3L), (await purse.Read(), await CountAsync()));
         Assert.Contains("DetectRollbacks", Assert.Single(bank.ClientLog.Problems), StringComparison.Ordinal);
@@ -231,8 +233,12 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
         silo => silo.UseGrainKeeperTransactions().Services.AddSingleton(_ => NpgsqlDataSource.Create(
             _database.ConnectionString)));
 
-    private Task<PurseCluster> StartAsync(Action<ISiloBuilder> configure) =>
-        new PurseCluster(_servers, new()) { Configure = configure }.StartAsync();
+    private async Task<PurseCluster> StartAsync(Action<ISiloBuilder> configure)
+    {
+        var bank = await new PurseCluster(_servers, new()) { Configure = configure }.StartAsync();
+        bank.Silo.GetRequiredService<RecoveryWorkers>().Add("outbox", o => o.Recover(_database));
+        return bank;
+    }
 
     private async Task RunAsync(GrainKeeperClient caller, Func<TransactionBuilder, Task> work, int attempts = 10)
     {

@@ -1,4 +1,3 @@
-using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
@@ -20,7 +19,8 @@ public sealed class ProgressTests(GrainKeeperFixture keeper)
         await using var bank = await StartAsync(silo => silo.UseTransactions()
             .Configure<TransactionalStateOptions>(o => o.LockTimeout = TimeSpan.FromMilliseconds(1)));
         var (purse, committed) = (bank.NewPurse(), new TaskCompletionSource());
-        await using var first = await bank.AddAsync(30, [purse], bank.Silo.GetRequiredService<GrainKeeperClient>());
+        await using var caller = await bank.ConnectAsync();
+        await using var first = await bank.AddAsync(30, [purse], caller);
         await using var second = await bank.Keeper.Transactions.BeginAsync();
         var seen = second.EnlistAsync(bank.Grains, async () => (await purse.Add(1), committed.Task.IsCompleted));
         var commit = first.Enlist(new Database(committed.Task)).CommitOrThrowAsync();
@@ -38,7 +38,8 @@ public sealed class ProgressTests(GrainKeeperFixture keeper)
         await using var bank = await StartAsync(_ => { });
         var purse = bank.NewPurse();
         bank.Storage.KeepPrepared(purse);
-        await using var first = await bank.AddAsync(30, [purse], bank.Silo.GetRequiredService<GrainKeeperClient>());
+        await using var caller = await bank.ConnectAsync();
+        await using var first = await bank.AddAsync(30, [purse], caller, waits: false);
         await first.Enlist(new Database(Task.CompletedTask)).CommitOrThrowAsync();
         bank.Storage.Repair(purse);
         await bank.SettlesAsync(purse, 30);

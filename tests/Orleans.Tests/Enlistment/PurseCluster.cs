@@ -71,11 +71,12 @@ internal sealed class PurseCluster(string servers, PurseStorage storage) : IAsyn
         return this;
     }
 
-    public Task<GrainKeeperClient> ConnectAsync(string? others = null) => GrainKeeperClient.ConnectAsync(
-        new GrainKeeperClientOptions
+    public Task<GrainKeeperClient> ConnectAsync(string? others = null, bool detectsRollbacks = true) =>
+        GrainKeeperClient.ConnectAsync(new GrainKeeperClientOptions
         {
             Servers = ConnectString.Parse(others ?? servers), ClusterId = TestSilo.Cluster, RenewSession = true,
             SessionTimeout = TimeSpan.FromSeconds(10), ConnectTimeout = TimeSpan.FromSeconds(60),
+            DetectRollbacks = detectsRollbacks,
         });
 
     public IPurse NewPurse() => Client.GetGrain<IPurse>($"Zoë, \"a/b\" +%20 {Guid.NewGuid():N}");
@@ -84,9 +85,10 @@ internal sealed class PurseCluster(string servers, PurseStorage storage) : IAsyn
     public IPurse Find(IPurse purse) => Client.GetGrain<IPurse>(purse.GetPrimaryKeyString());
 
     /// <summary>Begins a transaction that adds an amount to each purse.</summary>
-    public async Task<TransactionBuilder> AddAsync(int amount, IPurse[] purses, GrainKeeperClient? caller = null)
+    public async Task<TransactionBuilder> AddAsync(
+        int amount, IPurse[] purses, GrainKeeperClient? caller = null, bool waits = true)
     {
-        var transaction = await (caller ?? Keeper).Transactions.BeginAsync();
+        var transaction = await (caller ?? Keeper).Transactions.BeginAsync(new() { WaitForParticipants = waits });
         foreach (var purse in purses)
         {
             await transaction.EnlistAsync(Grains, () => purse.Add(amount));
@@ -121,7 +123,7 @@ internal sealed class PurseCluster(string servers, PurseStorage storage) : IAsyn
     {
         var (first, second) = (NewPurse(), NewPurse());
         storage.KeepPrepared(second);
-        await using var transaction = await AddAsync(30, [first, second]);
+        await using var transaction = await AddAsync(30, [first, second], waits: false);
         await (beforeCommit?.Invoke(transaction) ?? Task.CompletedTask);
         await transaction.CommitOrThrowAsync();
         Assert.Equal(((30, 0), (0, 1)), (storage.Of(first), storage.Of(second)));

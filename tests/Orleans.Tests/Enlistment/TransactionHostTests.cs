@@ -36,11 +36,6 @@ public sealed class TransactionHostTests(GrainKeeperFixture keeper)
         using var host = builder.Build();
         await host.StartAsync();
         Assert.True(host.Services.GetRequiredService<IOptions<GrainKeeperClientSettings>>().Value.DetectRollbacks);
-
-        // A worker asks its database only after the tree has had a record.
-        await using var first = await host.Services.GetRequiredService<IGrainKeeperClient>().Transactions.BeginAsync();
-        await Assert.ThrowsAsync<InvalidOperationException>(
-            () => first.CallServiceAsync(_ => Task.FromResult((0, (string?)null))));
         await Eventually.Is(() => log.Contains("orders at present") && log.Contains("stock at present"), log.ToString);
         await host.StopAsync();
     }

@@ -156,6 +156,9 @@ internal sealed class DemoCommits(DemoEnsemble ensemble, bool showsLinks)
             Protocol = protocol,
             Timeout = DemoEnsemble.Limit,
             BeginTimeout = DemoEnsemble.Limit,
+
+            // The demo follows the participants in the timeline.
+            WaitForParticipants = false,
         };
         var path = $"/order-{++_count}";
         await using var client = new TransactionClient(ensemble.ClientOf(servers[0]));
