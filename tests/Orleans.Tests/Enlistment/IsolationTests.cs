@@ -380,7 +380,8 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
         await using var database = await CreateTotalAsync(postgres.Port);
         await using var bank = await new PurseCluster(await PurseCluster.CreateChrootAsync(keeper), new())
         {
-            Configure = silo => silo.UseGrainKeeperTransactions(o => o.Recover(database)).Services.AddSingleton(database),
+            Configure = silo => silo.UseGrainKeeperTransactions(o => o.Recover(database))
+                .Services.AddSingleton(database),
         }.StartAsync();
 
         await Parallel.ForAsync(
