@@ -482,6 +482,9 @@ public sealed class HttpBranchTests(ShopDatabases shop, GrainKeeperTestServer se
             return endpoint(http);
         });
         await _service.StartAsync();
+
+        // The branches must finish by themselves, so the host prepares without a worker.
+        _service.Services.GetRequiredService<GrainKeeperClient>().Workers.StartWorkers = null;
         _http = _service.Services.GetRequiredService<IHttpClientFactory>().CreateClient("stock");
         _http.BaseAddress = new(_service.Urls.Single());
     }

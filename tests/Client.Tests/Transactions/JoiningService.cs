@@ -55,6 +55,9 @@ internal sealed class JoiningService(ShopDatabases shop, string servers, StoreKi
         configure?.Invoke(builder);
         map(App = builder.Build());
         await App.StartAsync();
+
+        // The branches must finish by themselves, so the host prepares without a worker.
+        Keeper.Workers.StartWorkers = null;
         Http = App.Urls.Count == 0 ? null! : App.Services.GetRequiredService<IHttpClientFactory>().CreateClient("own");
     }
 

@@ -327,6 +327,26 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
     }
 
     [Fact]
+    public async Task Cancelled_wait_for_a_database_tells_that_the_transaction_has_committed()
+    {
+        using var cancel = new CancellationTokenSource();
+        var isDown = true;
+        await using var client = await ConnectAsync();
+        await using var held = await AcquireAsync("lock", client);
+        await using var transaction = (await client.Transactions.BeginAsync()).Require(held);
+        transaction.Enlist(new SlowDatabase(async () =>
+        {
+            await cancel.CancelAsync();
+            _ = isDown ? throw new IOException("it is down") : 0;
+        }));
+
+        var error = await Assert.ThrowsAsync<CommitCanceledException>(() => transaction.CommitAsync(cancel.Token));
+        isDown = false;
+
+        Assert.Equal(new TransactionOutcome.Committed(transaction.Id), error.Outcome);
+    }
+
+    [Fact]
     public async Task Holding_survives_a_short_outage_of_a_database_after_the_decision()
     {
         var attempts = 0;

@@ -348,16 +348,13 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
         await ServeAsync(continues);
     }
 
-    private async Task ServeAsync(bool continues)
+    private Task ServeAsync(bool continues)
     {
         var own = new DbContextOptionsBuilder<Shelf>();
         Configure(own);
         _contexts = new(own.Options);
         var options = new BranchOptions { Continues = continues };
-        await _service.StartAsync(Map, builder => builder.Services.AddDbContextPool<Shelf>(Configure));
-
-        // The branches must finish by themselves, so the host prepares without a worker.
-        _service.Keeper.Workers.StartWorkers = null;
+        return _service.StartAsync(Map, builder => builder.Services.AddDbContextPool<Shelf>(Configure));
 
         // Each data source would take one of the twenty places that EF Core has for all tests.
         void Configure(DbContextOptionsBuilder builder) => (IsMySql

@@ -55,42 +55,61 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Calls_in_a_transaction_of_Orleans_keep_joining_that_one()
+    public async Task Calls_in_a_transaction_of_Orleans_are_refused()
     {
         await using var bank = await StartAsync();
         var (purse, plain) = (bank.NewPurse(), bank.Client.ServiceProvider.GetRequiredService<ITransactionClient>());
 
         await plain.RunTransaction(TransactionOption.Create, async () =>
         {
-            await RunAsync(CallerOf(bank), _ => purse.Add(30));
-            Assert.Equal((0, 0), bank.Storage.Of(purse));
-            return false;
+            var error = await Assert.ThrowsAsync<InvalidOperationException>(
+                () => RunAsync(CallerOf(bank), _ => purse.Add(30)));
+            Assert.Contains("call it in no other transaction", error.Message, StringComparison.Ordinal);
         });
 
-        Assert.Equal((0, 1L), (await purse.Read(), await CountAsync()));
+        Assert.Equal((0, 0L), (await purse.Read(), await CountAsync()));
     }
 
-    [Fact]
-    public async Task Nested_work_commits_by_itself_and_warns_once()
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Step_in_another_transaction_fails_the_work_unless_it_runs_separately(bool passesGrains)
     {
         await using var bank = await StartAsync();
         var (outer, inner, caller) = (bank.NewPurse(), bank.NewPurse(), CallerOf(bank));
-        await RunAsync(caller, _ => Task.CompletedTask);
-        await RunAsync(caller, _ => Task.CompletedTask);
-        Assert.DoesNotContain(bank.Log.Problems, IsWarning);
+        var orleans = bank.Client.ServiceProvider.GetRequiredService<ITransactionClient>();
+        Func<Task>[] refused =
+        [
+            () => inner.AddSeparately(1), () => orleans.RunTransaction(TransactionOption.Create, () => inner.Add(1)),
+            () => RunAsync(caller, _ => inner.Add(1)),
+        ];
 
-        await Assert.ThrowsAsync<FormatException>(() => RunAsync(caller, async _ =>
+        foreach (var step in refused)
         {
-            await RunAsync(caller, _ => inner.Add(1));
-            await RunAsync(caller, _ => inner.Add(1));
-            await outer.Add(1);
+            var error = await Assert.ThrowsAsync<InvalidOperationException>(
+                () => WorkAsync(() => Record.ExceptionAsync(step)));
+            Assert.Contains("TransactionWork.Separately()", error.Message, StringComparison.Ordinal);
+        }
+
+        Assert.Equal((0, 0, 0L), (await outer.Read(), await inner.Read(), await CountAsync()));
+        await Assert.ThrowsAsync<FormatException>(() => WorkAsync(async () =>
+        {
+            using var separately = TransactionWork.Separately();
+            await inner.Add(1);
+            await refused[0]();
+            await refused[1]();
             throw new FormatException();
         }));
+        Assert.Equal((0, 3, 0L), (await outer.Read(), await inner.Read(), await CountAsync()));
 
-        Assert.Equal((0, 2, 4L), (await outer.Read(), await inner.Read(), await CountAsync()));
-        Assert.Single(bank.Log.Problems, IsWarning);
+        Task WorkAsync(Func<Task> step) => RunAsync(caller, transaction =>
+            passesGrains ? transaction.EnlistAsync(bank.Grains, () => BothAsync(step)) : BothAsync(step));
 
-        static bool IsWarning(string line) => line.Contains("in the work of another", StringComparison.Ordinal);
+        async Task BothAsync(Func<Task> step)
+        {
+            await outer.Add(1);
+            await step();
+        }
     }
 
     [Fact]
@@ -113,7 +132,7 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
     [InlineData("chroot")]
     [InlineData("service")]
     [InlineData("package")]
-    public async Task Grain_that_cannot_take_part_may_be_read_but_not_changed(string difference)
+    public async Task Grain_that_cannot_take_part_may_be_used_only_separately(string difference)
     {
         await using var bank = await StartAsync(silo => _ = difference switch
         {
@@ -126,12 +145,15 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
             await bank.ConnectAsync(difference == "chroot" ? await PurseCluster.CreateChrootAsync(keeper) : null);
         var purse = bank.NewPurse();
 
-        await RunAsync(caller, _ => purse.Read());
-        Assert.Contains("could not confirm a read", Assert.Single(bank.ClientLog.Problems), StringComparison.Ordinal);
+        await Assert.ThrowsAsync<CommitAbortedException>(() => RunAsync(caller, _ => purse.Read()));
         await Assert.ThrowsAsync<CommitAbortedException>(() => RunAsync(caller, _ => purse.Add(30)));
-        await RunAsync(caller, async _ => await purse.AddSeparately(await purse.Read() + 2), attempts: 1);
+        await RunAsync(caller, attempts: 1, work: async _ =>
+        {
+            using var separately = TransactionWork.Separately();
+            await purse.AddSeparately(await purse.Read() + 2);
+        });
 
-        Assert.Equal((3, 2L), (await purse.Add(1), await CountAsync()));
+        Assert.Equal((3, 1L), (await purse.Add(1), await CountAsync()));
     }
 
     [Fact]
@@ -158,7 +180,7 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Work_that_outlasts_its_locks_commits_only_if_its_joined_calls_have_read_plainly()
+    public async Task Work_that_outlasts_its_locks_aborts_even_if_it_has_only_read()
     {
         await using var bank = await StartAsync(silo => silo.UseGrainKeeperTransactions()
             .Configure<TransactionalStateOptions>(o => o.LockTimeout = TimeSpan.FromSeconds(1)));
@@ -170,8 +192,8 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
             OutlastAsync(purse => purse.Read(), _ => joined.Add(1)),
             OutlastAsync(purse => purse.ReadExclusively(), _ => Task.CompletedTask));
 
-        Assert.Equal([true, true, false, false], failures.Select(failure => failure is null));
-        Assert.Equal((1, 0, 2L), (await enlisted.Read(), await joined.Read(), await CountAsync()));
+        Assert.Equal([false, false, false, false], failures.Select(failure => failure is null));
+        Assert.Equal((0, 0, 0L), (await enlisted.Read(), await joined.Read(), await CountAsync()));
 
         Task<Exception> OutlastAsync(Func<IPurse, Task> read, Func<TransactionBuilder, Task> then) =>
             Record.ExceptionAsync(() => RunAsync(CallerOf(bank), attempts: 1, work: async transaction =>
@@ -193,7 +215,11 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
         await RunAsync(CallerOf(bank), attempts: 1, work: async _ =>
         {
             await Task.WhenAll(purse.Read(), payee.Read());
-            await RunAsync(CallerOf(bank), _ => purse.Add(30), attempts: 1);
+            using (TransactionWork.Separately())
+            {
+                await RunAsync(CallerOf(bank), _ => purse.Add(30), attempts: 1);
+            }
+
             await purse.Donate(payee, fails: false);
         });
 

@@ -29,10 +29,10 @@ internal static class ContextHooks
 
     /// <summary>Found by its name, when a host starts.</summary>
     /// <exception cref="NotSupportedException">A hook is missing.</exception>
-    public static void Require() => Require(All);
+    public static void Require() => RequireAll(All);
 
-    /// <inheritdoc cref="Require()"/>
-    public static void Require(IEnumerable<(string Name, bool Exists)> hooks)
+    /// <inheritdoc cref="Require"/>
+    public static void RequireAll(IEnumerable<(string Name, bool Exists)> hooks)
     {
         if (hooks.FirstOrDefault(hook => !hook.Exists).Name is { } missing)
         {

@@ -145,7 +145,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         // Without participants, the agent only assigns the timestamp.
         var stamped = CopyTransaction();
         await grains.Agent.Resolve(stamped).ConfigureAwait(false);
-        var votes = Task.WhenAll(counts.Select(c => VoteAsync(c.Key, c.Value, stamped)));
+        var votes = Task.WhenAll(counts.Select(c => PrepareAsync(c.Key, c.Value, stamped)));
         var states = await votes.WaitAsync(cancellationToken).ConfigureAwait(false);
         _readers = [.. states.Where(s => s.Sequence == IEnlistedGrain.RememberedReader)];
         _written = new WrittenStates(stamped.TransactionId, stamped.TimeStamp, [.. states.Where(s => s.Sequence > 0)]);
@@ -468,25 +468,6 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         {
             // A joined call that committed separately would be less safe.
             grains.WarnOnce(_states.HasEnlisted ? throw new NotSupportedException(Problem) : Problem);
-        }
-    }
-
-    /// <summary>Prepares a state. Leaves out an optional one that would also vote No in the next attempt.</summary>
-    private async Task<WrittenState> VoteAsync(ParticipantId state, AccessCounter access, TransactionInfo info)
-    {
-        try
-        {
-            return await PrepareAsync(state, access, info).ConfigureAwait(false);
-        }
-        catch (Exception e) when (_states.IsOptional(state) && (!e.IsTransient
-            || (e is OrleansBrokenTransactionLockException && Stopwatch.GetElapsedTime(_began) >= LockTimeout)))
-        {
-            grains.WarnOnce(
-                "a grain could not confirm a read, so its transaction continues with a value that may be outdated. "
-                + "If that is intended, read in RunTransaction with TransactionOption.Create",
-                e);
-            await TryAbortAsync([state]).ConfigureAwait(false);
-            return new WrittenState(state.Reference.GrainId, state.Name, 0);
         }
     }
 

@@ -36,11 +36,9 @@ internal sealed class UsedStates
     /// <summary>Why the transaction cannot commit, or null. A loss of plain reads leaves no change behind.</summary>
     public Exception? Failure => _failure ?? (HasOnlyRead ? null : Loss) ?? (_hasJoinedWriter ? _lostRead : null);
 
-    /// <summary>Whether the transaction may commit without the vote of a state, if that can never be Yes.</summary>
-    public bool IsOptional(ParticipantId state) => !_hasJoinedWriter && !_enlisted.Contains(state);
-
     /// <summary>Whether the transaction holds the lock of a state only for reads that it may release.</summary>
-    public bool IsPlainRead(ParticipantId state) => IsOptional(state) && _counts.ContainsKey(state);
+    public bool IsPlainRead(ParticipantId state) =>
+        !_hasJoinedWriter && !_enlisted.Contains(state) && _counts.ContainsKey(state);
 
     /// <summary>
     /// Removes a plain read, whose state the caller must then abort. A later access begins with new counts. If it
