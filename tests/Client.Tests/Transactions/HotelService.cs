@@ -1,0 +1,122 @@
+using System.Net;
+using GrainKeeper.Client.Hosting;
+using GrainKeeper.Client.Transactions;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Hosting;
+using Microsoft.AspNetCore.Http;
+using Microsoft.EntityFrameworkCore;
+using Microsoft.Extensions.DependencyInjection;
+using MySqlConnector;
+using Npgsql;
+using static GrainKeeper.Client.Tests.Transactions.HotelContexts;
+
+namespace GrainKeeper.Client.Tests.Transactions;
+
+/// <summary>A web service with <see cref="HotelEndpoints"/>, and its caller.</summary>
+internal sealed class HotelService(HotelDatabases databases) : IAsyncDisposable
+{
+    private WebApplication? _app;
+    private HttpClient _http = null!;
+
+    public GrainKeeperClient Keeper => _app!.Services.GetRequiredService<GrainKeeperClient>();
+
+    public async Task StartAsync(string servers, BranchOptions options)
+    {
+        var builder = WebApplication.CreateEmptyBuilder(new());
+        builder.WebHost.UseKestrelCore().ConfigureKestrel(o => o.Listen(IPAddress.Loopback, 0));
+        builder.AddGrainKeeperClient(configure: settings => settings.Servers = servers);
+        builder.Services.AddGrainKeeperTransactions(Recover);
+        builder.Services.AddRouting().AddHttpContextAccessor().AddSingleton(databases).AddScoped<HotelVisit>();
+        builder.Services.AddHttpClient("own", http => http.BaseAddress = new(_app!.Urls.Single()))
+            .ConfigurePrimaryHttpMessageHandler(() => new SocketsHttpHandler { UseProxy = false })
+            .AddGrainKeeperTransactionHandler();
+        AddContexts(builder.Services);
+        _app = builder.Build();
+        _app.Use(RunAsync);
+        foreach (var endpoint in HotelEndpoints.All.Append(HotelEndpoints.Lobby))
+        {
+            var mapped = _app.MapPost(endpoint.Name, async (HotelVisit visit) =>
+                $"{await endpoint.Run(visit)} {string.Join(',', visit.Notes)}").WithMetadata(endpoint);
+            mapped.AddEndpointFilter((call, next) =>
+            {
+                endpoint.Filter?.Invoke(call.GetArgument<HotelVisit>(0));
+                return next(call);
+            });
+            Join(mapped, endpoint.Context, options);
+            Join(mapped, endpoint.Second, options);
+        }
+
+        await _app.StartAsync();
+        _http = _app.Services.GetRequiredService<IHttpClientFactory>().CreateClient("own");
+    }
+
+    /// <summary>Returns the status and the body of the response.</summary>
+    public async Task<string> PostAsync(HotelEndpoint endpoint, string tenant, int day)
+    {
+        using var response = await _http.PostAsync($"{endpoint.Name}?tenant={tenant}&day={day}", null);
+        return $"{(int)response.StatusCode} {await response.Content.ReadAsStringAsync()}";
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        await (_app?.StopAsync() ?? Task.CompletedTask);
+        await (_app?.DisposeAsync() ?? default);
+    }
+
+    private static void Join(RouteHandlerBuilder endpoint, Type? context, BranchOptions options) =>
+        _ = context?.Name switch
+        {
+            nameof(Desk) => endpoint.JoinTransaction<Desk>(options),
+            nameof(Kitchen) => endpoint.JoinTransaction<Kitchen>(options),
+            nameof(PooledDesk) => endpoint.JoinTransaction<PooledDesk>(options),
+            nameof(SchemaDesk) => endpoint.JoinTransaction<SchemaDesk>(options),
+            nameof(RoutedDesk) => endpoint.JoinTransaction<RoutedDesk>(options),
+            nameof(ConfiguredDesk) => endpoint.JoinTransaction<ConfiguredDesk>(options),
+            _ => endpoint,
+        };
+
+    /// <summary>The middleware, which chooses the tenant and reports exceptions.</summary>
+    private static async Task RunAsync(HttpContext http, Func<Task> next)
+    {
+        var visit = http.RequestServices.GetRequiredService<HotelVisit>();
+        visit.Tenant = visit.Endpoint.Filter is null ? visit.Asked : null;
+        await (visit.Endpoint.Middleware?.Invoke(visit) ?? Task.CompletedTask);
+        if (await Record.ExceptionAsync(next) is { } error && !http.Response.HasStarted)
+        {
+            http.Response.Clear();
+            await Results.Text($"{error.Message} {error.InnerException?.Message}", statusCode: 500).ExecuteAsync(http);
+        }
+    }
+
+    private void Recover(TransactionRecoveryOptions options) => options
+        .Recover(databases.Sources.OfType<NpgsqlDataSource>()).Recover(databases.Sources.OfType<MySqlDataSource>());
+
+    private void AddContexts(IServiceCollection services)
+    {
+        var shared = databases.TextOf(null);
+        services.AddDbContext<Desk>((request, options) =>
+        {
+            var visit = request.GetRequiredService<HotelVisit>();
+            databases.Use(options, visit.Endpoint.Target?.Invoke(visit) ?? shared, visit.Endpoint.Retries)
+                .AddInterceptors(visit.Endpoint.Interceptor is { } create ? [create(visit)] : [])
+                .UseGrainKeeperTransactions();
+        });
+        services.AddDbContext<ConfiguredDesk>().AddDbContext<Kitchen>(Configure);
+        services.AddDbContextPool<PooledDesk>(Configure, poolSize: 2);
+        services.AddDbContextPool<SchemaDesk>(
+            (host, options) => Configure(options.AddInterceptors(new HotelInterceptors.SetUpAndUndo(
+                () => host.GetRequiredService<IHttpContextAccessor>().HttpContext!.RequestServices
+                    .GetRequiredService<HotelVisit>(),
+                Tenancy.Schema))),
+            poolSize: 2);
+        services.AddPooledDbContextFactory<RoutedDesk>(Configure, poolSize: 2).AddScoped(request =>
+        {
+            var text = request.GetRequiredService<HotelVisit>().Text;
+            var desk = request.GetRequiredService<IDbContextFactory<RoutedDesk>>().CreateDbContext();
+            desk.Database.SetConnectionString(text);
+            return desk;
+        });
+
+        void Configure(DbContextOptionsBuilder options) => databases.Use(options, shared).UseGrainKeeperTransactions();
+    }
+}
