@@ -1,4 +1,3 @@
-using GrainKeeper.Client.Transactions;
 using Microsoft.EntityFrameworkCore;
 
 namespace GrainKeeper.Client.Tests.Transactions;
@@ -49,6 +48,6 @@ internal static class HotelContexts
     internal sealed class ConfiguredDesk(DbContextOptions<ConfiguredDesk> options, HotelVisit visit) : Hotel(options)
     {
         protected override void OnConfiguring(DbContextOptionsBuilder optionsBuilder) =>
-            visit.Databases.Use(optionsBuilder, visit.Text).UseGrainKeeperTransactions();
+            visit.Databases.Use(optionsBuilder, visit.Text);
     }
 }

@@ -1,6 +1,10 @@
+#pragma warning disable EF1001 // EF Core throws if the cache that all tests share has more than 20 configurations.
 using System.Data.Common;
 using Dapper;
+using GrainKeeper.Client.Transactions;
 using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.Infrastructure;
+using Microsoft.EntityFrameworkCore.Internal;
 using MySqlConnector;
 using Npgsql;
 
@@ -27,6 +31,7 @@ internal sealed class HotelDatabases(ShopDatabases shop, bool isMySql) : IAsyncD
     private const int Days = 450;
     private static readonly string[] _tenants = [North, South], _tables = ["room", "meal"];
     private readonly Dictionary<string, DbDataSource> _sources = [];
+    private readonly ServiceProviderCache _providers = new();
     private ServerVersion? _version;
     private int _lastDay;
 
@@ -65,9 +70,10 @@ internal sealed class HotelDatabases(ShopDatabases shop, bool isMySql) : IAsyncD
         _ => $"SET app.tenant = '{tenant}'",
     };
 
-    /// <summary>Chooses the provider for a connection string, a connection or a data source.</summary>
-    public DbContextOptionsBuilder Use(DbContextOptionsBuilder options, object target, bool retries = false) =>
-        (target, isMySql) switch
+    /// <summary>Configures a context for a connection string, a connection or a data source.</summary>
+    public void Use(DbContextOptionsBuilder options, object target, bool retries = false)
+    {
+        _ = (target, isMySql) switch
         {
             (DbConnection own, true) => options.UseMySql(own, _version!),
             (DbConnection own, false) => options.UseNpgsql(own),
@@ -78,6 +84,17 @@ internal sealed class HotelDatabases(ShopDatabases shop, bool isMySql) : IAsyncD
             _ => options.UseNpgsql(
                 (string)target, o => (retries ? o.EnableRetryOnFailure() : o).MaxBatchSize(BatchSize)),
         };
+        var core = options.UseGrainKeeperTransactions().Options.GetExtension<CoreOptionsExtension>();
+
+        // Without a cache, each context would build its model. The provider has the replaced services, and EF Core
+        // refuses options that state them beside it.
+        ((IDbContextOptionsBuilderInfrastructure)options).AddOrUpdateExtension(new CoreOptionsExtension()
+            .WithApplicationServiceProvider(core.ApplicationServiceProvider)
+            .WithWarningsConfiguration(core.WarningsConfiguration)
+            .WithInterceptors(core.Interceptors ?? [])
+            .WithMaxPoolSize(core.MaxPoolSize)
+            .WithInternalServiceProvider(_providers.GetOrAdd(options.Options, providerRequired: true)));
+    }
 
     public async Task CreateAsync()
     {

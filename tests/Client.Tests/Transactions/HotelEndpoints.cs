@@ -1,9 +1,7 @@
 using System.Data;
 using System.Data.Common;
 using Dapper;
-using GrainKeeper.Client.Transactions;
 using Microsoft.EntityFrameworkCore;
-using Microsoft.EntityFrameworkCore.Diagnostics;
 using Microsoft.EntityFrameworkCore.Storage;
 using Microsoft.Extensions.DependencyInjection;
 using static GrainKeeper.Client.Tests.Transactions.HotelContexts;
@@ -275,7 +273,7 @@ internal static class HotelEndpoints
         {
             await using var own = await v.Database.BeginTransactionAsync();
             var options = new DbContextOptionsBuilder<Kitchen>();
-            v.Databases.Use(options, v.Database.GetDbConnection()).UseGrainKeeperTransactions();
+            v.Databases.Use(options, v.Database.GetDbConnection());
             await using var kitchen = new Kitchen(options.Options);
             return await BookTogetherAsync(v, kitchen, own);
         }),
@@ -435,7 +433,7 @@ internal static class HotelEndpoints
         },
     ];
 
-    private static IInterceptor Schema(HotelVisit v) => new SetUpAndUndo(() => v, Tenancy.Schema);
+    private static SetUpAndUndo Schema(HotelVisit v) => new(() => v, Tenancy.Schema);
 
     private static async Task<object> BookAsync(HotelVisit v) => await v.BookAsync();
 
@@ -461,7 +459,7 @@ internal static class HotelEndpoints
     }
 
     /// <summary>Cancels a save when it reaches its last booking, after its first batch has run.</summary>
-    private static IInterceptor CancelInsert(HotelVisit v) => new BeforeCommand(command =>
+    private static BeforeCommand CancelInsert(HotelVisit v) => new(command =>
         command.Parameters.Cast<DbParameter>().Any(parameter => parameter.Value is "last0")
             ? v.Deadline.CancelAsync()
             : Task.CompletedTask);

@@ -97,9 +97,8 @@ internal sealed class HotelService(HotelDatabases databases) : IAsyncDisposable
         services.AddDbContext<Desk>((request, options) =>
         {
             var visit = request.GetRequiredService<HotelVisit>();
-            databases.Use(options, visit.Endpoint.Target?.Invoke(visit) ?? shared, visit.Endpoint.Retries)
-                .AddInterceptors(visit.Endpoint.Interceptor is { } create ? [create(visit)] : [])
-                .UseGrainKeeperTransactions();
+            options.AddInterceptors(visit.Endpoint.Interceptor is { } create ? [create(visit)] : []);
+            databases.Use(options, visit.Endpoint.Target?.Invoke(visit) ?? shared, visit.Endpoint.Retries);
         });
         services.AddDbContext<ConfiguredDesk>().AddDbContext<Kitchen>(Configure);
         services.AddDbContextPool<PooledDesk>(Configure, poolSize: 2);
@@ -117,6 +116,6 @@ internal sealed class HotelService(HotelDatabases databases) : IAsyncDisposable
             return desk;
         });
 
-        void Configure(DbContextOptionsBuilder options) => databases.Use(options, shared).UseGrainKeeperTransactions();
+        void Configure(DbContextOptionsBuilder options) => databases.Use(options, shared);
     }
 }

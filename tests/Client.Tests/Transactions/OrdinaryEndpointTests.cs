@@ -23,9 +23,10 @@ public sealed class OrdinaryEndpointTests(ShopDatabases shop, GrainKeeperTestSer
     [InlineData("MySQL", true)]
     public async Task Endpoint_works_as_without_a_transaction_or_is_refused_with_its_remedy(string kind, bool continues)
     {
-        await using var databases = _databases = new(shop, isMySql: kind == "MySQL");
+        await using var databases = new HotelDatabases(shop, isMySql: kind == "MySQL");
         await databases.CreateAsync();
-        await using var service = _service = new(databases);
+        await using var service = new HotelService(databases);
+        (_databases, _service) = (databases, service);
         await service.StartAsync(
             server.ConnectString, new() { Continues = continues, LockWait = TimeSpan.FromSeconds(1) });
         _unchanged = await databases.ReadAsync(databases.NextDay());
