@@ -30,7 +30,7 @@ public sealed class SeparateServicesTests(GrainKeeperTestServer server) : IClass
             .AddGrainKeeperClient(settings => settings.Servers = server.ConnectString)
             .AddSingleton<IDistributedCache>(_ => new Cache(steps)).AddKeyedSingleton<IDistributedCache>("given", given)
             .Configure<KeyManagementOptions>(o => o.XmlRepository = new Keys(steps)).AddDataProtection();
-        using (IHost host = isWeb ? ((WebApplicationBuilder)builder).Build() : ((HostApplicationBuilder)builder).Build())
+        using (var host = (builder as WebApplicationBuilder)?.Build() ?? ((HostApplicationBuilder)builder).Build())
         {
             var services = host.Services;
             await using var transaction = await services.GetRequiredService<IGrainKeeperClient>().Transactions

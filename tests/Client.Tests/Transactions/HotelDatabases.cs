@@ -1,4 +1,3 @@
-#pragma warning disable EF1001 // EF Core throws if the cache that all tests share has more than 20 configurations.
 using System.Data.Common;
 using Dapper;
 using GrainKeeper.Client.Transactions;
@@ -10,7 +9,7 @@ using Npgsql;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
-/// <summary>How a statement tells its session the tenant.</summary>
+/// <summary>How a statement sets the tenant of its session.</summary>
 internal enum Tenancy
 {
     Schema,
@@ -118,7 +117,7 @@ internal sealed class HotelDatabases(ShopDatabases shop, bool isMySql) : IAsyncD
         }
     }
 
-    /// <summary>Returns a day whose rows nobody has changed.</summary>
+    /// <summary>Returns a day whose rows are unchanged.</summary>
     public int NextDay() => ++_lastDay <= Days ? _lastDay : throw new InvalidOperationException("raise Days");
 
     /// <summary>Returns the committed rows of a day in all places.</summary>

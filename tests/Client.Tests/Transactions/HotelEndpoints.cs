@@ -238,21 +238,28 @@ internal static class HotelEndpoints
             var booked = await v.BookAsync();
             await v.Database.CloseConnectionAsync();
             return (booked, await v.BookAsync());
-        }),
+        })
+        {
+            Refused = [(HotelRuns.Xa, UndoIt)],
+        },
         new("setting-before-each-command", BookAsync)
         {
             Interceptor = v => new BeforeCommand(command =>
                 command.Connection!.ExecuteAsync(v.Choose(Tenancy.Setting), transaction: command.Transaction)),
+            Refused = [(HotelRuns.Xa, UndoIt)],
         },
         new("setting-in-a-batch-of-dapper", async v =>
         {
             var insert = $"INSERT INTO meal (day, name, free) VALUES ({v.Day}, '{v.Asked}', {await v.CountAsync()})";
             await v.Database.GetDbConnection().ExecuteAsync($"{v.Choose(Tenancy.Setting)}; {insert}");
             return await v.BookAsync();
-        }),
+        })
+        {
+            Refused = [(HotelRuns.Always, "Call Database.OpenConnection() before it")],
+        },
         new("setting-with-counted-closings", v => MoveAsync(v, () => v.Tenant = null))
         {
-            Interceptor = v => new SetUpAndCount(v),
+            Interceptor = v => new SetUpAndCount(v), Refused = [(HotelRuns.Xa, UndoIt)],
         },
     ];
 
@@ -266,7 +273,8 @@ internal static class HotelEndpoints
         new("one-context-reads-and-one-writes", async v =>
             await v.CountAsync(v.Get<PooledDesk>()) > 0 ? await v.BookAsync() : 0)
         {
-            Second = typeof(PooledDesk), Refused = [(HotelRuns.Continued, OneWay)],
+            Second = typeof(PooledDesk),
+            Refused = [(HotelRuns.Continued, OneWay), (HotelRuns.Xa, "use each row in only one call and context")],
         },
         new("second-context-not-named", BookWithMealAsync) { Refused = [(HotelRuns.Always, NameIt)] },
         new("new-context-shares-the-transaction", async v =>

@@ -2,6 +2,7 @@ using System.Data;
 using System.Data.Common;
 using System.Reflection;
 using Dapper;
+using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Testing;
 using Microsoft.AspNetCore.Builder;
@@ -20,14 +21,16 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
     : IClassFixture<GrainKeeperTestServer>, IAsyncLifetime
 {
     private const string Unchanged = JoiningService.Unchanged;
-    private JoiningService _service = null!;
+    private readonly List<JoiningService> _services = [];
     private int _cart;
 
-    private ITransactions Transactions => _service.Keeper.Transactions;
+    private JoiningService Service => _services[0];
+
+    private ITransactions Transactions => Service.Keeper.Transactions;
 
     public Task InitializeAsync() => Task.CompletedTask;
 
-    public async Task DisposeAsync() => await (_service?.DisposeAsync() ?? default);
+    public async Task DisposeAsync() => await Task.WhenAll(_services.Select(each => each.DisposeAsync().AsTask()));
 
     [Theory]
     [InlineData(StoreKind.Postgres)]
@@ -49,7 +52,7 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
             await undone.RollbackAsync(token);
         });
 
-        Assert.Equal("old=1 older=1", await _service.ReadAsync(_cart));
+        Assert.Equal("old=1 older=1", await Service.ReadAsync(_cart));
     }
 
     [Theory]
@@ -74,7 +77,7 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
             attempts += attempts == 0 ? throw Busy(ref attempts) : 0;
         });
 
-        Assert.Equal(71, (await _service.ReadAsync(_cart)).Split(' ').Count(line => line.EndsWith("=1")));
+        Assert.Equal(71, (await Service.ReadAsync(_cart)).Split(' ').Count(line => line.EndsWith("=1")));
     }
 
     [Fact]
@@ -94,18 +97,36 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
             }));
 
         Assert.Contains("has unsaved changes", error.Message, StringComparison.Ordinal);
-        Assert.Equal((Unchanged, false), (await _service.ReadAsync(_cart), second.ChangeTracker.Entries().Any()));
+        Assert.Equal((Unchanged, false), (await Service.ReadAsync(_cart), second.ChangeTracker.Entries().Any()));
+    }
+
+    [Fact]
+    public async Task Guarded_context_commits_in_a_transaction_that_requires_its_lock()
+    {
+        await StartAsync();
+        await using var store = new CartStore(Options());
+        await store.CreateLockTableAsync();
+        await using var held = await Service.Keeper.GetLock($"/cart-{_cart}").AcquireAsync();
+        await store.GuardAsync(held);
+
+        await Transactions.RunAsync(store, (transaction, _) =>
+        {
+            transaction.Require(held);
+            return SaveAsync(store, "a");
+        });
+
+        Assert.Equal("a=1 old=1", await Service.ReadAsync(_cart));
     }
 
     [Fact]
     public async Task Work_without_a_statement_opens_no_connection()
     {
         await StartAsync(map: app => app.MapPost("/", () => 1).JoinTransaction<Unreachable>());
-        await using var scope = _service.App.Services.CreateAsyncScope();
+        await using var scope = Service.App.Services.CreateAsyncScope();
         var store = scope.ServiceProvider.GetRequiredService<Unreachable>();
 
         Assert.Equal(7, await Transactions.RunAsync(store, (_, _) => Task.FromResult(7)));
-        Assert.StartsWith("200 1", (await _service.PostAsync("/", commits: true)).Response, StringComparison.Ordinal);
+        Assert.StartsWith("200 1", (await Service.PostAsync("/", commits: true)).Response, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -123,8 +144,8 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
             }),
         ]));
 
-        Assert.Equal(("200", "a=1 b=1 old=1"), await _service.PostAsync("/", commits: true));
-        Assert.Equal(("200", Unchanged), await _service.PostAsync("/", commits: false));
+        Assert.Equal(("200", "a=1 b=1 old=1"), await Service.PostAsync("/", commits: true));
+        Assert.Equal(("200", Unchanged), await Service.PostAsync("/", commits: false));
         await using var orders = shop.Orders.CreateConnection();
         Assert.Equal(["registered", "registered"], await orders.QueryAsync<string>("SELECT message FROM log"));
     }
@@ -150,7 +171,7 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
         }));
 
         Assert.Equal(canJoin ? null : true, error?.Message.StartsWith("a cancelled save", StringComparison.Ordinal));
-        Assert.Equal(Unchanged, await _service.ReadAsync(_cart));
+        Assert.Equal(Unchanged, await Service.ReadAsync(_cart));
     }
 
     [Fact]
@@ -184,7 +205,7 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
             return await cart.Store.Database.GetDbConnection().QuerySingleAsync<string>("SHOW transaction_isolation");
         }).JoinTransaction<CartStore>(new() { IsolationLevel = chosen }));
 
-        Assert.Equal(($"200 {level} text/plain; charset=utf-8", "a=1 old=1"), await _service.PostAsync("/", true));
+        Assert.Equal(($"200 {level} text/plain; charset=utf-8", "a=1 old=1"), await Service.PostAsync("/", true));
     }
 
     [Fact]
@@ -213,18 +234,18 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
 
     private async Task StartAsync(StoreKind kind = StoreKind.PooledPostgres, Action<WebApplication>? map = null)
     {
-        _service = new(shop, server.ConnectString, kind);
-        await _service.StartAsync(app => map?.Invoke(app), builder => builder.Services
-            .AddDbContext<Users>(_service.Configure)
+        _services.Add(new(shop, server.ConnectString, kind));
+        await Service.StartAsync(app => map?.Invoke(app), builder => builder.Services
+            .AddDbContext<Users>(Service.Configure)
             .AddDbContext<Unreachable>(o => o.UseNpgsql("Host=127.0.0.1;Database=none;Port=" + shop.Port)
                 .UseGrainKeeperTransactions().EnableServiceProviderCaching(false)));
-        _cart = await _service.CreateCartAsync();
+        _cart = await Service.CreateCartAsync();
     }
 
     private DbContextOptions<CartStore> Options()
     {
         var options = new DbContextOptionsBuilder<CartStore>();
-        _service.Configure(options);
+        Service.Configure(options);
         return options.Options;
     }
 

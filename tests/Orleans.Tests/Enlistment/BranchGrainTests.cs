@@ -41,12 +41,30 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
     {
         await RunAsync(commits: false, async _ =>
         {
+            using var separately = option == TransactionOption.Create ? TransactionWork.Separately() : null;
             await Plain.RunTransaction(option, Task () => _bob.Add(1), useExclusiveLock: true);
             await Plain.RunTransaction(option, async () => await _bob.Add(2) == 3, useExclusiveLock: true);
             await Assert.ThrowsAsync<ArgumentNullException>(() => Plain.RunTransaction(option, (Func<Task>)null!));
         });
 
         await AssertBalancesAsync(0, kept);
+    }
+
+    [Theory]
+    [InlineData("one way", "would not be a part of the running transaction")]
+    [InlineData("Create in RunTransaction", "would not be a part of the running transaction")]
+    [InlineData("Create below a joined call", "has TransactionOption.Create")]
+    public async Task Call_that_would_commit_alone_is_refused(string call, string refusal)
+    {
+        var error = await Record.ExceptionAsync(() => RunAsync(commits: true, _ => call switch
+        {
+            "one way" => _bob.AddWithoutReply(1),
+            "Create below a joined call" => _alice.AskToAddSeparately(_bob),
+            _ => Plain.RunTransaction(TransactionOption.CreateOrJoin, () => _bob.AddSeparately(1)),
+        }));
+
+        Assert.Contains(refusal, error.GetBaseException().Message, StringComparison.Ordinal);
+        await AssertBalancesAsync(0, 0);
     }
 
     [Fact]
@@ -56,13 +74,17 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
         var later = Task.CompletedTask;
         await RunAsync(commits: false, async _ =>
         {
-            await _bob.AddSeparately(2);
             await Plain.RunTransaction(TransactionOption.Suppress, () => _bob.Add(4));
-            await Plain.RunTransaction(TransactionOption.Create, () => _bob.Add(8));
             await _bank.NewPurse().AskToAdd(_bob, 16);
-            await _alice.ReadAndAddSeparately(_bob);
-            await Plain.RunTransaction(TransactionOption.CreateOrJoin, () => _bob.AddSeparately(32));
-            await _bob.AddWithoutReply(64);
+            using (TransactionWork.Separately())
+            {
+                await _bob.AddSeparately(2);
+                await Plain.RunTransaction(TransactionOption.Create, () => _bob.Add(8));
+                await _alice.ReadAndAddSeparately(_bob);
+                await Plain.RunTransaction(TransactionOption.CreateOrJoin, () => _bob.AddSeparately(32));
+                await _bob.AddWithoutReply(64);
+            }
+
             await _bank.SettlesAsync(_bob, 127);
             await _alice.Add(1);
             later = Task.Run(async () =>

@@ -82,9 +82,11 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
         [
             () => inner.AddSeparately(1), () => orleans.RunTransaction(TransactionOption.Create, () => inner.Add(1)),
             () => RunAsync(caller, _ => inner.Add(1)),
+            () => orleans.RunTransaction(TransactionOption.Suppress, () => RunAsync(caller, _ => inner.Add(1))),
         ];
 
-        foreach (var step in refused)
+        // Orleans itself refuses Suppress in a transaction.
+        foreach (var step in passesGrains ? refused[..^1] : refused)
         {
             var error = await Assert.ThrowsAsync<InvalidOperationException>(
                 () => WorkAsync(() => Record.ExceptionAsync(step)));

@@ -25,7 +25,6 @@ public sealed class ReleasedReadTests(PurseFixture fixture) : IClassFixture<Purs
     [InlineData("Create")]
     [InlineData("plain method")]
     [InlineData("RunTransaction")]
-    [InlineData("Create below a joined call")]
     public async Task Work_commits_after_its_own_call_has_changed_a_grain_that_it_has_read(string call)
     {
         await RunAsync(async work =>
@@ -34,10 +33,9 @@ public sealed class ReleasedReadTests(PurseFixture fixture) : IClassFixture<Purs
             await (call switch
             {
                 "service" => CallAsync(work, _ => _bob.Add(1)),
-                "Create" => _bob.AddSeparately(1),
+                "Create" => Separately(() => _bob.AddSeparately(1)),
                 "plain method" => _alice.AskToAdd(_bob, 1),
-                "RunTransaction" => Plain.RunTransaction(TransactionOption.Create, () => _bob.Add(1)),
-                _ => _alice.AskToAddSeparately(_bob),
+                _ => Separately(() => Plain.RunTransaction(TransactionOption.Create, () => _bob.Add(1))),
             });
             await _alice.Add(30);
         });
@@ -57,7 +55,7 @@ public sealed class ReleasedReadTests(PurseFixture fixture) : IClassFixture<Purs
             for (var round = 0; round < 2; round++)
             {
                 Assert.Equal(round, await _bob.Read());
-                await _bob.AddSeparately(1);
+                await Separately(() => _bob.AddSeparately(1));
             }
 
             Assert.Equal((3, balance + 30), (await _bob.Add(1), await _alice.Add(30)));
@@ -86,7 +84,7 @@ public sealed class ReleasedReadTests(PurseFixture fixture) : IClassFixture<Purs
                 "enlisted" => work.EnlistAsync(_bank.Grains, _bob.Read),
                 _ => _bank.NewPurse().Add(1),
             });
-            separate = _bob.AddSeparately(1);
+            separate = Separately(() => _bob.AddSeparately(1));
             Assert.NotSame(separate, await Task.WhenAny(separate, Task.Delay(LongCall / 4)));
         });
 
@@ -148,6 +146,7 @@ public sealed class ReleasedReadTests(PurseFixture fixture) : IClassFixture<Purs
         await RunAsync(async _ =>
         {
             await _bob.Read();
+            using var separately = TransactionWork.Separately();
             for (var reader = 0; reader < 25; reader++)
             {
                 await Plain.RunTransaction(TransactionOption.Create, async () => Assert.Equal(0, await _bob.Read()));
@@ -155,6 +154,12 @@ public sealed class ReleasedReadTests(PurseFixture fixture) : IClassFixture<Purs
         });
 
         Assert.Equal(1, await _bob.Add(1));
+    }
+
+    private static Task Separately(Func<Task> call)
+    {
+        using var separately = TransactionWork.Separately();
+        return call();
     }
 
     private async Task RunAsync(Func<TransactionBuilder, Task> work)

@@ -1,4 +1,3 @@
-#pragma warning disable EF1001 // No public service of EF Core runs both before and after the program's interceptors.
 using System.Diagnostics;
 using Microsoft.EntityFrameworkCore.Diagnostics;
 using Microsoft.EntityFrameworkCore.Diagnostics.Internal;

@@ -1,4 +1,3 @@
-#pragma warning disable EF1001 // GetDbConnection() raises no event.
 using System.Reflection;
 using Microsoft.EntityFrameworkCore.Storage;
 using Microsoft.EntityFrameworkCore.Storage.Internal;
@@ -35,9 +34,7 @@ internal sealed record JoiningFacade : RelationalDatabaseFacadeDependencies
             : field ??= Observer.Of(_joining);
 
     /// <summary>Passes all calls on, except the one that takes the connection.</summary>
-#pragma warning disable CA1852 // DispatchProxy derives from it.
     internal class Observer : DispatchProxy
-#pragma warning restore CA1852
     {
         private JoiningContext _joining = null!;
 

@@ -3,7 +3,6 @@ using System.Data.Common;
 using System.Runtime.CompilerServices;
 using GrainKeeper.Client.Recipes;
 using Microsoft.EntityFrameworkCore;
-using Microsoft.EntityFrameworkCore.Infrastructure;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -22,7 +21,7 @@ internal sealed class NamedContext(DbContext context) : INamedContext
     /// <summary>The work, after it has joined.</summary>
     public AmbientWork Work { get; private set; } = null!;
 
-    /// <summary>The connection that the program has got from <c>GetDbConnection()</c>, and may use at any time.</summary>
+    /// <summary>The result of <c>GetDbConnection()</c>, which the program may use at any time.</summary>
     public LentConnection? Taken { get; set; }
 
     /// <summary>Whether an endpoint has named it, whose code also runs without a transaction.</summary>
@@ -92,19 +91,24 @@ internal sealed class NamedContext(DbContext context) : INamedContext
         }
     }
 
-    public async Task LeaveAsync(bool hasReturned)
+    public async Task LeaveAsync(Task work)
     {
         try
         {
             if (IsInUse)
             {
                 await (JoiningContext.Of(context)?.LeaveAsync() ?? Task.CompletedTask).ConfigureAwait(false);
-                RequireSaved(hasReturned);
+                RequireSaved(work.IsCompletedSuccessfully);
             }
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
             Work.Fail(e);
+        }
+
+        if (work.Exception?.InnerException is { } failure && FindRemedy(failure) is { } remedy)
+        {
+            Work.Refuse(new InvalidOperationException($"{failure.GetBaseException().Message} ({remedy})", failure));
         }
 
         Release();
@@ -127,7 +131,7 @@ internal sealed class NamedContext(DbContext context) : INamedContext
     public Exception Refuse(string reason) =>
         Work.Refuse(new InvalidOperationException($"{Name} cannot join the transaction of its work: {reason}"));
 
-    /// <summary>The context would ignore <c>Separately</c>, or mix entities that commit alone with the work's.</summary>
+    /// <summary>It would ignore <c>Separately</c>, or mix entities that commit alone with the work's.</summary>
     public void RequireNotLeft()
     {
         if (Work.IsLeft)
@@ -187,6 +191,22 @@ internal sealed class NamedContext(DbContext context) : INamedContext
                 + "of its branch. Load it with AsNoTracking, or in the endpoint, or in a filter of actions or endpoints"
             : null;
     }
+
+    /// <summary>The drivers refuse some steps of an endpoint that are right without a transaction.</summary>
+    private string? FindRemedy(Exception failure) =>
+        !IsOfEndpoint || Work.TemporaryFailure is not null ? null
+        : failure.GetBaseException() switch
+        {
+            DbException { SqlState: "25P02" } =>
+                "in a transaction, PostgreSQL continues after a caught error only from a savepoint: run that "
+                + "statement in Database.BeginTransaction, and roll that back",
+            InvalidOperationException refusal when Taken?.Run.Connection.State == ConnectionState.Open
+                && (refusal.Source is "Npgsql" or "MySqlConnector"
+                    || refusal.Message.Contains("mysqlconnector.net/trans", StringComparison.Ordinal)) =>
+                "in a transaction, GetDbConnection() is open and has one: call the context's SetConnectionString, "
+                + "OpenConnection and BeginTransaction instead, and in MySQL set IgnoreCommandTransaction=true",
+            _ => null,
+        };
 
     private void RequireSaved(bool hasReturned)
     {

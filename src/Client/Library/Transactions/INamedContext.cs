@@ -15,8 +15,8 @@ internal interface INamedContext
     void Join(AmbientWork work, IsolationLevel isolation);
 
     /// <summary>Rolls back its own transaction and closes it, as the end of a request would. Never throws.</summary>
-    /// <param name="hasReturned">Whether the work has ended without an exception.</param>
-    Task LeaveAsync(bool hasReturned);
+    /// <param name="work">The work, which has ended.</param>
+    Task LeaveAsync(Task work);
 
     /// <summary>Detaches the entities of a work that has not committed.</summary>
     void Clear();

@@ -163,7 +163,7 @@ internal sealed class LentConnection(DbConnection connection, string settings)
         set => (field, MayHaveSettings) = (value, MayHaveSettings || value);
     }
 
-    /// <summary>Whether any may have. The return to the savepoint of a call can bring them back after a reset.</summary>
+    /// <summary>Whether any may have. The return to a call's savepoint can undo their reset.</summary>
     public bool MayHaveSettings { get; set; }
 
     private sealed class LentRun(DbConnection connection) : EnlistedRun(connection, new())

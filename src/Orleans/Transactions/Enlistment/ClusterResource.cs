@@ -1,6 +1,5 @@
 using System.Diagnostics;
 using System.Runtime.ExceptionServices;
-using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
 using Orleans.Transactions;
@@ -26,7 +25,6 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     private bool _isCommitting;
     private bool _hasEnded;
 
-    private readonly long _began = Stopwatch.GetTimestamp();
     private TransactionInfo? _info;
     private string _record = string.Empty;
     private volatile Dictionary<GrainId, GrainReference> _references = [];
@@ -67,7 +65,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     /// <summary>Runs a call in the transaction of the work. Null outside of a work, or in one of Orleans.</summary>
     public static Task? TryJoin(IServiceProvider services, JoiningCall call)
     {
-        if (!AmbientWork.IsRunning || TransactionContext.GetTransactionInfo() is not null)
+        if (!JoiningTransactionClient.IsInWork || TransactionContext.GetTransactionInfo() is not null)
         {
             return null;
         }

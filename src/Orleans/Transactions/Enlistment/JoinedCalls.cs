@@ -1,4 +1,5 @@
 using System.Reflection;
+using System.Runtime.ExceptionServices;
 using Orleans.Serialization.Invocation;
 using Orleans.Transactions;
 
@@ -20,6 +21,17 @@ internal sealed class JoinedCalls(GrainTransactions grains, Func<Task> calls)
         (TransactionOption, TransactionInfo) = (TransactionOption.Join, copy);
         await Invoke();
         return _thrown ?? copy.MustAbort(grains.Exceptions);
+    }
+
+    /// <summary>Runs the calls without the caller's transaction. <c>RunTransaction</c> refuses that.</summary>
+    public async Task SuppressAsync()
+    {
+        TransactionOption = TransactionOption.Suppress;
+        await Invoke();
+        if (_thrown is not null)
+        {
+            ExceptionDispatchInfo.Throw(_thrown);
+        }
     }
 
     public override object GetTarget() => calls;
