@@ -64,7 +64,7 @@ internal sealed class CheckoutServices(ConnectString servers, string postgres) :
             await transaction.CommitAsync();
         });
         await using var defaultPool = NpgsqlDataSource.Create($"{postgres};Database={database}");
-        MapCarts("carts", new BranchOptions());
+        MapCarts("carts", new BranchOptions { Continues = false });
         MapCarts("continued-carts", new BranchOptions { Continues = true });
         await app.StartAsync();
         Console.WriteLine(app.Urls.Single());

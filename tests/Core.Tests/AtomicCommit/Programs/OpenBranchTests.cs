@@ -92,6 +92,35 @@ public sealed class OpenBranchTests
     }
 
     [Fact]
+    public void Request_lists_the_keys_of_calls_that_may_count_and_of_callers_except_for_own_open_branches()
+    {
+        var ledger = new CallLedger(7) { Inherited = ["caller's", "open"] };
+        ledger.NoteKeys(ledger.Begin().Number, ["twice"], []);
+        ledger.NoteKeys(ledger.Begin().Number, ["twice", "dropped"], []);
+        ledger.NoteKeys(ledger.Begin().Number, ["failed"], []);
+        ledger.NoteKeys(ledger.Begin().Number, [], ["open"]);
+
+        ledger.Forget(2);
+        ledger.Fail(3);
+
+        Assert.Equal(["twice", "caller's"], ledger.Begin().Separate);
+        Assert.Equal(["twice", "open"], ledger.KeysAfter(0));
+        Assert.Equal(["open"], ledger.KeysAfter(1));
+    }
+
+    [Theory]
+    [InlineData("open", false, false)]
+    [InlineData("separate", true, false)]
+    [InlineData("separate", false, true)]
+    [InlineData("other", true, true)]
+    public void Separate_branch_may_follow_another_only_if_it_is_independent(string key, bool follows, bool isAdmitted)
+    {
+        var open = new Dictionary<string, string> { ["open"] = "record" };
+        var request = new CallRequest(7, 3, [], open) { Separate = ["separate"] };
+        Assert.Equal(isAdmitted, request.AdmitsSeparate(key, follows));
+    }
+
+    [Fact]
     public void Branch_has_a_limit_of_calls()
     {
         Assert.All(Enumerable.Range(1, OpenBranch.MaxCalls), number => Assert.Equal($"run {number}", Call(number)));
