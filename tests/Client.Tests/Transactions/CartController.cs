@@ -21,6 +21,9 @@ internal sealed class CartController(Cart cart) : ControllerBase
 
     public Task<int> Save() => cart.SaveAsync("a");
 
+    [JoinTransaction<CartStore>(Continues = false)]
+    public Task<int> SaveOther() => Save();
+
     public int SaveSynchronously()
     {
         cart.Add("a");
@@ -160,7 +163,7 @@ internal sealed class CartController(Cart cart) : ControllerBase
     public async Task Forward([FromServices] IHttpClientFactory clients)
     {
         await cart.SaveAsync("b");
-        (await clients.CreateClient("own").PostAsync($"/Save?cart={cart.Id}", null)).EnsureSuccessStatusCode();
+        (await clients.CreateClient("own").PostAsync($"/SaveOther?cart={cart.Id}", null)).EnsureSuccessStatusCode();
     }
 
     [JoinTransaction<CartStore>(IsolationLevel = IsolationLevel.Serializable)]

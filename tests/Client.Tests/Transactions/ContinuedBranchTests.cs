@@ -317,6 +317,26 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Theory]
+    [InlineData("before/separate")]
+    [InlineData("before/via/separate")]
+    [InlineData("after/separate")]
+    [InlineData("after/via/independent")]
+    [InlineData("open/before/add")]
+    [InlineData("open/after/via/separate")]
+    public async Task Call_back_into_a_database_of_a_running_endpoint_is_a_second_call(string path)
+    {
+        await StartAsync();
+
+        var response = "";
+        var refusal = await Record.ExceptionAsync(async () =>
+            response = await _order.CallAsync(() => SendAsync(Stock, $"{path}/b", hasErrors: true)));
+        await _order.CommitOrThrowAsync();
+
+        Assert.Contains("set Continues = true on all endpoints", refusal?.Message ?? response);
+        Assert.Equal(JoiningService.Unchanged, await Stock.ReadAsync(_cart));
+    }
+
+    [Theory]
     [InlineData("separate", "independent")]
     [InlineData("independent", "via/independent")]
     public async Task Call_that_is_declared_independent_may_follow_another(string first, string second)
@@ -549,6 +569,17 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
             app.MapPost("callback/{item}", (HttpContext http, int cart, string item) =>
                 http.JoinTransactionAsync(database, (_, own, _) => AddAsync(own, cart, item, null)));
             app.MapPost("via/{**path}", (string path) => SendAsync(service, path)).JoinTransaction<CartStore>();
+            foreach (var around in new[] { app.MapGroup("").JoinTransaction<CartStore>(), group.MapGroup("open") })
+            {
+                around.MapPost("{when:regex(^(before|after)$)}/{**path}", async (Cart cart, string when, string path) =>
+                {
+                    await (when == "before" ? cart.SaveAsync("own") : Task.CompletedTask);
+                    var response = await SendAsync(service, path, hasErrors: true);
+                    await (when == "after" ? cart.SaveAsync("own") : Task.CompletedTask);
+                    return Results.Text(response, statusCode: response[0] == '2' ? 200 : 500);
+                });
+            }
+
             group.MapPost("tenant", (CartStore store) =>
                 store.Database.SqlQuery<string>($"SELECT current_setting('shop.tenant') AS \"Value\"").SingleAsync());
             app.MapPost("run", (HttpContext http, string sql) =>

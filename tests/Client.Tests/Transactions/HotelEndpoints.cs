@@ -12,7 +12,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 /// <summary>Endpoints as teams write them that know nothing of their callers' transactions.</summary>
 internal static class HotelEndpoints
 {
-    private const string UndoIt = "Undo in ConnectionClosing", NameIt = "name it in JoinTransaction<T>";
+    private const string UndoIt = "undo in ConnectionClosing", NameIt = "name it in JoinTransaction<T>";
     private const string OneWay = "use one connection string and one context for a database";
     private const string OwnConnection = "use the work's own connection";
 

@@ -39,7 +39,7 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         ("Stream", "200 [1,1]", AB), ("Write", "200 begun,done", A), ("Download", "200 a;1 text/csv", A),
         ("Duplicate", "200 exists", A), ("Concurrency", "200", "old=6"),
         ("Commit", "200", ABC), ("Rollback", "200", AC), ("Forget", "200", AC), ("Savepoint", "200", ABC),
-        ("FailAndRollBack", "200", AC), ("UnitOfWork", "200 true", AB), ("LeaveOpen", "200", A),
+        ("FailAndRollBack", "200", AC), ("UnitOfWork", "200 true", AB),
         ("OpenAndClose", "200", AB), ("DisposeContext", "200", A), ("Forward", "200", AB), ("Serializable", "200", ABC),
         ("group/save", "200 1", A), ("group/query", """200 ["a","old"]""", A), ("group/filter", "200 1", A),
         ("group/both", "200 1", A), ("lambda", "200 1", A), ("delegate", "200", A),
@@ -51,7 +51,7 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         ("Refuse", "409 sold out", A), ("Throw", "500 sold out", A), ("group/missing", "404", A),
         ("HigherIsolation", "set IsolationLevel", ABC), ("RawCommit", "500", ABC), ("RawTransaction", "500", A),
         ("CloseConnection", "was closed within a transaction", AB), ("Scope", "this TransactionScope", A),
-        ("Unsaved", "has unsaved changes", Unchanged),
+        ("Unsaved", "has unsaved changes", Unchanged), ("LeaveOpen", "has an open transaction", A),
         ("Guard", "cannot be guarded", A), ("Large", "more than 16 MiB", A),
     ];
 

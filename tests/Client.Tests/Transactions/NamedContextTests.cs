@@ -174,16 +174,61 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
         Assert.Equal(Unchanged, await Service.ReadAsync(_cart));
     }
 
-    [Fact]
-    public async Task Context_without_the_option_is_refused_if_an_interceptor_could_choose_its_tenant()
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Context_that_opens_before_the_work_is_refused_if_an_interceptor_could_choose_its_tenant(
+        bool hasConnectionObject)
     {
         await StartAsync();
-        await using var store = new CartStore(Plain().AddInterceptors(new Opener()).Options);
+        await using var connection = shop.Stock.CreateConnection();
+        var options = hasConnectionObject
+            ? new DbContextOptionsBuilder<CartStore>().UseNpgsql(connection).UseGrainKeeperTransactions()
+            : Plain();
+        await using var store = new CartStore(
+            options.EnableServiceProviderCaching(false).AddInterceptors(new Opener()).Options);
 
         var error = await Assert.ThrowsAsync<InvalidOperationException>(
             () => Transactions.RunAsync(store, (_, _) => SaveAsync(store, "a")));
+        await store.Database.OpenConnectionAsync();
+        await Transactions.RunAsync(store, (_, _) => SaveAsync(store, "b"));
 
-        Assert.Matches("^Opener would run only once.*call UseGrainKeeperTransactions", error.Message);
+        Assert.Matches("^Opener would run only once.*UseGrainKeeperTransactions.*OpenConnection", error.Message);
+        Assert.Equal("b=1 old=1", await Service.ReadAsync(_cart));
+    }
+
+    [Theory]
+    [InlineData(false, "200 none")]
+    [InlineData(true, "500 CartStore cannot join the transaction of its work: an earlier opening has set up")]
+    public async Task Local_setting_of_an_own_transaction_does_not_reach_the_next_opening(bool keeps, string response)
+    {
+        await StartAsync(map: app => WorkStepTests.Report(app).MapPost("/", async (Cart cart) =>
+        {
+            var database = cart.Store.Database;
+            database.SetConnectionString($"{shop.Stock.ConnectionString};No Reset On Close={keeps}");
+            await database.CreateExecutionStrategy().ExecuteAsync(async () =>
+            {
+                await using var own = await database.BeginTransactionAsync();
+                await database.ExecuteSqlAsync($"SET LOCAL application_name = 'tenant'");
+                await own.CommitAsync();
+            });
+            var names = await database.SqlQuery<string>($"SHOW application_name").ToListAsync();
+            return names is ["tenant"] ? "tenant" : "none";
+        }).JoinTransaction<CartStore>());
+
+        Assert.StartsWith(response, (await Service.PostAsync("/", commits: true)).Response, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Second_connection_of_a_provider_is_refused_like_any_other()
+    {
+        await StartAsync(StoreKind.PooledMySql);
+        await using var store = new CartStore(Options());
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(
+            () => Transactions.RunAsync(store, (_, token) => store.Database.CanConnectAsync(token)));
+
+        Assert.StartsWith("a statement on another connection", error.Message, StringComparison.Ordinal);
     }
 
     [Theory]

@@ -154,6 +154,28 @@ public sealed class WorkStepTests(ShopDatabases shop, GrainKeeperTestServer serv
     }
 
     [Fact]
+    public async Task Request_of_a_separate_transaction_does_not_join_the_one_that_it_has_left()
+    {
+        await using var service = new JoiningService(shop, server.ConnectString, StoreKind.Postgres);
+        await service.StartAsync(app =>
+        {
+            app.MapPost("/b", (Cart cart) => cart.SaveAsync("b")).JoinTransaction<CartStore>();
+            Report(app).MapPost("/", async (Cart cart) =>
+            {
+                using var separately = TransactionWork.Separately();
+                await using var orders = shop.Orders.CreateConnection();
+                await service.Keeper.Transactions.RunAsync(
+                    orders, (_, token) => service.Http.PostAsync($"/b?cart={cart.Id}", null, token));
+            }).JoinTransaction<CartStore>();
+        });
+
+        var (response, lines) = await service.PostAsync("/", commits: true);
+
+        Assert.StartsWith("500 the request to http://127.0.0.1", response, StringComparison.Ordinal);
+        Assert.Equal(Unchanged, lines);
+    }
+
+    [Fact]
     public async Task Statements_of_two_enlisted_connections_run_in_parallel()
     {
         await using var client = await server.ConnectAsync();
@@ -177,6 +199,13 @@ public sealed class WorkStepTests(ShopDatabases shop, GrainKeeperTestServer serv
 
             await connection.ExecuteAsync($"INSERT INTO {table} VALUES ({order})");
         });
+    }
+
+    /// <summary>Answers an exception with its message.</summary>
+    internal static WebApplication Report(WebApplication app)
+    {
+        app.Use(ReportAsync);
+        return app;
     }
 
     private static IEnumerable<(string Step, string Refusal)> StepsOf(StoreKind kind) =>

@@ -32,7 +32,7 @@ public static class HttpCalls
 
         async Task<T> SendAsync(ServiceCall own)
         {
-            TransactionHandler.Current.Value = own;
+            (TransactionHandler.Current.Value, own.Work) = (own, AmbientWork.Current);
             try
             {
                 return await call().ConfigureAwait(false);

@@ -30,6 +30,8 @@ internal sealed class ConnectionOpenings(
 
     public override InterceptionResult ConnectionOpening(IRelationalConnection connection, DateTimeOffset startTime)
     {
+        // A provider may open a second connection with this logger, for example in CanConnect.
+        joining.IsOpening &= connection == joining.Relational;
         var result = base.ConnectionOpening(connection, startTime);
         return joining.IsOpening ? AttachAsync(CancellationToken.None).GetAwaiter().GetResult() : result;
     }
@@ -37,6 +39,7 @@ internal sealed class ConnectionOpenings(
     public override async ValueTask<InterceptionResult> ConnectionOpeningAsync(
         IRelationalConnection connection, DateTimeOffset startTime, CancellationToken cancellationToken)
     {
+        joining.IsOpening &= connection == joining.Relational;
         var result = await base.ConnectionOpeningAsync(connection, startTime, cancellationToken).ConfigureAwait(false);
         return joining.IsOpening ? await AttachAsync(cancellationToken).ConfigureAwait(false) : result;
     }

@@ -97,8 +97,12 @@ internal sealed class NamedContext(DbContext context) : INamedContext
         {
             if (IsInUse)
             {
+                var isOpen = context.Database.CurrentTransaction is Savepoint;
                 await (JoiningContext.Of(context)?.LeaveAsync() ?? Task.CompletedTask).ConfigureAwait(false);
-                RequireSaved(work.IsCompletedSuccessfully);
+                if (work.IsCompletedSuccessfully)
+                {
+                    RequireFinished(isOpen);
+                }
             }
         }
         catch (Exception e) when (e is not OutOfMemoryException)
@@ -208,9 +212,16 @@ internal sealed class NamedContext(DbContext context) : INamedContext
             _ => null,
         };
 
-    private void RequireSaved(bool hasReturned)
+    private void RequireFinished(bool hasTransaction)
     {
-        if (hasReturned && context.ChangeTracker.HasChanges())
+        if (hasTransaction)
+        {
+            throw new InvalidOperationException(
+                $"{Name} has an open transaction at the end of its work, whose changes would be lost: commit it or "
+                + "roll it back in the work, or in a filter of actions or endpoints");
+        }
+
+        if (context.ChangeTracker.HasChanges())
         {
             throw new InvalidOperationException(
                 $"{Name} has unsaved changes at the end of its work, and a later save would commit alone: save them "

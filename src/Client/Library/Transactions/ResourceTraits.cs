@@ -34,12 +34,12 @@ internal interface IConnectionResource : IEndableResource
     bool IsBranch { get; }
 
     /// <summary>
-    /// The statements that reset the settings of the session as its pool would; empty if that does not. Null if the
+    /// The statements that reset the settings of the session as its pool would. Null if that does not, or if the
     /// database cannot do so in a transaction.
     /// </summary>
     string? Reset { get; }
 
-    /// <summary>Without a <see cref="Reset"/>: the number of statements that works have run on it.</summary>
+    /// <summary>Where only its pool could reset it: the number of statements that works have run on it.</summary>
     int Statements => 0;
 }
 

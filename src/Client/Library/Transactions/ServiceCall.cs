@@ -16,6 +16,9 @@ internal sealed class ServiceCall(OutgoingCalls calls, CallToken token)
 
     public bool HasEnded => _hasEnded;
 
+    /// <summary>The work that sends its requests.</summary>
+    public AmbientWork? Work { get; set; }
+
     /// <summary>Whether a request has failed temporarily, whatever exception the program has seen.</summary>
     public bool HasFailedTemporarily { get; set; }
 

@@ -18,8 +18,8 @@ internal sealed class CallLedger(long sender)
     /// <summary>The number of the last request.</summary>
     public int Requests { get; private set; }
 
-    /// <summary>In a branch: the keys of the earlier calls of its callers, which its own calls would not see.</summary>
-    public IReadOnlyCollection<string> Inherited { get; set; } = [];
+    /// <summary>In a branch: its keys so far and those of its callers, whose rows its calls would miss.</summary>
+    public IEnumerable<string> Inherited { get; set; } = [];
 
     /// <summary>Whether a call has missed the branch of another one. Then the transaction must not commit.</summary>
     public bool HasMissed { get; private set; }
@@ -61,6 +61,9 @@ internal sealed class CallLedger(long sender)
         .. Enumerable.Range(request + 1, Requests - request).SelectMany(each => _keys.GetValueOrDefault(each) ?? [])
             .Select(use => use.Key).Distinct(),
     ];
+
+    /// <summary>Whether a call that may count has used a key, so that the caller itself would miss its rows.</summary>
+    public bool HasUsed(string key) => _uses.ContainsKey((key, false)) || _uses.ContainsKey((key, true));
 
     /// <summary>Notes that a response does not count, so that a retry is no second call.</summary>
     public void Forget(int request)

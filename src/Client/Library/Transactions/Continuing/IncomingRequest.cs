@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Security.Cryptography;
 using System.Text;
 using GrainKeeper.Core.AtomicCommit.Programs;
@@ -10,7 +11,8 @@ namespace GrainKeeper.Client.Transactions.Continuing;
 /// <param name="identity">Is the same object for each join of one request.</param>
 internal sealed class IncomingRequest(string? header, string service, object identity)
 {
-    private readonly HashSet<string> _keys = new(StringComparer.Ordinal);
+    private readonly ConcurrentDictionary<string, bool> _used = new(StringComparer.Ordinal);
+    private IReadOnlyList<string> _below = [];
     private int _earlierRequests;
 
     /// <summary>Null if the caller does not number its requests.</summary>
@@ -24,7 +26,7 @@ internal sealed class IncomingRequest(string? header, string service, object ide
     public bool EndsWithWork { get; init; }
 
     /// <summary>After the work: the keys of its branches, and those below, that the caller cannot continue.</summary>
-    public IEnumerable<string> Keys => Call is null ? [] : _keys;
+    public IEnumerable<string> Keys => Call is null ? [] : _used.Keys.Union(_below);
 
     /// <summary>Returns an <see cref="OpenCall.Key"/>. Instances may reach a database under different names.</summary>
     /// <param name="service">The name of the program.</param>
@@ -33,27 +35,27 @@ internal sealed class IncomingRequest(string? header, string service, object ide
         Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes($"{service}\n{database}")))
             [..CallHeader.KeyLength];
 
-    /// <summary>Precedes the work, whose own calls must not miss those of its callers either.</summary>
-    public void Begin(TransactionBuilder branch)
+    /// <summary>Precedes the work, whose own calls must not miss its rows, or those of its callers.</summary>
+    /// <param name="branch">The branch.</param>
+    /// <param name="used">The keys of the databases that the branch has used. The work adds to them.</param>
+    /// <param name="admit">Throws if the work would miss an earlier call of its caller, and notes the key.</param>
+    public void Begin(TransactionBuilder branch, ConcurrentDictionary<string, bool> used, Action<string> admit)
     {
-        branch.InheritedKeys = Call is null ? [] : [.. Call.Separate.Union(Call.Open.Keys)];
+        branch.InheritedKeys = used.Select(use => use.Key).Concat(Call?.Separate.Union(Call.Open.Keys) ?? []);
         _earlierRequests = branch.Enlisted?.Calls?.Requests ?? 0;
-    }
-
-    /// <summary>Precedes the work of a branch that does not continue.</summary>
-    public void BeginSeparate(TransactionBuilder branch)
-    {
-        Begin(branch);
         branch.Connections.Admit = database =>
         {
             var key = KeyOf(service, database);
-            _keys.Add(Call?.AdmitsSeparate(key, branch.Follows) == false
-                ? throw new JoinFailedException(JoinFailure.Separate)
-                : key);
+            admit(branch.Follows && branch.Enlisted?.Calls?.HasUsed(key) == true ? throw Separate() : key);
         };
     }
 
+    /// <summary>Precedes the work of a branch that does not continue.</summary>
+    public void BeginSeparate(TransactionBuilder branch) => Begin(branch, _used, key =>
+        _used[key] = Call?.AdmitsSeparate(key, branch.Follows) == false ? throw Separate() : true);
+
     /// <summary>Follows a work that has succeeded.</summary>
-    public void End(TransactionBuilder branch) =>
-        _keys.UnionWith(branch.Enlisted?.Calls?.KeysAfter(_earlierRequests) ?? []);
+    public void End(TransactionBuilder branch) => _below = branch.Enlisted?.Calls?.KeysAfter(_earlierRequests) ?? [];
+
+    private static JoinFailedException Separate() => new(JoinFailure.Separate);
 }
