@@ -175,6 +175,31 @@ public sealed class WorkStepTests(ShopDatabases shop, GrainKeeperTestServer serv
         Assert.Equal(Unchanged, lines);
     }
 
+    [Theory]
+    [InlineData(StoreKind.Postgres, "SELECT pg_sleep(600)")]
+    [InlineData(StoreKind.PooledMySql, "SELECT SLEEP(600) FROM (SELECT 1 UNION SELECT 2) AS two")]
+    public async Task Cancellation_ends_a_statement_of_the_work_and_is_no_other_step(StoreKind kind, string sleep)
+    {
+        await using var client = await server.ConnectAsync();
+        var database = kind == StoreKind.PooledMySql ? (DbDataSource)shop.MySql.Stock : shop.Stock;
+        await using var connection = database.CreateConnection();
+
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => client.Transactions.RunAsync(
+            connection,
+            async (_, _) =>
+            {
+                using var budget = new CancellationTokenSource(TimeSpan.FromMilliseconds(200));
+                await connection.ExecuteAsync(new(sleep, commandTimeout: 20, cancellationToken: budget.Token));
+            }));
+    }
+
+    [Theory]
+    [InlineData("-- the tenant\nSET search_path TO a", true)]
+    [InlineData("SELECT 1; /* the\ntenant */ -- a\n SET ROLE a", true)]
+    [InlineData("UPDATE line -- all rows\nSET n = 1", false)]
+    public void Setting_is_seen_behind_comments(string sql, bool isSetting) =>
+        Assert.Equal(isSetting, StatementTraces.HasSetting(sql));
+
     [Fact]
     public async Task Statements_of_two_enlisted_connections_run_in_parallel()
     {

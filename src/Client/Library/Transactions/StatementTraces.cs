@@ -16,13 +16,15 @@ internal sealed partial class StatementTraces
     /// <summary>The traces of the caller's work; null if it needs none.</summary>
     public static StatementTraces? Current => AmbientWork.Current?.Statements.Traces;
 
+    public static bool HasSetting(string sql) => Setting().IsMatch(sql);
+
     /// <summary>Notes a statement that has ended.</summary>
     /// <param name="statement">Its trace.</param>
     /// <param name="session">The name of the tag that has its <see cref="IConnectionResource.Session"/>.</param>
     public void Add(Activity statement, string session)
     {
         var text = (statement.GetTagItem("db.query.text") ?? statement.GetTagItem("db.statement")) as string;
-        var isSetting = text is not null && Setting().IsMatch(text);
+        var isSetting = text is not null && HasSetting(text);
         lock (_lock)
         {
             // At most one statement of each connection has not reported its error yet.
@@ -56,8 +58,10 @@ internal sealed partial class StatementTraces
     }
 
     // The provider for MySQL sets AUTOCOMMIT before a save. The other two do not outlast their statement or the commit.
+    // The bounds of the comments keep the time linear.
     [GeneratedRegex(
-        @"(^|;)\s*SET\s+(?!\s|AUTOCOMMIT\b|STATEMENT\b|CONSTRAINTS\b)|\bset_config\s*\(",
+        @"(^|;)(?>\s*(--.{0,999}|/\*(?s:.{0,999}?)\*/)){0,20}"
+            + @"\s*SET\s+(?!\s|AUTOCOMMIT\b|STATEMENT\b|CONSTRAINTS\b)|\bset_config\s*\(",
         RegexOptions.IgnoreCase | RegexOptions.CultureInvariant | RegexOptions.ExplicitCapture)]
     private static partial Regex Setting();
 

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using MySqlConnector;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -40,9 +41,19 @@ internal static class MySqlStatements
             return ActivitySamplingResult.None;
         }
 
-        WorkStatements.Require(statements.Count<MySqlResource>(TryCount) > 0);
+        var isEnlisted = statements.Count<MySqlResource>(TryCount) > 0;
+        if (!isEnlisted && IsCancelling())
+        {
+            return ActivitySamplingResult.None;
+        }
+
+        WorkStatements.Require(isEnlisted);
         return statements.Traces is null ? ActivitySamplingResult.None : ActivitySamplingResult.AllData;
 
         bool TryCount(MySqlResource resource) => ReferenceEquals(resource.Tags, tags) && ++resource.Statements > 0;
     }
+
+    // The driver cancels a statement by a synchronous KILL QUERY on a new connection, whose tags are like any others.
+    private static bool IsCancelling() => new StackTrace().GetFrames().Select(DiagnosticMethodInfo.Create)
+        .Any(method => method is { Name: "Cancel" } && method.DeclaringTypeName == typeof(MySqlConnection).FullName);
 }
