@@ -322,6 +322,7 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
     [InlineData("after/separate")]
     [InlineData("after/via/independent")]
     [InlineData("open/before/add")]
+    [InlineData("nested/separate")]
     [InlineData("open/after/via/separate")]
     public async Task Call_back_into_a_database_of_a_running_endpoint_is_a_second_call(string path)
     {
@@ -580,6 +581,11 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
                 });
             }
 
+            app.MapPost("nested/{**path}", async (HttpContext http, Cart cart, string path) =>
+            {
+                await cart.SaveAsync("own");
+                await http.JoinTransactionAsync((branch, end) => branch.CallAsync(() => SendAsync(service, path), end));
+            }).JoinTransaction<CartStore>();
             group.MapPost("tenant", (CartStore store) =>
                 store.Database.SqlQuery<string>($"SELECT current_setting('shop.tenant') AS \"Value\"").SingleAsync());
             app.MapPost("run", (HttpContext http, string sql) =>

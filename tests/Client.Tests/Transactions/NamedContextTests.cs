@@ -219,14 +219,20 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
         Assert.StartsWith(response, (await Service.PostAsync("/", commits: true)).Response, StringComparison.Ordinal);
     }
 
-    [Fact]
-    public async Task Second_connection_of_a_provider_is_refused_like_any_other()
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Second_connection_of_a_provider_is_refused_like_any_other(bool hasTransaction)
     {
         await StartAsync(StoreKind.PooledMySql);
         await using var store = new CartStore(Options());
 
         var error = await Assert.ThrowsAsync<InvalidOperationException>(
-            () => Transactions.RunAsync(store, (_, token) => store.Database.CanConnectAsync(token)));
+            () => Transactions.RunAsync(store, async (_, token) =>
+            {
+                await using var own = hasTransaction ? await store.Database.BeginTransactionAsync(token) : null;
+                await store.Database.CanConnectAsync(token);
+            }));
 
         Assert.StartsWith("a statement on another connection", error.Message, StringComparison.Ordinal);
     }

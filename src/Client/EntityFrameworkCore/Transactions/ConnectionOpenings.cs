@@ -20,7 +20,7 @@ internal sealed class ConnectionOpenings(
     : RelationalConnectionDiagnosticsLogger(loggers, logging, source, definitions, logger, options, interceptors)
 {
     public override bool ShouldLogConnectionOpen(DateTimeOffset now) =>
-        (joining.IsOpening = joining.BeginOpening()) || base.ShouldLogConnectionOpen(now);
+        joining.Named is not null || base.ShouldLogConnectionOpen(now);
 
     public override bool ShouldLogConnectionClose(DateTimeOffset now)
     {
@@ -30,8 +30,7 @@ internal sealed class ConnectionOpenings(
 
     public override InterceptionResult ConnectionOpening(IRelationalConnection connection, DateTimeOffset startTime)
     {
-        // A provider may open a second connection with this logger, for example in CanConnect.
-        joining.IsOpening &= connection == joining.Relational;
+        Begin(connection);
         var result = base.ConnectionOpening(connection, startTime);
         return joining.IsOpening ? AttachAsync(CancellationToken.None).GetAwaiter().GetResult() : result;
     }
@@ -39,7 +38,7 @@ internal sealed class ConnectionOpenings(
     public override async ValueTask<InterceptionResult> ConnectionOpeningAsync(
         IRelationalConnection connection, DateTimeOffset startTime, CancellationToken cancellationToken)
     {
-        joining.IsOpening &= connection == joining.Relational;
+        Begin(connection);
         var result = await base.ConnectionOpeningAsync(connection, startTime, cancellationToken).ConfigureAwait(false);
         return joining.IsOpening ? await AttachAsync(cancellationToken).ConfigureAwait(false) : result;
     }
@@ -63,14 +62,14 @@ internal sealed class ConnectionOpenings(
     public override InterceptionResult ConnectionClosing(IRelationalConnection connection, DateTimeOffset startTime)
     {
         var result = base.ConnectionClosing(connection, startTime);
-        return joining.Held is null ? result : CloseAsync().GetAwaiter().GetResult();
+        return !IsHeld(connection) ? result : CloseAsync().GetAwaiter().GetResult();
     }
 
     public override async ValueTask<InterceptionResult> ConnectionClosingAsync(
         IRelationalConnection connection, DateTimeOffset startTime)
     {
         var result = await base.ConnectionClosingAsync(connection, startTime).ConfigureAwait(false);
-        return joining.Held is null ? result : await CloseAsync().ConfigureAwait(false);
+        return !IsHeld(connection) ? result : await CloseAsync().ConfigureAwait(false);
     }
 
     public override void ConnectionError(
@@ -80,7 +79,7 @@ internal sealed class ConnectionOpenings(
         TimeSpan duration,
         bool logErrorAsDebug)
     {
-        Abandon();
+        Abandon(connection);
         base.ConnectionError(connection, exception, startTime, duration, logErrorAsDebug);
     }
 
@@ -92,7 +91,7 @@ internal sealed class ConnectionOpenings(
         bool logErrorAsDebug,
         CancellationToken cancellationToken = default)
     {
-        Abandon();
+        Abandon(connection);
         return base.ConnectionErrorAsync(
             connection, exception, startTime, duration, logErrorAsDebug, cancellationToken);
     }
@@ -100,7 +99,7 @@ internal sealed class ConnectionOpenings(
     public override void ConnectionCanceled(
         IRelationalConnection connection, DateTimeOffset startTime, TimeSpan duration)
     {
-        Abandon();
+        Abandon(connection);
         base.ConnectionCanceled(connection, startTime, duration);
     }
 
@@ -110,9 +109,21 @@ internal sealed class ConnectionOpenings(
         TimeSpan duration,
         CancellationToken cancellationToken = default)
     {
-        Abandon();
+        Abandon(connection);
         return base.ConnectionCanceledAsync(connection, startTime, duration, cancellationToken);
     }
+
+    // A provider may open a second connection with this logger, for example in CanConnect.
+    private void Begin(IRelationalConnection connection)
+    {
+        if (connection == joining.Relational)
+        {
+            joining.BeginOpening();
+        }
+    }
+
+    private bool IsHeld(IRelationalConnection connection) =>
+        joining.Held is not null && connection == joining.Relational;
 
     private async Task<InterceptionResult> AttachAsync(CancellationToken token)
     {
@@ -128,9 +139,12 @@ internal sealed class ConnectionOpenings(
     }
 
     // An interceptor has failed. EF Core would regard the connection as one that the program has opened.
-    private void Abandon()
+    private void Abandon(IRelationalConnection connection)
     {
         joining.IsOpening = false;
-        joining.Detach();
+        if (IsHeld(connection))
+        {
+            joining.Detach();
+        }
     }
 }

@@ -60,7 +60,7 @@ internal sealed partial class StatementTraces
     // The provider for MySQL sets AUTOCOMMIT before a save. The other two do not outlast their statement or the commit.
     // The bounds of the comments keep the time linear.
     [GeneratedRegex(
-        @"(^|;)(?>\s*(--.{0,999}|/\*(?s:.{0,999}?)\*/)){0,20}"
+        @"(^|;)(?>\s*((--|#).{0,999}|/\*(?s:.{0,999}?)\*/)){0,20}"
             + @"\s*SET\s+(?!\s|AUTOCOMMIT\b|STATEMENT\b|CONSTRAINTS\b)|\bset_config\s*\(",
         RegexOptions.IgnoreCase | RegexOptions.CultureInvariant | RegexOptions.ExplicitCapture)]
     private static partial Regex Setting();

@@ -41,7 +41,9 @@ internal sealed class IncomingRequest(string? header, string service, object ide
     /// <param name="admit">Throws if the work would miss an earlier call of its caller, and notes the key.</param>
     public void Begin(TransactionBuilder branch, ConcurrentDictionary<string, bool> used, Action<string> admit)
     {
-        branch.InheritedKeys = used.Select(use => use.Key).Concat(Call?.Separate.Union(Call.Open.Keys) ?? []);
+        var around = AmbientWork.FindAll().LastOrDefault(other => other != branch && other.Caller == branch.Caller);
+        branch.InheritedKeys = used.Select(use => use.Key).Concat(around?.InheritedKeys ?? [])
+            .Concat(Call?.Separate.Union(Call.Open.Keys) ?? []);
         _earlierRequests = branch.Enlisted?.Calls?.Requests ?? 0;
         branch.Connections.Admit = database =>
         {
