@@ -81,6 +81,31 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
     }
 
     [Fact]
+    public async Task Work_commits_after_it_has_cancelled_the_first_opening_of_its_context()
+    {
+        await StartAsync(StoreKind.PooledMySql);
+        await using var store = new CartStore(Options());
+
+        await Transactions.RunAsync(store, async (transaction, _) =>
+        {
+            using var budget = new CancellationTokenSource();
+            var query = Task.Run(() => store.Set<CartLine>().AnyAsync(budget.Token));
+
+            // MySQL's transaction begins only when the servers have stored the record that names it.
+            while (transaction.IsEmpty && !query.IsCompleted)
+            {
+                Thread.Yield();
+            }
+
+            await budget.CancelAsync();
+            await Record.ExceptionAsync(() => query);
+            await SaveAsync(store, "a");
+        });
+
+        Assert.Equal(("a=1 old=1", 0), (await Service.ReadAsync(_cart), await shop.CountPreparedAsync()));
+    }
+
+    [Fact]
     public async Task Further_context_forgets_a_failed_attempt_and_must_save_its_changes()
     {
         await StartAsync();

@@ -41,6 +41,11 @@ internal interface IConnectionResource : IEndableResource
 
     /// <summary>Where only its pool could reset it: the number of statements that works have run on it.</summary>
     int Statements => 0;
+
+    /// <summary>Follows a cancelled enlistment of a connection that no program will use. The rest may commit.</summary>
+    void NoteUnused()
+    {
+    }
 }
 
 /// <summary>A resource that stands for all connections of a scope to its database.</summary>
