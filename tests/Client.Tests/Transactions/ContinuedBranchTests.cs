@@ -367,6 +367,16 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Fact]
+    public async Task Setting_of_a_call_does_not_return_when_the_next_call_is_undone()
+    {
+        await StartAsync();
+        Assert.Equal("200 on", await CallAsync("setting?value=on"));
+        Assert.Equal("409", await CallAsync("add/a?status=409"));
+
+        Assert.Equal("200 off", await CallAsync("setting"));
+    }
+
+    [Fact]
     public async Task Open_branch_of_a_gateway_continues_its_own_branches()
     {
         await StartAsync();
@@ -586,6 +596,10 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
                 await cart.SaveAsync("own");
                 await http.JoinTransactionAsync((branch, end) => branch.CallAsync(() => SendAsync(service, path), end));
             }).JoinTransaction<CartStore>();
+            group.MapPost("setting", (CartStore store, string? value) => (value is null
+                ? store.Database.SqlQuery<string>($"SELECT current_setting('exit_on_error') AS \"Value\"")
+                : store.Database.SqlQuery<string>($"SELECT set_config('exit_on_error', {value}, false) AS \"Value\""))
+                .SingleAsync());
             group.MapPost("tenant", (CartStore store) =>
                 store.Database.SqlQuery<string>($"SELECT current_setting('shop.tenant') AS \"Value\"").SingleAsync());
             app.MapPost("run", (HttpContext http, string sql) =>

@@ -14,7 +14,7 @@ internal sealed class ContextInterceptors(DbContext context)
     [
         .. context.GetService<IEnumerable<IInterceptor>>()
             .Concat(ContextTarget.InterceptorsOf(context.GetService<IDbContextOptions>()))
-            .Where(each => each is not (GuardInterceptor or JoiningInterceptor)),
+            .Where(each => each is not (GuardInterceptor or QueryTags or JoiningInterceptor)),
     ];
 
     /// <summary>One whose work a savepoint would skip, such as writing an outbox before a commit; or null.</summary>
