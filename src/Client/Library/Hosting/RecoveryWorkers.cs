@@ -59,8 +59,11 @@ public sealed class RecoveryWorkers : IAsyncDisposable, IDisposable
     async ValueTask IAsyncDisposable.DisposeAsync() =>
         await EndLoops().WaitAsync(DisposalWait).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
 
-    internal static void Register(IServiceCollection services) =>
+    internal static void Register(IServiceCollection services)
+    {
+        TransactionSwitch.Register(services);
         services.TryAddSingleton(provider => new RecoveryWorkers(provider));
+    }
 
     internal void StartRegistered() => Array.ForEach(_registered, Start);
 
