@@ -369,10 +369,10 @@ internal static class HotelEndpoints
                 }
             }),
         },
-        new("events-after-a-commit", BookAsync)
+        new("events-before-a-commit", BookAsync)
         {
-            Interceptor = v => new AfterCommit(v),
-            Refused = [(HotelRuns.Always, "Move its work to an interceptor of saves or connections")],
+            Interceptor = v => new BeforeCommit(v),
+            Refused = [(HotelRuns.Always, "Move its work to TransactionCommitted")],
         },
         new("retries-and-saves-while-reading", async v =>
         {

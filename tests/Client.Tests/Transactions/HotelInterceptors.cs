@@ -105,13 +105,16 @@ internal static class HotelInterceptors
         }
     }
 
-    internal sealed class AfterCommit(HotelVisit visit) : DbTransactionInterceptor
+    internal sealed class BeforeCommit(HotelVisit visit) : DbTransactionInterceptor
     {
-        public override Task TransactionCommittedAsync(
-            DbTransaction transaction, TransactionEndEventData eventData, CancellationToken cancellationToken = default)
+        public override ValueTask<InterceptionResult> TransactionCommittingAsync(
+            DbTransaction transaction,
+            TransactionEventData eventData,
+            InterceptionResult result,
+            CancellationToken cancellationToken = default)
         {
             visit.Notes.Add("published");
-            return Task.CompletedTask;
+            return new(result);
         }
     }
 }

@@ -19,7 +19,11 @@ internal sealed class ContextInterceptors(DbContext context)
 
     /// <summary>One whose work a savepoint would skip, such as writing an outbox before a commit; or null.</summary>
     public Type? OfCommits =>
-        Find<IDbTransactionInterceptor>("TransactionStart") ?? Find<IDbTransactionInterceptor>("TransactionCommit");
+        Find<IDbTransactionInterceptor>("TransactionStart")
+        ?? Find<IDbTransactionInterceptor>("TransactionCommitting");
+
+    /// <summary>Whether one runs after a commit.</summary>
+    public bool FollowCommits => Find<IDbTransactionInterceptor>("TransactionCommitted") is not null;
 
     /// <summary>One that runs before or after an opening; or null.</summary>
     public Type? OfOpenings => Find<IDbConnectionInterceptor>("ConnectionOpen");

@@ -16,6 +16,7 @@ internal sealed class NamedContext(DbContext context) : INamedContext
     private volatile bool _hasLeft;
     private IsolationLevel _isolation;
     private bool _hasForcedTransactions;
+    private bool _reportsCommit;
     private (string Text, LentConnection Connection)? _last;
 
     /// <summary>The work, after it has joined.</summary>
@@ -95,6 +96,11 @@ internal sealed class NamedContext(DbContext context) : INamedContext
     {
         try
         {
+            if (_reportsCommit && !IsOwn)
+            {
+                throw DisposedEarly();
+            }
+
             if (IsInUse)
             {
                 var isOpen = context.Database.CurrentTransaction is Savepoint;
@@ -146,6 +152,15 @@ internal sealed class NamedContext(DbContext context) : INamedContext
         }
     }
 
+    /// <summary>Runs its interceptors of <c>TransactionCommitted</c> after the real commit.</summary>
+    public void ReportAfterCommit(Func<CancellationToken, Task> report)
+    {
+        // An open savepoint belongs to another context, and would not undo these rows.
+        _reportsCommit = true;
+        (Work.Transaction ?? throw AmbientWork.Ended())
+            .AddAction(end => IsOwn ? report(end) : throw DisposedEarly(), isOfSavepoints: false);
+    }
+
     /// <summary>Returns whether its endpoint has run a <c>SET</c> on a connection since the last call.</summary>
     public bool TakeSetting(LentConnection lent) =>
         IsOfEndpoint && Work.Statements.Traces?.TakeSetting(lent.Resource) == true;
@@ -177,6 +192,10 @@ internal sealed class NamedContext(DbContext context) : INamedContext
     /// <summary>Returns null unless the service is a context. Found by its name.</summary>
     internal static INamedContext? Of(object service) =>
         service is DbContext own ? new NamedContext(own) { IsOfEndpoint = true } : null;
+
+    private InvalidOperationException DisposedEarly() => new(
+        $"{Name} was disposed of before the commit, so its interceptors of TransactionCommitted cannot use it: "
+        + "inject it, or dispose of it after RunAsync");
 
     private string? FindEarlierUse()
     {

@@ -10,14 +10,19 @@ namespace GrainKeeper.Client.Transactions;
 /// exception that the program is handling. MySQL has no savepoints left after a deadlock.
 /// </summary>
 internal sealed class Savepoint(
-    AmbientWork work,
+    NamedContext named,
+    bool reportsCommit,
     IRelationalConnection connection,
     DbTransaction local,
     Guid id,
     IDiagnosticsLogger<DbLoggerCategory.Database.Transaction> logger,
     ISqlGenerationHelper sql) : RelationalTransaction(connection, local, id, logger, transactionOwned: false, sql)
 {
+    // The marks of the actions at its savepoints, by their names. A name may occur again.
+    private readonly List<(string Name, long Mark)> _marks = [(NameOf(id), CommitActions.Mark)];
     private bool _hasEnded;
+
+    private DbTransaction Instance => this.GetDbTransaction();
 
     private string OpenName => _hasEnded
         ? throw new InvalidOperationException("the transaction has ended: begin another one")
@@ -30,6 +35,11 @@ internal sealed class Savepoint(
     {
         ReleaseSavepoint(OpenName);
         _hasEnded = true;
+        Report((since, _) =>
+        {
+            Logger.TransactionCommitted(Connection, Instance, TransactionId, since, DateTimeOffset.UtcNow - since);
+            return Task.CompletedTask;
+        });
         base.Dispose();
     }
 
@@ -39,6 +49,8 @@ internal sealed class Savepoint(
         cancellationToken.ThrowIfCancellationRequested();
         await ReleaseSavepointAsync(OpenName, CancellationToken.None).ConfigureAwait(false);
         _hasEnded = true;
+        Report((since, token) => Logger.TransactionCommittedAsync(
+            Connection, Instance, TransactionId, since, DateTimeOffset.UtcNow - since, token));
         await base.DisposeAsync().ConfigureAwait(false);
     }
 
@@ -52,7 +64,7 @@ internal sealed class Savepoint(
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
-            work.Fail(e);
+            named.Work.Fail(e);
         }
 
         base.Dispose();
@@ -68,15 +80,48 @@ internal sealed class Savepoint(
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
-            work.Fail(e);
+            named.Work.Fail(e);
         }
 
         await base.DisposeAsync().ConfigureAwait(false);
     }
 
+    public override void CreateSavepoint(string name)
+    {
+        base.CreateSavepoint(name);
+        _marks.Add((name, CommitActions.Mark));
+    }
+
+    public override async Task CreateSavepointAsync(string name, CancellationToken cancellationToken = default)
+    {
+        await base.CreateSavepointAsync(name, cancellationToken).ConfigureAwait(false);
+        _marks.Add((name, CommitActions.Mark));
+    }
+
+    public override void ReleaseSavepoint(string name)
+    {
+        base.ReleaseSavepoint(name);
+        Forget(name, isReleased: true);
+    }
+
+    public override async Task ReleaseSavepointAsync(string name, CancellationToken cancellationToken = default)
+    {
+        await base.ReleaseSavepointAsync(name, cancellationToken).ConfigureAwait(false);
+        Forget(name, isReleased: true);
+    }
+
+    public override void RollbackToSavepoint(string name)
+    {
+        base.RollbackToSavepoint(name);
+        Forget(name, isReleased: false);
+    }
+
     // A cancelled save passes its own token, and only logs that its rollback has failed.
-    public override Task RollbackToSavepointAsync(string name, CancellationToken cancellationToken = default) =>
-        base.RollbackToSavepointAsync(name, CancellationToken.None);
+    public override async Task RollbackToSavepointAsync(string name, CancellationToken cancellationToken = default)
+    {
+        await base.RollbackToSavepointAsync(name, CancellationToken.None).ConfigureAwait(false);
+        Forget(name, isReleased: false);
+    }
 
     public override void Dispose()
     {
@@ -94,6 +139,32 @@ internal sealed class Savepoint(
         await base.DisposeAsync().ConfigureAwait(false);
     }
 
+    private void Report(Func<DateTimeOffset, CancellationToken, Task> intercept)
+    {
+        if (reportsCommit)
+        {
+            var since = DateTimeOffset.UtcNow;
+            named.ReportAfterCommit(token => intercept(since, token));
+        }
+    }
+
+    /// <summary>Follows the end of a savepoint, which also ends the later ones. A rollback drops its actions.</summary>
+    private void Forget(string name, bool isReleased)
+    {
+        if (_marks.FindLastIndex(each => each.Name == name) is not (>= 0 and var index))
+        {
+            return;
+        }
+
+        foreach (var transaction in isReleased ? [] : (AmbientWork.Current ?? named.Work).Transactions)
+        {
+            transaction.Actions?.DropAfter(_marks[index].Mark, isSavepoint: true);
+        }
+
+        var kept = isReleased ? index : index + 1;
+        _marks.RemoveRange(kept, _marks.Count - kept);
+    }
+
     internal sealed class Factory(RelationalTransactionFactoryDependencies dependencies)
         : RelationalTransactionFactory(dependencies)
     {
@@ -103,9 +174,16 @@ internal sealed class Savepoint(
             Guid transactionId,
             IDiagnosticsLogger<DbLoggerCategory.Database.Transaction> logger,
             bool transactionOwned) =>
-            transactionOwned && JoiningContext.Of(connection.Context) is { Named.Work: var work } joining
+            transactionOwned && JoiningContext.Of(connection.Context) is { Named: { } named } joining
             && joining.Savepoint == transactionId
-                ? new Savepoint(work, connection, transaction, transactionId, logger, Dependencies.SqlGenerationHelper)
+                ? new Savepoint(
+                    named,
+                    joining.Interceptors.FollowCommits,
+                    connection,
+                    transaction,
+                    transactionId,
+                    logger,
+                    Dependencies.SqlGenerationHelper)
                 : base.Create(connection, transaction, transactionId, logger, transactionOwned);
     }
 }

@@ -170,7 +170,7 @@ internal sealed class LentConnection(DbConnection connection, string settings)
     {
         internal override async Task EnlistAsync(DriverEnlistment enlistment, CancellationToken token)
         {
-            enlistment = enlistment with { NeedsLocal = true, RefusesCommit = enlistment.BranchEnd is not null };
+            enlistment = enlistment with { NeedsLocal = true, RefusesCommit = enlistment.IsOfRequest };
             Local = await enlistment.RunAsync(token).OnPool();
         }
     }

@@ -131,7 +131,7 @@ public static class NpgsqlScopeExtensions
 internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
 {
     /// <summary>Marks the transactions that this class controls.</summary>
-    public static readonly Guid PromoterType = new("5a0e1c1e-73a5-4c58-8f0e-6f2b8c1d9a47");
+    public static readonly Guid PromoterType = TransactionWork.ScopePromoter;
 
     private static readonly TimeSpan FinishLimit = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);

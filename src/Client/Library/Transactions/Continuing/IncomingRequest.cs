@@ -14,6 +14,7 @@ internal sealed class IncomingRequest(string? header, string service, object ide
     private readonly ConcurrentDictionary<string, bool> _used = new(StringComparer.Ordinal);
     private IReadOnlyList<string> _below = [];
     private int _earlierRequests;
+    private long _earlierActions;
 
     /// <summary>Null if the caller does not number its requests.</summary>
     public CallRequest? Call { get; } = CallHeader.TryParse(header);
@@ -24,6 +25,9 @@ internal sealed class IncomingRequest(string? header, string service, object ide
 
     /// <summary>Whether the work includes the response. Otherwise a lazy result may still use the connection.</summary>
     public bool EndsWithWork { get; init; }
+
+    /// <summary>Keeps the services of the request until a task ends, and returns the end of the request.</summary>
+    public Func<Task, Task>? KeepServices { get; init; }
 
     /// <summary>After the work: the keys of its branches, and those below, that the caller cannot continue.</summary>
     public IEnumerable<string> Keys => Call is null ? [] : _used.Keys.Union(_below);
@@ -44,7 +48,7 @@ internal sealed class IncomingRequest(string? header, string service, object ide
         var around = AmbientWork.FindAll().LastOrDefault(other => other != branch && other.Caller == branch.Caller);
         branch.InheritedKeys = used.Select(use => use.Key).Concat(around?.InheritedKeys ?? [])
             .Concat(Call?.Separate.Union(Call.Open.Keys) ?? []);
-        _earlierRequests = branch.Enlisted?.Calls?.Requests ?? 0;
+        (_earlierRequests, _earlierActions) = (branch.Enlisted?.Calls?.Requests ?? 0, CommitActions.Mark);
         branch.Connections.Admit = database =>
         {
             var key = KeyOf(service, database);
@@ -57,7 +61,14 @@ internal sealed class IncomingRequest(string? header, string service, object ide
         _used[key] = Call?.AdmitsSeparate(key, branch.Follows) == false ? throw Separate() : true);
 
     /// <summary>Follows a work that has succeeded.</summary>
-    public void End(TransactionBuilder branch) => _below = branch.Enlisted?.Calls?.KeysAfter(_earlierRequests) ?? [];
+    public void End(TransactionBuilder branch)
+    {
+        _below = branch.Enlisted?.Calls?.KeysAfter(_earlierRequests) ?? [];
+        if (KeepServices is not null && branch.Actions is { } actions && actions.HasAfter(_earlierActions))
+        {
+            actions.Follow(KeepServices(actions.Ended));
+        }
+    }
 
     private static JoinFailedException Separate() => new(JoinFailure.Separate);
 }

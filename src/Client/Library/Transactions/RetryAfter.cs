@@ -1,0 +1,19 @@
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>The pause that a called service has asked for, as a part of the exception of its call.</summary>
+internal static class RetryAfter
+{
+    private const string Key = "GrainKeeper.RetryAfter";
+
+    /// <summary>Returns zero if no service has asked for a pause.</summary>
+    public static TimeSpan Of(Exception? error) =>
+        error is null ? TimeSpan.Zero : error.Data[Key] as TimeSpan? ?? Of(error.InnerException);
+
+    public static void Note(Exception error, TimeSpan pause)
+    {
+        if (pause > Of(error))
+        {
+            error.Data[Key] = pause;
+        }
+    }
+}
