@@ -24,6 +24,15 @@ internal sealed class CartController(Cart cart) : ControllerBase
     [JoinTransaction<CartStore>(Continues = false)]
     public Task<int> SaveOther() => Save();
 
+    [JoinTransaction<CartStore>(Begins = true)]
+    public Task<int> BeginAndSave() => Save();
+
+    [JoinTransaction<CartStore>(Begins = true)]
+    public async Task BeginAndThrow() => throw new InvalidDataException($"saved {await Save()}");
+
+    [JoinTransaction<CartStore>(Begins = true)]
+    public async Task BeginAndFailTemporarily() => throw new Errors.ThrottledException($"saved {await Save()}", null);
+
     public int SaveSynchronously()
     {
         cart.Add("a");

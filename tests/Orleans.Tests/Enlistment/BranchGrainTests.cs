@@ -433,7 +433,7 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
     private Task<int> ContinueAsync(TransactionBuilder caller, Func<Task<int>> work) => caller.RunCallAsync(
         async call =>
         {
-            var (number, header) = call.Calls.BeginRequest();
+            var (number, header) = call.Calls.BeginRequest("test");
             var options = new BranchOptions
             {
                 Continues = true,

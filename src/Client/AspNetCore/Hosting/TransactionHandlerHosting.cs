@@ -11,11 +11,11 @@ public static class TransactionHandlerHosting
     /// handler is the outermost one, whenever it is added, so that retries and hedging yield one vote.
     /// </summary>
     public static IHttpClientBuilder AddGrainKeeperTransactionHandler(this IHttpClientBuilder builder) =>
-        builder.ConfigureAdditionalHttpMessageHandlers((handlers, _) =>
+        builder.ConfigureAdditionalHttpMessageHandlers((handlers, services) =>
         {
             if (!handlers.OfType<TransactionHandler>().Any())
             {
-                handlers.Insert(0, new TransactionHandler());
+                handlers.Insert(0, new TransactionHandler(HttpBranches.ServiceOf(services)));
             }
         });
 }

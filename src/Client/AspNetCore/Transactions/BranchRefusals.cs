@@ -1,5 +1,6 @@
 using System.Text;
 using Microsoft.AspNetCore.Http;
+using Microsoft.Net.Http.Headers;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -21,20 +22,31 @@ internal static class BranchRefusals
     /// <summary>Returns the exception for a temporary failure. The program may catch it, and join again.</summary>
     public static Exception Temporary(HttpResponse response, Exception cause)
     {
-        MarkAsTemporary(response);
+        MarkAsTemporary(response, RetryAfter.Of(cause));
         return Create(cause, StatusCodes.Status503ServiceUnavailable);
     }
 
     /// <summary>Makes the caller repeat unless the response has a vote. Handlers clear the headers before.</summary>
-    public static void MarkAsTemporary(HttpResponse response) => response.OnStarting(() =>
+    public static void MarkAsTemporary(HttpResponse response, TimeSpan pause) => response.OnStarting(() =>
     {
         if (response.StatusCode is < 200 or > 299 || !response.Headers.ContainsKey(TransactionHeaders.Vote))
         {
             response.Headers.TryAdd(TransactionHeaders.Failure, nameof(JoinFailure.Temporary));
+            AskForPause(response, pause);
         }
 
         return Task.CompletedTask;
     });
+
+    /// <summary>Passes on the <c>Retry-After</c> of a service that the endpoint has called.</summary>
+    public static void AskForPause(HttpResponse response, TimeSpan pause)
+    {
+        if (pause > TimeSpan.Zero)
+        {
+            var seconds = (long)Math.Ceiling(pause.TotalSeconds);
+            response.Headers.TryAdd(HeaderNames.RetryAfter, HeaderUtilities.FormatNonNegativeInt64(seconds));
+        }
+    }
 
     /// <summary>Writes the response, because that of an exception would not contain the reason.</summary>
     public static async Task AnswerAsync(HttpContext http, JoinFailedException failure)

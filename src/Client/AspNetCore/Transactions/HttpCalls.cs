@@ -40,6 +40,7 @@ public static class HttpCalls
             catch (Exception e) when (IsTemporary(own, e))
             {
                 e.Data[ExceptionOutcomes.Transient] = true;
+                RetryAfter.Note(e, own.RetryAfter);
                 throw;
             }
         }

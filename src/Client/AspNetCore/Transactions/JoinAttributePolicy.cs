@@ -8,7 +8,7 @@ namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
 /// Applies <see cref="JoinTransactionAttribute{TContext}"/> to the handlers of minimal APIs, which run no filters of
-/// MVC. In a request with a transaction, it replaces the endpoint by one that joins.
+/// MVC. In a request that has or begins a transaction, it replaces the endpoint by one that joins.
 /// </summary>
 internal sealed class JoinAttributePolicy : MatcherPolicy, IEndpointSelectorPolicy
 {
@@ -21,9 +21,10 @@ internal sealed class JoinAttributePolicy : MatcherPolicy, IEndpointSelectorPoli
 
     public Task ApplyAsync(HttpContext httpContext, CandidateSet candidates)
     {
-        for (var i = 0; i < candidates.Count && httpContext.Request.Headers.ContainsKey(TransactionHeaders.Token); i++)
+        var hasTransaction = httpContext.Request.Headers.ContainsKey(TransactionHeaders.Token);
+        for (var i = 0; i < candidates.Count; i++)
         {
-            if (candidates.IsValidCandidate(i))
+            if (candidates.IsValidCandidate(i) && (hasTransaction || EndpointBranch.Begins(candidates[i].Endpoint)))
             {
                 candidates.ReplaceEndpoint(i, _joining.GetValue(candidates[i].Endpoint, Wrap), candidates[i].Values);
             }

@@ -22,6 +22,9 @@ internal sealed class ServiceCall(OutgoingCalls calls, CallToken token)
     /// <summary>Whether a request has failed temporarily, whatever exception the program has seen.</summary>
     public bool HasFailedTemporarily { get; set; }
 
+    /// <summary>The longest pause that the response of a failed request has asked for.</summary>
+    public TimeSpan RetryAfter { get; set; }
+
     /// <summary>Whether a request has succeeded without a vote, so that its service may have committed alone.</summary>
     public bool HasMissedVote { get; set; }
 

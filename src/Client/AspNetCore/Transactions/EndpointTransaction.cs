@@ -1,0 +1,124 @@
+using System.Text;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Jute;
+using Microsoft.AspNetCore.Http;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Primitives;
+using Microsoft.Net.Http.Headers;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>
+/// The transaction that an endpoint with <see cref="BranchOptions.Begins"/> begins. Its caller knows no transactions,
+/// so the status and the text of the response report the outcome. It makes one attempt.
+/// </summary>
+/// <param name="http">The request, before its endpoint.</param>
+internal sealed class EndpointTransaction(HttpContext http)
+{
+    private readonly KeyValuePair<string, StringValues>[] _headers = [.. http.Response.Headers];
+
+    private ILogger? Logger => http.RequestServices.GetService<ILogger<EndpointTransaction>>();
+
+    /// <summary>Begins a transaction, runs the endpoint as its work, and commits unless that throws.</summary>
+    /// <exception cref="CommitInDoubtException">The transaction may have committed.</exception>
+    public async Task RunAsync(Func<TransactionBuilder, CancellationToken, Task> work, BranchOptions options)
+    {
+        var client = http.RequestServices.GetRequiredService<IGrainKeeperClient>();
+        using var limit = CancellationTokenSource.CreateLinkedTokenSource(http.RequestAborted);
+        limit.CancelAfter(options.Timeout);
+        TransactionBuilder? transaction = null;
+        try
+        {
+            transaction = await (client.Unwrap() ?? client).Transactions.BeginAsync(options.ToSettings(), limit.Token)
+                .ConfigureAwait(false);
+            await using var end = transaction.ConfigureAwait(false);
+            (transaction.IsOfEndpoint, transaction.Follows) = (true, !options.IsIndependent);
+            transaction.Connections.Isolation = options.IsolationLevel;
+            HttpBranches.RequestOf(http, isCalled: false).BeginSeparate(transaction);
+            await new AmbientWork(transaction).RunAsync(WorkAsync).ConfigureAwait(false);
+            limit.Token.ThrowIfCancellationRequested();
+
+            // A cancelled commit would leave the outcome unknown.
+            await transaction.CommitOrThrowAsync(CancellationToken.None).ConfigureAwait(false);
+        }
+        catch (CommitInDoubtException e) when (transaction?.Enlisted?.Outcome == Decision.Commit)
+        {
+            // Any failure would invite the caller to repeat it.
+            Logger?.LogWarning(
+                "{Endpoint} answers before all changes of transaction {Id} are visible: a service is late, or has died",
+                http.GetEndpoint(),
+                e.Outcome.Id);
+        }
+        catch (OperationCanceledException e) when (limit.IsCancellationRequested
+            && !http.RequestAborted.IsCancellationRequested && transaction?.Enlisted?.MayHaveCommittedPart != true)
+        {
+            var message = $"the endpoint has not ended within its BranchOptions.Timeout of {options.Timeout}: try "
+                + "again, or raise that limit";
+            throw new GrainKeeperException(ErrorCode.OperationTimeout, message, null, e) { IsNotApplied = true };
+        }
+        catch (Exception e) when (transaction is not null && e is not CommitInDoubtException
+            && BranchRun.Explain(transaction, e) is var explained && explained != e)
+        {
+            throw explained;
+        }
+
+        async Task<bool> WorkAsync()
+        {
+            await work(transaction, limit.Token).ConfigureAwait(false);
+            return true;
+        }
+    }
+
+    /// <summary>Answers after a rollback that another attempt may avoid.</summary>
+    public Task AnswerTemporaryAsync(Exception? cause, TimeSpan pause)
+    {
+        Logger?.LogWarning(
+            cause, "{Endpoint} answers 503, because its transaction has failed temporarily", http.GetEndpoint());
+        const string Text = "the request has failed temporarily, and its transaction has changed nothing: try again";
+        return AnswerAsync(StatusCodes.Status503ServiceUnavailable, Text, pause);
+    }
+
+    /// <summary>Answers after a commit whose outcome is unknown.</summary>
+    public Task AnswerInDoubtAsync(CommitInDoubtException doubt)
+    {
+        Logger?.LogError(doubt, "{Endpoint} answers 504, because its outcome is unknown", http.GetEndpoint());
+        var text = $"the outcome of transaction {doubt.Outcome.Id} is unknown, so the request may take effect: check "
+            + "that before you repeat it";
+        return AnswerAsync(StatusCodes.Status504GatewayTimeout, text);
+    }
+
+    /// <summary>Replaces a redirect, after which a browser would show success although nothing has changed.</summary>
+    /// <returns>False if the response is no redirect.</returns>
+    public async Task<bool> TryRefuseRedirectAsync()
+    {
+        if (http.Response.StatusCode is < 300 or > 399 || !http.Response.Headers.ContainsKey(HeaderNames.Location))
+        {
+            return false;
+        }
+
+        const string Text = "the endpoint has answered with a redirect, so its transaction is rolled back: with "
+            + "Begins, answer with a status 2xx";
+        Logger?.LogError("{Endpoint} answers 500: {Reason}", http.GetEndpoint(), Text);
+        await AnswerAsync(StatusCodes.Status500InternalServerError, Text).ConfigureAwait(false);
+        return true;
+    }
+
+    /// <summary>Removes the endpoint's status and headers, because a cookie may stand for its changes.</summary>
+    public void ResetResponse()
+    {
+        http.Response.Clear();
+        Array.ForEach(_headers, http.Response.Headers.Add);
+    }
+
+    private async Task AnswerAsync(int status, string text, TimeSpan pause = default)
+    {
+        var (response, body) = (http.Response, Encoding.UTF8.GetBytes(text));
+        ResetResponse();
+        (response.StatusCode, response.ContentType) = (status, "text/plain; charset=utf-8");
+        response.ContentLength = body.Length;
+        BranchRefusals.AskForPause(response, pause);
+        await response.Body.WriteAsync(body).ConfigureAwait(false);
+    }
+}
