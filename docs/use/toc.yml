@@ -30,6 +30,7 @@
   - { name: MySQL and MariaDB, href: transactions-mysql.md }
   - { name: Grains of your own cluster, href: transactions-cluster.md }
   - { name: Across services, href: transactions-services.md }
+  - { name: Messages after a commit, href: transactions-messages.md }
   - { name: PostgreSQL on the servers, href: transactions-postgres.md }
   - { name: Grains on the servers, href: transactions-grains.md }
   - { name: Operate the databases, href: databases.md }

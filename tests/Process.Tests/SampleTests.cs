@@ -115,7 +115,7 @@ public sealed class SampleTests
     private static string AddressOf(int port) => string.Create(CultureInfo.InvariantCulture, $"http://127.0.0.1:{port}");
 
     /// <summary>Returns the built program of a sample. Its path below the project's folder is the same as that of these tests.</summary>
-    private static string Program(string sample)
+    internal static string Program(string sample)
     {
         var built = new DirectoryInfo(AppContext.BaseDirectory.TrimEnd('/'));
         return Path.Combine(built.FullName, "../../../../../samples", sample, "bin", built.Parent!.Name, built.Name, "GrainKeeper.Samples." + sample);
