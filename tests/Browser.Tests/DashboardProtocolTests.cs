@@ -68,6 +68,7 @@ public sealed class DashboardProtocolTests(BrowserEnsemble ensemble)
         await page.Locator(".transactions a").First.ClickAsync();
         await Expect(page.Locator(".record .state"))
             .ToContainTextAsync([$"running: {Name}", $"running: a branch in {Name}"]);
+        await Expect(page.Locator(".record p > code")).ToHaveTextAsync([Name, "a", Name, "b"]);
         await Expect(page.Locator("main img")).ToHaveCountAsync(0);
         await page.CloseAsync();
 
@@ -78,7 +79,7 @@ public sealed class DashboardProtocolTests(BrowserEnsemble ensemble)
             condition = "passing",
             participants = new[] { Name },
             parties = new[] { new { name = Name, locked = 1 } },
-            program = new { name = Name, tree = "root", chroot = Name, caller },
+            program = new { name = Name, tree = "root", chroot = Name, caller, route = Name, trace = id },
             branches,
         };
     }

@@ -94,6 +94,20 @@ public sealed class ProgramTransactionsTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Caller_and_branch_are_shown_with_their_route_and_trace()
+    {
+        await CreateAsync(1, Order with { Route = "POST /orders", Trace = "0a" });
+        await CreateAsync(2, Order with { Caller = IdOf(1), Route = "PUT /{id}\u001b", Trace = "0b" });
+
+        var caller = (await GetAsync(IdOf(1)))["transactions"]![0]!;
+
+        Assert.Equal(
+            ["POST /orders 0a", "PUT /{id}? 0b"],
+            new[] { caller["program"]!, caller["branches"]![0]!["program"]! }
+                .Select(program => $"{program["route"]} {program["trace"]}"));
+    }
+
+    [Fact]
     public async Task Branch_that_continues_is_open_until_its_owner_is_deleted()
     {
         var open = await CreateAsync(2, Order with { Caller = IdOf(1), Continues = true });

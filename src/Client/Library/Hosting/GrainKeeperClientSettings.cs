@@ -96,9 +96,31 @@ public sealed class GrainKeeperClientSettings
     public string? DefaultAcl { get; set; }
 
     /// <summary>
-    /// Whether the host waits for the first connection when it starts, and fails to start if it cannot connect within <see cref="ConnectTimeout"/>. If false, the host starts immediately and operations wait for the connection. Default true.
+    /// Whether the host waits for the first connection when it starts, and fails to start if it cannot connect within
+    /// <see cref="ConnectTimeout"/>. If false, the host starts immediately and operations wait for the connection.
+    /// Default true. But unless you set it, a web host with the package <c>GrainKeeper.Client.AspNetCore</c> waits at
+    /// most for <see cref="AttemptTimeout"/>, and then starts without a connection.
     /// </summary>
-    public bool ConnectAtStart { get; set; } = true;
+    public bool ConnectAtStart
+    {
+        get => ChosenConnectAtStart ?? true;
+        set => ChosenConnectAtStart = value;
+    }
+
+    /// <summary>The value that the program has set, if any.</summary>
+    internal bool? ChosenConnectAtStart { get; private set; }
+
+    /// <summary>Whether they belong to a web host whose endpoints may join transactions.</summary>
+    internal bool IsOfService { get; set; }
+
+    /// <summary>Whether the start of the host fails without a connection.</summary>
+    internal bool NeedsConnection => ChosenConnectAtStart ?? !IsOfService;
+
+    /// <summary>Whether a service starts although they name no servers, as in its tests.</summary>
+    internal bool LacksServers => Servers.Length == 0 && IsOfService && !NeedsConnection;
+
+    internal string EmptyServersError =>
+        $"{KeyOf(nameof(Servers))} is empty: name the servers' gateways, for example host1:3888,host2:3888";
 
     /// <summary>The configuration section of the settings, which errors include in the names of settings; null for settings from code.</summary>
     internal string? Section { get; set; }
@@ -146,7 +168,13 @@ public sealed class GrainKeeperClientSettings
         TlsTrustPassword = values.Text(nameof(TlsTrustPassword)) ?? TlsTrustPassword;
         TlsCertificateFile = values.Text(nameof(TlsCertificateFile)) ?? TlsCertificateFile;
         TlsCertificatePassword = values.Text(nameof(TlsCertificatePassword)) ?? TlsCertificatePassword;
-        ConnectAtStart = values.Switch(nameof(ConnectAtStart)) ?? ConnectAtStart;
+        ChosenConnectAtStart = values.Switch(nameof(ConnectAtStart)) ?? ChosenConnectAtStart;
+        if (string.Equals(Section, GrainKeeperClientHosting.DefaultSection, StringComparison.OrdinalIgnoreCase))
+        {
+            // The host reads this key, so it is not unknown.
+            values.Switch(TransactionSwitch.Name);
+        }
+
         DefaultAcl = values.List(nameof(DefaultAcl)) is { Count: > 0 } acl ? string.Join(',', acl) : DefaultAcl;
         foreach (var credentials in values.List(nameof(Credentials)))
         {
@@ -168,11 +196,19 @@ public sealed class GrainKeeperClientSettings
     /// <summary>Converts the settings to client options.</summary>
     /// <exception cref="FormatException"><see cref="Servers"/> or credentials have a wrong form.</exception>
     /// <exception cref="ArgumentException">A value is out of range.</exception>
-    public GrainKeeperClientOptions ToOptions()
+    public GrainKeeperClientOptions ToOptions() => ToOptions(Servers);
+
+    /// <summary>Returns the options of a host's client: see <see cref="LacksServers"/>.</summary>
+    internal GrainKeeperClientOptions ToHostedOptions() =>
+        ToOptions(LacksServers ? MissingServers.Placeholder : Servers);
+
+    private GrainKeeperClientOptions ToOptions(string servers)
     {
         var options = new GrainKeeperClientOptions
         {
-            Servers = Servers.Length > 0 ? Read(nameof(Servers), () => ConnectString.Parse(Servers)) : throw new FormatException($"{KeyOf(nameof(Servers))} is empty: name the servers' gateways, for example host1:3888,host2:3888"),
+            Servers = servers.Length > 0
+                ? Read(nameof(Servers), () => ConnectString.Parse(servers))
+                : throw new FormatException(EmptyServersError),
             Tree = Tree,
             ClusterId = ClusterId,
             SessionTimeout = SessionTimeout,
@@ -223,7 +259,7 @@ internal sealed class GrainKeeperClientSettingsValidator : IValidateOptions<Grai
     {
         try
         {
-            options.ToOptions();
+            options.ToHostedOptions();
             return ValidateOptionsResult.Success;
         }
         catch (Exception e) when (e is FormatException or ArgumentException)

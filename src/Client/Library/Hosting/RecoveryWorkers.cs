@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
@@ -22,6 +23,7 @@ public sealed class RecoveryWorkers : IAsyncDisposable, IDisposable
     private readonly IServiceProvider _services;
     private readonly GrainKeeperClient? _session;
     private readonly RecoveryRegistration[] _registered;
+    private readonly bool _areEnabled;
     private EnlistedTransactionRecovery? _recovery;
     private bool _isStopped;
 
@@ -32,6 +34,8 @@ public sealed class RecoveryWorkers : IAsyncDisposable, IDisposable
         // A program's wrapper of the host's client need not reveal it.
         _session = services.GetService<IGrainKeeperClient>()?.Unwrap() ?? services.GetService<GrainKeeperClient>();
         _session?.Workers.StartWorkers = StartRegistered;
+        _areEnabled = TransactionSwitch.IsOn(services);
+        _session?.Workers.DisabledBy = _areEnabled ? null : TransactionSwitch.Key;
     }
 
     /// <summary>
@@ -46,7 +50,9 @@ public sealed class RecoveryWorkers : IAsyncDisposable, IDisposable
     /// </example>
     /// <param name="key">Identifies the databases. Further calls with the same key do nothing.</param>
     /// <param name="configure">Names the databases. If it throws, the key stays unused.</param>
-    /// <remarks>It does nothing after the workers have stopped.</remarks>
+    /// <remarks>
+    /// It does nothing after the workers have stopped, or if <c>GrainKeeper:JoinTransactions</c> is false.
+    /// </remarks>
     public void Add(string key, Action<TransactionRecoveryOptions> configure)
     {
         ArgumentException.ThrowIfNullOrEmpty(key);
@@ -81,7 +87,7 @@ public sealed class RecoveryWorkers : IAsyncDisposable, IDisposable
     {
         lock (_lock)
         {
-            if (_isStopped || _started.Contains(key))
+            if (!_areEnabled || _isStopped || _started.Contains(key))
             {
                 return;
             }
@@ -96,7 +102,8 @@ public sealed class RecoveryWorkers : IAsyncDisposable, IDisposable
             foreach (var database in options.Databases)
             {
                 recovery.Coverage.AddWorker(database);
-                _loops.Add(Task.Run(() => recovery.RunAsync(database, token), CancellationToken.None));
+                _loops.Add(Task.Run(
+                    () => UntracedFlow.RunAsync(() => recovery.RunAsync(database, token)), CancellationToken.None));
             }
         }
     }

@@ -2,6 +2,7 @@ using GrainKeeper.Client.Configuration;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
+using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Hosting;
 
@@ -17,8 +18,15 @@ internal sealed class TransactionSwitch
 
     private TransactionSwitch(IConfiguration? configuration) => _isOn = configuration is null || Read(configuration);
 
-    public static void Register(IServiceCollection services) =>
-        services.TryAddSingleton(provider => new TransactionSwitch(provider.GetService<IConfiguration>()));
+    public static void Register(IServiceCollection services) => services.TryAddSingleton(provider =>
+    {
+        var created = new TransactionSwitch(provider.GetService<IConfiguration>());
+        (created._isOn ? null : provider.GetService<ILogger<TransactionSwitch>>())?.LogWarning(
+            "{Key} is false, so this host takes part in no transactions, and runs no recovery workers. Use that only "
+                + "in tests",
+            Key);
+        return created;
+    });
 
     /// <summary>Whether a host takes part in transactions. A host without a client has no registered switch.</summary>
     public static bool IsOn(IServiceProvider services) =>

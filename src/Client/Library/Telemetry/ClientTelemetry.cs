@@ -63,7 +63,7 @@ public static class ClientTelemetry
     private static async Task<T> MeasureAsync<T>(string name, string? path, Task<T> result)
     {
         var operation = new KeyValuePair<string, object?>("operation", name);
-        using var activity = Activities.StartActivity(name, ActivityKind.Client);
+        using var activity = UntracedFlow.IsCurrent ? null : Activities.StartActivity(name, ActivityKind.Client);
         activity?.SetTag("db.system", "grainkeeper").SetTag("db.operation.name", name).SetTag("grainkeeper.path", path);
         var began = Stopwatch.GetTimestamp();
         var outcome = "ok";

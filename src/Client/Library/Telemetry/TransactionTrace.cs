@@ -18,6 +18,12 @@ internal sealed class TransactionTrace
     /// <summary>The W3C context of the span, for the servers; null unless the span is recorded.</summary>
     public string? Parent => _whole is { Recorded: true, IdFormat: ActivityIdFormat.W3C } ? _whole.Id : null;
 
+    /// <summary>Returns the W3C id of a transaction's trace, or else of the caller's; null without one.</summary>
+    public static string? IdOf(TransactionTrace? trace) =>
+        (trace?._whole ?? Activity.Current) is { IdFormat: ActivityIdFormat.W3C } span
+            ? span.TraceId.ToHexString()
+            : null;
+
     /// <summary>Starts a span below the current one, which stays current. Null if no listener wants it.</summary>
     /// <param name="phase">The first phase; null if the servers report the phases.</param>
     public static TransactionTrace? Start(string? phase = null)

@@ -236,6 +236,12 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     /// <remarks>An earlier version drops it when it rewrites the record, so the first value stays.</remarks>
     internal string? Caller { get; private set; } = current?.Record.Caller;
 
+    /// <summary>Its trace id, or null. A commit or an earlier version may drop it, so the first value stays.</summary>
+    internal string? Trace { get; private set; } = current?.Record.Trace;
+
+    /// <summary>Its endpoint's method and route, or null. The first value stays too.</summary>
+    internal string? Route { get; private set; } = current?.Record.Route;
+
     /// <summary>Whether it began with a ticket, which a record that a worker has created again does not show.</summary>
     internal bool HasTicket { get; private set; } = current?.Record.Transaction is not null;
 
@@ -327,6 +333,8 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     private void Add(NodeChange change, EnlistedTransactionRecord record)
     {
         Caller ??= record.Caller;
+        Trace ??= record.Trace;
+        Route ??= record.Route;
         HasTicket |= record.Transaction is not null;
         if (Committed is [] && record.Decision == EnlistedTransactionRecord.Commit)
         {

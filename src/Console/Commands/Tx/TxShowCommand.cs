@@ -59,20 +59,25 @@ internal static class TxShowCommand
         return command;
     }
 
-    /// <summary>Returns the lines on unfinished databases, and on the caller or the branches.</summary>
+    /// <summary>Returns the lines on the request, on unfinished databases, and on the caller or the branches.</summary>
     private static IEnumerable<string> Details(Findings found)
     {
         var kind = found.History?.IsOpenBranch == true ? "an open branch" : "a branch";
         IEnumerable<string> caller = found.History?.Caller is { } id
             ? [$"it is {kind} of {EnlistedTransactionReader.Plain(id)}"]
             : [];
-        var branches = found.Branches.SelectMany((branch, i) => Locks(branch, branch.Outcome).Concat(Xids(branch))
-            .Select(line => "  " + line)
+        var branches = found.Branches.SelectMany((branch, i) => Request(branch)
+            .Concat(Locks(branch, branch.Outcome)).Concat(Xids(branch)).Select(line => "  " + line)
             .Prepend($"branch {i + 1}: {branch.Id} {StateOf(branch)}, in {TransactionBranches.ProgramOf(branch)}"));
         var waiting = found.Branches.Prepend(found.History).OfType<EnlistedTransactionHistory>()
             .Where(each => Locks(each, each.Outcome).Any());
-        return caller.Concat(Locks(found.History, found.Outcome)).Concat(Xids(found.History)).Concat(branches)
-            .Concat(Remedies([.. waiting])).Select(line => "  " + line);
+        return caller.Concat(Request(found.History)).Concat(Locks(found.History, found.Outcome))
+            .Concat(Xids(found.History)).Concat(branches).Concat(Remedies([.. waiting])).Select(line => "  " + line);
+
+        static IEnumerable<string> Request(EnlistedTransactionHistory? history) =>
+            from part in new[] { (Name: "endpoint", Text: history?.Route), (Name: "trace", Text: history?.Trace) }
+            where part.Text is not null
+            select $"its {part.Name} is {EnlistedTransactionReader.Plain(part.Text!)}";
 
         // After a restore, PostgreSQL can state whether it has these. Other databases have longer ids.
         static IEnumerable<string> Xids(EnlistedTransactionHistory? history) =>
@@ -219,10 +224,14 @@ internal static class TxShowCommand
         record = history?.Id,
         locked = history?.Locked,
         caller = history?.Caller,
+        route = history?.Route,
+        trace = history?.Trace,
         branches = branches.Select(b => new
         {
             record = b.Id,
             program = TransactionBranches.ProgramOf(b),
+            route = b.Route,
+            trace = b.Trace,
             open = b.IsOpenBranch,
             outcome = b.Outcome is { } own ? TxOutput.Object(own) : null,
             locked = b.Locked,

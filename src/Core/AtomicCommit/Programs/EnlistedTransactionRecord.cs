@@ -15,6 +15,9 @@ internal sealed record EnlistedTransactionRecord
     /// <summary>The maximum number of databases and connections of a transaction.</summary>
     public const int MaxDatabases = 64;
 
+    /// <summary>The maximum length of <see cref="Route"/>.</summary>
+    public const int MaxRoute = 120;
+
     /// <summary>The value of <see cref="Decision"/> for a committed transaction.</summary>
     public const string Commit = "commit";
 
@@ -35,6 +38,12 @@ internal sealed record EnlistedTransactionRecord
 
     /// <summary>Its process id.</summary>
     public int Process { get; init; }
+
+    /// <summary>The W3C id of the trace in which it has begun, or null.</summary>
+    public string? Trace { get; init; }
+
+    /// <summary>The HTTP method and the route pattern of the endpoint in which it has begun, or null.</summary>
+    public string? Route { get; init; }
 
     /// <summary>
     /// The servers' id of the transaction, which the program receives with the outcome; null if the transaction began with a <c>TransactionScope</c>.

@@ -128,8 +128,8 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
             HasUnlistedDatabases = prepared.HasUnlistedDatabases,
             Databases = [.. _recorded.Record.Databases.Select(d => d with { Xids = [.. XidsIn(d)] })],
         };
-        _write = new(
-            _recorded.Id, record, [new(_recorded.Id, record.Encode()), .. _request.Branches, .. prepared.Votes]);
+        CommittedRecord[] parts = [new(_recorded.Id, record.Encode()), .. _request.Branches, .. prepared.Votes];
+        _write = new(_recorded.Id, record, _request.Decider == Decider.Caller ? VoteSize.Limit(parts) : parts);
 
         // The caller of a branch may decide in any ensemble that has the branch's record.
         _decidedIn = _request.Decider == Decider.Caller ? _recorded.CreatedIn : prepared.Epoch;

@@ -24,6 +24,12 @@ internal sealed record ProgramView(
     /// <summary>True for a running branch that later calls continue; otherwise null.</summary>
     public bool? IsOpen { get; init; }
 
+    /// <summary>The HTTP method and the route of its endpoint, if the record names them.</summary>
+    public string? Route { get; init; }
+
+    /// <summary>The id of its trace, if the record names it.</summary>
+    public string? Trace { get; init; }
+
     /// <summary>Returns a row for each caller with its branches, and for each branch whose caller is missing.</summary>
     public static IEnumerable<TransactionView> RowsOf(IReadOnlyList<ProgramTransaction> all)
     {
@@ -66,6 +72,8 @@ internal sealed record ProgramView(
                 name, transaction.Tree, node.Chroot, Text(record?.Transaction), Text(record?.Caller), node.Removed)
             {
                 IsOpen = node.HasOwner && record is { Continues: true } ? true : null,
+                Route = Text(record?.Route),
+                Trace = Text(record?.Trace),
             },
         };
     }

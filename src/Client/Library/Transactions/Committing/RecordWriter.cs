@@ -3,6 +3,7 @@ using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Client.Transactions.Committing;
@@ -86,6 +87,7 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
             commit.ThrowIfDisposed();
             if (Creating is null)
             {
+                Trace = TransactionTrace.Start("Execute");
                 _record = Describe(_record) with
                 {
                     Transaction = transaction,
@@ -93,7 +95,6 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
                     Continues = commit.Continues,
                     Follows = commit.Follows,
                 };
-                Trace = TransactionTrace.Start("Execute");
                 Creating = CreateAsync();
             }
         }
@@ -156,13 +157,15 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
         }
     }
 
-    /// <summary>Names the process, except in the simulation, whose runs depend on the size of a record.</summary>
-    private static EnlistedTransactionRecord Describe(EnlistedTransactionRecord record) =>
+    /// <summary>Names the process and the request, except in the simulation, whose runs depend on sizes.</summary>
+    private EnlistedTransactionRecord Describe(EnlistedTransactionRecord record) =>
         ProgramContext.Active is not null ? record : record with
         {
             Program = AppDomain.CurrentDomain.FriendlyName,
             Host = Environment.MachineName,
             Process = Environment.ProcessId,
+            Trace = TransactionTrace.IdOf(Trace),
+            Route = ClientName.Printable(AmbientRequest.Current?.Route, EnlistedTransactionRecord.MaxRoute),
         };
 
     /// <summary>Creates the record, with the databases that are enlisted when its group is sent.</summary>

@@ -84,13 +84,15 @@ const remedies = {
 
 // A transaction that a program coordinates, with its databases and branches.
 function recordOf(t, isNested) {
-  const { tree, chroot, transaction, caller, ended, isOpen } = t.program;
+  const { tree, chroot, transaction, caller, ended, isOpen, route, trace } = t.program;
   return h("section", { key: keyOf(t), class: isNested ? "record branch" : "record" },
     h("p", { class: "state" }, signOf(t, 12), " ", h("b", null, t.state),
       isOpen ? ": an open branch in " : caller ? ": a branch in " : ": ", nameOf(t)),
     h("p", { class: "soft" }, link(t.id), `, began ${moment(t.since)}`,
       ended && `, removed after ${duration(Math.max(0, ended - t.since))}`,
       !isNested && [", in tree ", said(tree), chroot && [", chroot ", said(chroot)]]),
+    route && h("p", null, "Its endpoint is ", h("code", null, said(route)), "."),
+    trace && h("p", null, "Its trace is ", h("code", null, said(trace)), "."),
     !isNested && caller && h("p", null, "Its caller is ", link(caller), "."),
     !caller && transaction && transaction !== state.id
       && h("p", null, "Its program has received the id ", link(transaction), "."),
