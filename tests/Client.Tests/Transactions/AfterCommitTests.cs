@@ -18,7 +18,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 [Collection(nameof(ShopDatabases))]
 [Trait("Tier", "Full")]
 public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer server)
-    : IClassFixture<GrainKeeperTestServer>, IAsyncLifetime
+    : IClassFixture<GrainKeeperTestServer>, IAsyncLifetime, IAsyncDisposable
 {
     private readonly ConcurrentQueue<string> _sent = new();
     private readonly ServiceLog _log = new();
@@ -28,7 +28,13 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
 
     public Task InitializeAsync() => Task.CompletedTask;
 
-    public Task DisposeAsync() => _service.DisposeAsync().AsTask();
+    public async ValueTask DisposeAsync()
+    {
+        await _service.DisposeAsync();
+        _log.Dispose();
+    }
+
+    Task IAsyncLifetime.DisposeAsync() => DisposeAsync().AsTask();
 
     [Theory]
     [InlineData(StoreKind.Postgres, false)]
@@ -271,7 +277,7 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
         await using (var transaction = await Transactions.BeginAsync(new() { WaitForParticipants = false }))
         {
             transaction.Enlist(new HookedResource { OnCommit = () => throw new IOException("lost") });
-            transaction.AfterCommit(_ => Task.Run(() => _sent.Enqueue("early")));
+            transaction.AfterCommit(token => Task.Run(() => _sent.Enqueue("early"), token));
             await transaction.CommitOrThrowAsync();
         }
 
@@ -325,6 +331,27 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
         await _service.PostAsync("/", commits: true);
 
         Assert.Equal(["outer rows", "action"], _sent);
+    }
+
+    [Fact]
+    public async Task Code_after_a_branch_cannot_take_its_changes_for_committed()
+    {
+        await StartAsync(StoreKind.Postgres, app =>
+        {
+            app.Use(async (http, next) =>
+            {
+                _sent.Enqueue($"before: {Send("a")}");
+                await next(http);
+                _sent.Enqueue($"after: {Record.Exception(() => Send("b"))?.Message[..36]}");
+                using var separately = TransactionWork.Separately();
+                _sent.Enqueue($"separately: {Send("c")}");
+            });
+            app.MapPost("/", () => { }).JoinTransaction<CartStore>();
+        });
+
+        await _service.PostAsync("/", commits: false);
+
+        Assert.Equal(["before: False", "after: the request's branch can still abort", "separately: False"], _sent);
     }
 
     [Fact]

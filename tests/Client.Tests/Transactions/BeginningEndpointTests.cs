@@ -6,6 +6,7 @@ using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Mvc.Filters;
 using Microsoft.EntityFrameworkCore;
+using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Client.Tests.Transactions;
@@ -14,7 +15,7 @@ namespace GrainKeeper.Client.Tests.Transactions;
 [Collection(nameof(ShopDatabases))]
 [Trait("Tier", "Full")]
 public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestServer server)
-    : IClassFixture<GrainKeeperTestServer>, IAsyncLifetime
+    : IClassFixture<GrainKeeperTestServer>, IAsyncLifetime, IAsyncDisposable
 {
     private const string Unchanged = JoiningService.Unchanged, Both = "called=1 first=1 old=1";
     private const string Temporary = "503 the request has failed temporarily";
@@ -26,7 +27,9 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
 
     public Task InitializeAsync() => Task.CompletedTask;
 
-    public Task DisposeAsync() => _service.DisposeAsync().AsTask();
+    public ValueTask DisposeAsync() => _service.DisposeAsync();
+
+    Task IAsyncLifetime.DisposeAsync() => DisposeAsync().AsTask();
 
     [Theory]
     [InlineData(StoreKind.Postgres)]
@@ -161,6 +164,18 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
         Assert.Equal(lines, result.Lines);
 
         static async Task<IResult> RefuseAsync(Cart cart) => Results.NotFound(await cart.SaveAsync("a"));
+    }
+
+    [Fact]
+    public async Task Host_for_tests_begins_nothing_and_refuses_a_transaction()
+    {
+        await (_service = new(shop, server.ConnectString, StoreKind.Postgres)).StartAsync(
+            app => app.MapPost("/", async (Cart cart) => Results.NotFound(await cart.SaveAsync("a")))
+                .JoinTransaction<CartStore>(new() { Begins = true }),
+            builder => builder.Configuration.AddInMemoryCollection([new("GrainKeeper:JoinTransactions", "false")]));
+
+        Assert.Equal("a=1 old=1", (await _service.PostAsync("/", commits: null)).Lines);
+        Assert.Equal(("500", Unchanged), await _service.PostAsync("/", commits: true));
     }
 
     [Fact]
