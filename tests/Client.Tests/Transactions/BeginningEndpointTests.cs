@@ -8,6 +8,7 @@ using Microsoft.AspNetCore.Mvc.Filters;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
@@ -164,6 +165,20 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
         Assert.Equal(lines, result.Lines);
 
         static async Task<IResult> RefuseAsync(Cart cart) => Results.NotFound(await cart.SaveAsync("a"));
+    }
+
+    [Fact]
+    public async Task Host_without_servers_answers_503_and_logs_the_setting_for_tests()
+    {
+        using var log = new ServiceLog();
+        await (_service = new(shop, string.Empty, StoreKind.Postgres)).StartAsync(
+            app => app.MapPost("/", () => ++_runs).JoinTransaction<CartStore>(new() { Begins = true }),
+            builder => builder.Logging.AddProvider(log));
+
+        using var response = await _service.Http.PostAsync("/", null);
+
+        Assert.Equal((HttpStatusCode.ServiceUnavailable, 0), (response.StatusCode, _runs));
+        Assert.Equal(1, log.Count("set GrainKeeper:JoinTransactions to false"));
     }
 
     [Fact]

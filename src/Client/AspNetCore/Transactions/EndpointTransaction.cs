@@ -1,5 +1,6 @@
 using System.Text;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Hosting;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using Microsoft.AspNetCore.Http;
@@ -25,6 +26,13 @@ internal sealed class EndpointTransaction(HttpContext http)
     /// <exception cref="CommitInDoubtException">The transaction may have committed.</exception>
     public async Task RunAsync(Func<TransactionBuilder, CancellationToken, Task> work, BranchOptions options)
     {
+        if (await FirstConnection.FindFailuresAsync(http).ConfigureAwait(false) is { } failures)
+        {
+            throw new ConnectionLossException(
+                $"the endpoint cannot begin a transaction, because no server has accepted the session ({failures}): "
+                + $"start the servers. In a test without them, set {TransactionSwitch.Key} to false");
+        }
+
         var client = http.RequestServices.GetRequiredService<IGrainKeeperClient>();
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(http.RequestAborted);
         limit.CancelAfter(options.Timeout);

@@ -1,0 +1,25 @@
+using Microsoft.AspNetCore.Http;
+using Microsoft.Extensions.DependencyInjection;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>A service starts without its servers. It waits for a failover only after its first connection.</summary>
+internal static class FirstConnection
+{
+    // A client pauses for up to one second between its attempts, so its caller may have connected earlier.
+    private static readonly TimeSpan Wait = TimeSpan.FromSeconds(2);
+
+    /// <summary>Returns the errors of the servers if none has accepted the session yet; otherwise null.</summary>
+    public static async ValueTask<string?> FindFailuresAsync(HttpContext http)
+    {
+        var session = http.RequestServices.GetService<IGrainKeeperClient>()?.Unwrap()?.Session;
+        if (session is not { FirstConnected.IsCompleted: false } || !InjectedContexts.AreEnabled(http.RequestServices))
+        {
+            return null;
+        }
+
+        await session.FirstConnected.WaitAsync(Wait, http.RequestAborted)
+            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return session.FirstConnected.IsCompleted ? null : $"{session.Failures}";
+    }
+}
