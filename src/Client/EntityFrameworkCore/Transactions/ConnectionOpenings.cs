@@ -61,6 +61,7 @@ internal sealed class ConnectionOpenings(
 
     public override InterceptionResult ConnectionClosing(IRelationalConnection connection, DateTimeOffset startTime)
     {
+        PrecedeInterceptorsAsync(connection).GetAwaiter().GetResult();
         var result = base.ConnectionClosing(connection, startTime);
         return !IsHeld(connection) ? result : CloseAsync().GetAwaiter().GetResult();
     }
@@ -68,6 +69,7 @@ internal sealed class ConnectionOpenings(
     public override async ValueTask<InterceptionResult> ConnectionClosingAsync(
         IRelationalConnection connection, DateTimeOffset startTime)
     {
+        await PrecedeInterceptorsAsync(connection).ConfigureAwait(false);
         var result = await base.ConnectionClosingAsync(connection, startTime).ConfigureAwait(false);
         return !IsHeld(connection) ? result : await CloseAsync().ConfigureAwait(false);
     }
@@ -124,6 +126,11 @@ internal sealed class ConnectionOpenings(
 
     private bool IsHeld(IRelationalConnection connection) =>
         joining.Held is not null && connection == joining.Relational;
+
+    private Task PrecedeInterceptorsAsync(IRelationalConnection connection) =>
+        IsHeld(connection) && Interceptors?.Aggregate<IDbConnectionInterceptor>() is not null
+            ? joining.PrecedeInterceptorsAsync()
+            : Task.CompletedTask;
 
     private async Task<InterceptionResult> AttachAsync(CancellationToken token)
     {

@@ -11,7 +11,7 @@ namespace GrainKeeper.Client.Transactions;
 /// </summary>
 internal sealed class Savepoint(
     NamedContext named,
-    bool reportsCommit,
+    JoiningContext joining,
     IRelationalConnection connection,
     DbTransaction local,
     Guid id,
@@ -33,7 +33,11 @@ internal sealed class Savepoint(
 
     public override void Commit()
     {
-        ReleaseSavepoint(OpenName);
+        if (!joining.TryReleaseLater(OpenName))
+        {
+            ReleaseSavepoint(OpenName);
+        }
+
         _hasEnded = true;
         Report((since, _) =>
         {
@@ -47,7 +51,11 @@ internal sealed class Savepoint(
     {
         // After a cancelled release, the savepoint may exist or not.
         cancellationToken.ThrowIfCancellationRequested();
-        await ReleaseSavepointAsync(OpenName, CancellationToken.None).ConfigureAwait(false);
+        if (!joining.TryReleaseLater(OpenName))
+        {
+            await ReleaseSavepointAsync(OpenName, CancellationToken.None).ConfigureAwait(false);
+        }
+
         _hasEnded = true;
         Report((since, token) => Logger.TransactionCommittedAsync(
             Connection, Instance, TransactionId, since, DateTimeOffset.UtcNow - since, token));
@@ -141,7 +149,7 @@ internal sealed class Savepoint(
 
     private void Report(Func<DateTimeOffset, CancellationToken, Task> intercept)
     {
-        if (reportsCommit)
+        if (joining.Interceptors.FollowCommits)
         {
             var since = DateTimeOffset.UtcNow;
             named.ReportAfterCommit(token => intercept(since, token));
@@ -178,7 +186,7 @@ internal sealed class Savepoint(
             && joining.Savepoint == transactionId
                 ? new Savepoint(
                     named,
-                    joining.Interceptors.FollowCommits,
+                    joining,
                     connection,
                     transaction,
                     transactionId,

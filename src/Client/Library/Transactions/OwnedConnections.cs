@@ -38,7 +38,7 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
         try
         {
             await connection.EnlistAsync(transaction, isolation, Unused, token).OnPool();
-            await (Savepoints is null ? Task.CompletedTask : connection.ExecuteAsync(Savepoints())).OnPool();
+            await (Savepoints is null ? Task.CompletedTask : connection.PrependAsync(Savepoints())).OnPool();
             lock (_lock)
             {
                 _all = _hasEnded ? throw AmbientWork.Ended() : [.. _all, connection];
@@ -85,6 +85,7 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
             foreach (var lent in _all.OfType<LentConnection>().Where(each => each.User == context))
             {
                 lent.User = null;
+                lent.HasTriggers = lent.MayHaveTriggers;
                 lent.IsSetUp |= lent is { MayHaveSettings: true, Resource.Reset: not null };
             }
         }
@@ -95,6 +96,7 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
     {
         lock (_lock)
         {
+            connection.IsUsed = true;
             var id = connection.Resource.DatabaseId;
             if (transaction.Continues && !_ofDatabase.TryAdd(id, connection) && _ofDatabase[id] != connection)
             {
@@ -119,16 +121,18 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
         + "the attribute or only JoinTransactionAsync");
 
     /// <summary>Runs a statement of the branch itself on all connections, between the calls of its work.</summary>
-    public Task ExecuteAsync(string statement)
-    {
-        return Task.WhenAll(_all.Select(RunAsync));
+    public Task ExecuteAsync(string statement) => ForAllAsync(each => each.ExecuteAsync(statement));
 
-        async Task RunAsync(BranchConnection connection)
-        {
-            AmbientWork.Leave();
-            await connection.ExecuteAsync(statement).OnPool();
-        }
-    }
+    /// <summary>Creates the savepoints of a call on all connections, at the latest with their next statement.</summary>
+    public Task BeginCallAsync(string savepoints) => ForAllAsync(each =>
+    {
+        each.IsUsed = false;
+        return each.PrependAsync(savepoints);
+    });
+
+    /// <summary>Runs the statement that checks a call. It cannot fail where the call has sent nothing.</summary>
+    public Task EndCallAsync(string check) => ForAllAsync(each =>
+        each is { IsUsed: false, Resource.HasUnsent: true } ? each.PrependAsync(check) : each.ExecuteAsync(check));
 
     /// <inheritdoc cref="BranchConnection.ReturnAsync"/>
     public Task ReturnAsync(Task decided) => Task.WhenAll(_all.Select(each => each.ReturnAsync(decided)));
@@ -143,6 +147,12 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
 
         return Task.WhenAll(_all.Select(each => each.EndAsync(hasCommitted)));
     }
+
+    private Task ForAllAsync(Func<BranchConnection, Task> step) => Task.WhenAll(_all.Select(async each =>
+    {
+        AmbientWork.Leave();
+        await step(each).OnPool();
+    }));
 }
 
 /// <summary>A connection that a named context borrows from each opening to its closing.</summary>
@@ -165,6 +175,16 @@ internal sealed class LentConnection(DbConnection connection, string settings)
 
     /// <summary>Whether any may have. The return to a call's savepoint can undo their reset.</summary>
     public bool MayHaveSettings { get; set; }
+
+    /// <summary>Whether a statement may have left deferred triggers, which must run before a setting changes.</summary>
+    public bool HasTriggers
+    {
+        get;
+        set => (field, MayHaveTriggers) = (value, MayHaveTriggers || value);
+    }
+
+    /// <summary>Whether any may have. The return to a call's savepoint can make them pending again.</summary>
+    public bool MayHaveTriggers { get; private set; }
 
     private sealed class LentRun(DbConnection connection) : EnlistedRun(connection, new())
     {

@@ -39,8 +39,22 @@ internal interface IConnectionResource : IEndableResource
     /// </summary>
     string? Reset { get; }
 
+    /// <summary>The statement that runs the pending deferred triggers. Null if the database has none.</summary>
+    string? Triggers => null;
+
     /// <summary>Where only its pool could reset it: the number of statements that works have run on it.</summary>
     int Statements => 0;
+
+    /// <summary>Whether statements wait in the driver for the next command.</summary>
+    bool HasUnsent => false;
+
+    /// <summary>
+    /// Lets the driver send statements before its next command. They must return no rows, and fail only together with
+    /// the connection, because an error breaks it.
+    /// </summary>
+    /// <param name="statements">The statements, with a semicolon between them, and none elsewhere.</param>
+    /// <returns>False if the caller must run them, for example because the transaction has failed or ended.</returns>
+    bool TryPrepend(string statements) => false;
 
     /// <summary>Follows a cancelled enlistment of a connection that no program will use. The rest may commit.</summary>
     void NoteUnused()

@@ -153,8 +153,13 @@ internal static partial class PreparedTransactionCommands
     }
 
     /// <summary>Runs statements in one round trip, with a transaction of its own for each if the connection has none.</summary>
+    /// <param name="connection">The connection.</param>
+    /// <param name="statements">The statements.</param>
+    /// <param name="cancellationToken">Cancels them.</param>
+    /// <param name="atEnd">Runs while the reader still occupies the connection, unless the first query fails.</param>
     /// <returns>The rows of each statement that returns any.</returns>
-    public static async Task<List<List<object[]>>> QueryAsync(NpgsqlConnection connection, string[] statements, CancellationToken cancellationToken)
+    public static async Task<List<List<object[]>>> QueryAsync(
+        NpgsqlConnection connection, string[] statements, CancellationToken cancellationToken, Action? atEnd = null)
     {
         Adapt(connection, ref statements);
         var results = new List<List<object[]>>();
@@ -167,20 +172,27 @@ internal static partial class PreparedTransactionCommands
 
         var reader = await batch.ExecuteReaderAsync(cancellationToken).ConfigureAwait(false);
         await using var readerEnd = reader.ConfigureAwait(false);
-        do
+        try
         {
-            var rows = new List<object[]>();
-            while (await reader.ReadAsync(cancellationToken).ConfigureAwait(false))
+            do
             {
-                var row = new object[reader.FieldCount];
-                reader.GetValues(row);
-                rows.Add(row);
-            }
+                var rows = new List<object[]>();
+                while (await reader.ReadAsync(cancellationToken).ConfigureAwait(false))
+                {
+                    var row = new object[reader.FieldCount];
+                    reader.GetValues(row);
+                    rows.Add(row);
+                }
 
-            results.Add(rows);
+                results.Add(rows);
+            }
+            while (await reader.NextResultAsync(cancellationToken).ConfigureAwait(false));
+            return results;
         }
-        while (await reader.NextResultAsync(cancellationToken).ConfigureAwait(false));
-        return results;
+        finally
+        {
+            atEnd?.Invoke();
+        }
     }
 
     /// <summary>Runs a statement.</summary>

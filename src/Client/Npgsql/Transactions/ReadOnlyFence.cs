@@ -10,12 +10,12 @@ namespace GrainKeeper.Client.Transactions;
 /// </summary>
 internal static class ReadOnlyFence
 {
-    /// <summary>Begins the fence. It must be in the request that ends the previous transaction.</summary>
+    /// <summary>Begins the fence. No other command may run between the previous transaction and it.</summary>
     public const string Begin = "BEGIN READ ONLY";
 
     private static readonly ConditionalWeakTable<NpgsqlConnection, object?> _fenced = [];
 
-    /// <summary>Notes that a connection has sent <see cref="Begin"/>.</summary>
+    /// <summary>Notes that a connection has sent or prepended <see cref="Begin"/>.</summary>
     public static void Add(NpgsqlConnection connection)
     {
         if (connection.State == ConnectionState.Open && _fenced.TryAdd(connection, null))
