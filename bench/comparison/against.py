@@ -5,7 +5,7 @@ import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from .gains import COMMIT, GAINS, stored_name
+from .gains import COMMITS, gains_of, stored_name
 from .machine import describe
 from .process import StepFailed, run
 from .ratios import RATIOS
@@ -74,31 +74,31 @@ def check_out(setting, commit):
     return directory
 
 
-def compare(setting, commit, blocks, wanted, results):
-    """Returns a table. Bold rows have lost more than the tolerance. Adds the gains to `results`, if given."""
+def compare(setting, commit, blocks, wanted, results=None, release=None):
+    """Returns a table. Bold rows have lost more than the tolerance. With a `release`, adds the gains to `results`."""
     own = dataclasses.replace(setting, missing=[side for side in SIDE_NAMES if side != OURS],
                               gains=bool(results))
     with tempfile.TemporaryDirectory(prefix='gk-bench-', dir=os.path.dirname(own.directory)) as directory:
         other = dataclasses.replace(own, other=check_out(own, commit), base=own.base + 300, directory=directory)
-        if results and not run(['git', '-C', other.checkout, 'rev-parse', 'HEAD'], 30).startswith(COMMIT):
-            raise StepFailed(f'--gains compares with {COMMIT}, but {commit} is another commit')
+        if results and not run(['git', '-C', other.checkout, 'rev-parse', 'HEAD'], 30).startswith(COMMITS[release]):
+            raise StepFailed(f'--gains compares with {COMMITS[release]}, but {commit} is another commit')
         build(other)
         environment = results and describe(setting)
         lines = _alternate(own, other, commit, blocks, wanted)
     if results:
-        _store(results, environment, lines)
+        _store(results, environment, lines, release)
     points = dict.fromkeys((line['row'], line.get('series'), line.get('x')) for line in lines[0])
     return table(['row', 'figure', 'this checkout', commit, 'ratio'],
                  [_line(map(Runs, lines), metric, *point) for point in points for metric in _metrics(point[0])])
 
 
-def _store(results, environment, lines):
-    rows = {gain.row for gain in GAINS}
+def _store(results, environment, lines, release):
+    rows = {gain.row for gain in gains_of(release)}
     results.append(environment)
     for side, of_side in zip((OURS, EARLIER), lines):
         for line in (line for line in of_side if line['row'] in rows):
             kept = {key: value for key, value in line.items() if key != 'run'}
-            results.append({**kept, 'row': stored_name(line['row']), 'side': side})
+            results.append({**kept, 'row': stored_name(line['row'], release), 'side': side})
 
 
 def _alternate(own, other, commit, blocks, wanted):

@@ -1,26 +1,32 @@
-"""The goals against the last release. `--against` with its commit measures them, and stores their figures."""
+"""The goals against earlier releases. `--gains` measures them, and stores their figures."""
 from dataclasses import dataclass
 
-RELEASE, COMMIT = '0.9.0', '6e13b3ec'
-NOTE = f'Compared with {RELEASE}'
+COMMITS = {'0.10.0': '6bb95b56', '0.9.0': '6e13b3ec'}
+NOTES = {release: f'Compared with {release}' for release in COMMITS}
 RATE, CPU, LATENCY = 'ops_s', 'server_cpu_us_per_op', 'p50_us'
 
 
 @dataclass(frozen=True)
 class Gain:
-    """`goal` is the factor by which `metric` of `row` should be better than in that release."""
+    """`goal` is the factor by which `metric` of `row` should be better than in `release`."""
     row: str
     title: str
     metric: str
     goal: float
+    release: str = '0.9.0'
 
 
-def stored_name(row):
+def stored_name(row, release):
     """The row's name in the results. It differs, because these figures come from another run than its other ones."""
-    return f'{row} against {RELEASE}'
+    return f'{row} against {release}'
+
+
+def gains_of(release):
+    return [gain for gain in GAINS if gain.release == release]
 
 
 GAINS = (
+    Gain('tx-far-services', 'three services with the attribute on the slower network, 1 client', RATE, 1.25, '0.10.0'),
     Gain('tx-awaited', "2PC that awaits the session's tree, 16 clients", RATE, 1.8),
     Gain('tx-mixed', 'the same if every other client awaits it', RATE, 1),
     Gain('tx-2pc-1', '2PC, 1 client', CPU, 1.4),

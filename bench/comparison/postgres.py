@@ -10,15 +10,16 @@ from .process import StepFailed, run
 class Postgres:
     """A context manager that stops the server and removes its data on exit. It flushes each commit."""
 
-    def __init__(self, setting, flush_us=0):
-        """With `flush_us`, the data is in memory, and each flush takes that time."""
+    def __init__(self, setting, flush_us=0, relay=None):
+        """With `flush_us`, the data is in memory, and each flush takes that time. Clients use the port `relay`."""
         found = sorted(glob.glob('/usr/lib/postgresql/*/bin/pg_ctl'))
         if not found:
             raise StepFailed("this row needs Debian's package postgresql")
         self._programs, self._port = os.path.dirname(found[-1]), setting.base + 90
         self._parent, self._directory = os.path.dirname(setting.directory), ''
         self._flush_us, self._tools, self._library = flush_us, setting.tools, ''
-        self.connection = f'Host=127.0.0.1;Port={self._port};Username=bench;Database=postgres'
+        self.relay = relay
+        self.connection = f'Host=127.0.0.1;Port={relay or self._port};Username=bench;Database=postgres'
 
     def __enter__(self):
         # PostgreSQL refuses to run as root, and its user cannot enter the directory of the other servers.

@@ -3,7 +3,7 @@ from dataclasses import dataclass
 
 TREES, DATABASES, GRAINS = 'Transactions over trees', 'Transactions over own connections', 'Transactions over grains'
 CLUSTER, SERVICES = 'Transactions over a separate cluster', 'Transactions across services'
-CARTS = 'Carts'
+CARTS, FAR_SERVICES = 'Carts', 'Services on a slower network'
 
 
 @dataclass(frozen=True)
@@ -46,6 +46,8 @@ RATIOS = {ratio.name: ratio for ratio in (
     Ratio('tx-services-local-1', 'three services ÷ the same with plain local commits, 1 client',
           'services-1', 'unsafe-1', None, SERVICES),
     Ratio('tx-services-local-16', 'the same with 16 clients', 'services-16', 'unsafe-16', None, SERVICES),
+    Ratio('tx-far-services', 'three services with the attribute on the slower network ÷ plain local commits, 1 client',
+          'attributes-1', 'unsafe-1', None, FAR_SERVICES),
     Ratio('tx-carts', 'orders with three calls to one service, 128 callers ÷ 32 callers',
           'carts-128', 'carts-32', 0.8, CARTS),
     Ratio('tx-carts-continued', 'the same with `Continues`', 'continued-carts-128', 'continued-carts-32', 0.8, CARTS),

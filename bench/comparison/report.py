@@ -3,7 +3,7 @@ import os
 import re
 import sys
 
-from .gains import GAINS, NOTE, RELEASE, stored_name
+from .gains import NOTES, gains_of, stored_name
 from .plot import draw, short
 from .ratios import RATIOS
 from .rows import (CURVES, DEPLOYED, EARLIER, ETCD, FLOOR, METRICS, NAMES, OPERATIONS, OURS, PLAIN, ROWS, SIDE_NAMES,
@@ -25,7 +25,7 @@ class Notes:
 
     def unused(self):
         rows = (*OPERATIONS.values(), *ROWS.values(), *RATIOS.values(), *DEPLOYED.values(), *LOADS.values())
-        return self._headings - {row.note for row in rows} - {*CURVES, NOTE}
+        return self._headings - {row.note for row in rows} - {*CURVES, *NOTES.values()}
 
 
 def table(heads, lines):
@@ -94,17 +94,17 @@ def ratios_table(runs, names, notes=None):
     return table(['', 'per second', 'compared with', "servers' CPU, µs", 'ratio', 'goal'], lines)
 
 
-def gains_table(runs, names):
-    """Returns the comparison with the last release. A higher factor is better, also for times."""
+def gains_table(runs, names, release):
+    """Returns the comparison with a release. A higher factor is better, also for times."""
     lines = []
-    for gain in (g for g in GAINS if g.row in names):
-        name, metric = stored_name(gain.row), METRICS[gain.metric]
+    for gain in (g for g in gains_of(release) if g.row in names):
+        name, metric = stored_name(gain.row, release), METRICS[gain.metric]
         if factors := [r if metric.more_is_better else 1 / r for r in runs.ratios(name, gain.metric, EARLIER)]:
             text = spread(factors, '{:.2f}'.format)
             lines.append([gain.title, metric.heading,
                           *(figure(gain.metric, median(runs.values(name, s, gain.metric))) for s in (OURS, EARLIER)),
                           text if median(factors) >= gain.goal else f'**{text}**', f'{gain.goal:g}'])
-    return table(['', 'figure', 'now', RELEASE, 'times better', 'goal'], lines) if lines else ''
+    return table(['', 'figure', 'now', release, 'times better', 'goal'], lines) if lines else ''
 
 
 def service_tables(runs, names):
@@ -280,10 +280,12 @@ def write_report(runs, out, notes_path):
         parts += ['## Transactions on three servers\n\n'
                   'Medians of alternating rounds of the .NET client, with the range of the ratios.\n',
                   ratios_table(runs, RATIOS, notes), processors_text(runs, RATIOS)]
-    if text := gains_table(runs, [gain.row for gain in GAINS]):
-        parts += [f'## {NOTE}\n\nMedians of alternating rounds, with the range of the factors. '
-                  f'The {notes.link("notes", NOTE)} have the method.\n',
-                  text, processors_text(runs, [stored_name(gain.row) for gain in GAINS])]
+    for release, note in NOTES.items():
+        names = [gain.row for gain in gains_of(release)]
+        if text := gains_table(runs, names, release):
+            parts += [f'## {note}\n\nMedians of alternating rounds, with the range of the factors. '
+                      f'The {notes.link("notes", note)} have the method.\n',
+                      text, processors_text(runs, [stored_name(name, release) for name in names])]
     if any(name in runs for name in ROWS):
         parts += ['## Memory, restarts and failures\n\nRatios are GrainKeeper ÷ ZooKeeper.\n',
                   goals_table(runs, ROWS, notes), processors_text(runs, ROWS)]

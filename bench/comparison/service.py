@@ -26,6 +26,23 @@ GROUPS = {
 }
 
 
+def slow_down(stack, setting, switch, *further_ports):
+    """Starts the relays, whose delays last while `switch` exists. Returns the setting and environment of an ensemble.
+
+    The logs are in memory, so that the three simulated disks do not delay each other."""
+    tools, ports = setting.tools, [setting.base + kind + i for kind in (100, 200) for i in (1, 2, 3)]
+    ports += [setting.base + SQL_RELAY, *further_ports]
+    memory = stack.enter_context(tempfile.TemporaryDirectory(prefix='gk-bench-', dir='/dev/shm'))
+    try:
+        os.close(os.open(f'{memory}/probe', os.O_CREAT | os.O_DIRECT))
+    except OSError:
+        raise StepFailed('simulated flushes need direct I/O in /dev/shm: use Linux 6.6 or later') from None
+    stack.enter_context(started([f'{tools}/slowlink', switch, ONE_WAY_US, RELAY_OFFSET, *ports]))
+    return dataclasses.replace(setting, directory=memory), {
+        'RELAY_OFFSET': str(RELAY_OFFSET), 'LD_PRELOAD': f'{tools}/slowdisk.so',
+        'SLOW_SWITCH': str(switch), 'SLOW_FLUSH_US': str(FLUSH_US)}
+
+
 class Deployment(ExitStack):
     """The servers and services that some loads need. They start at their first use."""
 
@@ -81,25 +98,11 @@ class Deployment(ExitStack):
 
     def _ensemble(self, side):
         if side not in self._ensembles:
-            setting, env = self._slow_down() if self._group == FAR else (self._setting, None)
+            setting, env = slow_down(self, self._setting, self.switch) if self._group == FAR else (self._setting, None)
             lines = () if side == ZOOKEEPER else ('balanceLeaders=false',)
             self._ensembles[side] = self.enter_context(
                 start(setting, side, lines) if self._group == TLS else Ensemble(setting, side, 3, lines=lines, env=env))
         return self._ensembles[side]
-
-    def _slow_down(self):
-        """The logs are in memory, so that the three simulated disks do not delay each other."""
-        tools, ports = self._setting.tools, [self._setting.base + kind + i for kind in (100, 200) for i in (1, 2, 3)]
-        ports.append(self._setting.base + SQL_RELAY)
-        memory = self.enter_context(tempfile.TemporaryDirectory(prefix='gk-bench-', dir='/dev/shm'))
-        try:
-            os.close(os.open(f'{memory}/probe', os.O_CREAT | os.O_DIRECT))
-        except OSError:
-            raise StepFailed('simulated flushes need direct I/O in /dev/shm: use Linux 6.6 or later') from None
-        self.enter_context(started([f'{tools}/slowlink', self.switch, ONE_WAY_US, RELAY_OFFSET, *ports]))
-        return dataclasses.replace(self._setting, directory=memory), {
-            'RELAY_OFFSET': str(RELAY_OFFSET), 'LD_PRELOAD': f'{tools}/slowdisk.so',
-            'SLOW_SWITCH': str(self.switch), 'SLOW_FLUSH_US': str(FLUSH_US)}
 
 
 class ServiceBlock(Block):

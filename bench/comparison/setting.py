@@ -15,7 +15,7 @@ class Setting:
     steady_minutes: int = 10
     builds: bool = True
     other: str | None = None  # another checkout, whose servers and clients are measured instead
-    gains: bool = False  # the other checkout is the last release
+    gains: bool = False  # the other checkout is a release of gains.py
 
     @property
     def checkout(self):

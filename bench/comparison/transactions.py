@@ -2,6 +2,7 @@
 import contextlib
 import dataclasses
 import json
+import pathlib
 import select
 import threading
 import time
@@ -12,11 +13,13 @@ from .block import Block, Recorder
 from .ensemble import Ensemble, server_facts
 from .postgres import Postgres
 from .process import StepFailed, run, started
-from .ratios import CARTS, CLUSTER, DATABASES, GRAINS, RATIOS, SERVICES, TREES
+from .ratios import CARTS, CLUSTER, DATABASES, FAR_SERVICES, GRAINS, RATIOS, SERVICES, TREES
 from .rows import OURS, ROWS
+from .service import FLUSH_US, RELAY_OFFSET, SQL_RELAY, slow_down
 from .summary import is_met, median
 
 ADMINISTRATOR = {'SUPER_DIGEST': 'super:cL126Z+IU/oqNpdKfBqjqSGtCms='}
+HTTP_RELAYS = 60
 
 # The server's runtime configuration, for the benchmark program when it is a server with grains.
 SERVER_RUNTIME = {'DOTNET_gcServer': '1', 'DOTNET_ThreadPool_UnfairSemaphoreSpinLimit': '0',
@@ -27,6 +30,12 @@ def places_of(ensemble, postgres=None, servers=None):
     gateways = ','.join(f'127.0.0.1:{ensemble.base + 200 + i}' for i in servers or range(1, ensemble.servers + 1))
     database = ['--postgres', postgres.connection] if postgres else []
     return ['--servers', gateways, '--pids', ensemble.pid_list(), *database]
+
+
+def client_of(program, ensemble, postgres):
+    """Returns the command of `bench ratios`. On the slower network, its services call each other through relays."""
+    relays = [f'GK_BENCH_RELAYS={ensemble.base + HTTP_RELAYS}', f'RELAY_OFFSET={RELAY_OFFSET}']
+    return ['env', *(relays if postgres and postgres.relay else []), 'dotnet', program, 'ratios']
 
 
 def follower_of(ensemble):
@@ -41,7 +50,8 @@ def run_loads(setting, ensemble, loads, rounds, seconds, warmup, postgres=None):
     options = ['--loads', ','.join(loads), '--rounds', rounds, '--seconds', seconds, '--warmup', warmup]
     places = places_of(ensemble, postgres)
     timeout = 120 + len(loads) * (warmup + rounds * (seconds + 2))
-    lines = map(json.loads, run(['dotnet', setting.benchmarks, 'ratios', *options, *places], timeout).splitlines())
+    client = client_of(setting.benchmarks, ensemble, postgres)
+    lines = map(json.loads, run([*client, *options, *places], timeout).splitlines())
     command = f'bench ratios {" ".join(map(str, options))}'
     return {(line.pop('load'), line.pop('round')): line for line in lines}, command
 
@@ -58,7 +68,7 @@ def waiting_client(program, places, loads, seconds, warmup):
 
     options = ['--loads', ','.join(loads), '--rounds', 0, '--seconds', seconds, '--warmup', warmup, '--follow']
     command, timeout = f'bench ratios {" ".join(map(str, options))}', 120 + len(loads) * warmup
-    with started(['dotnet', program, 'ratios', *options, *places]) as client:
+    with started([*program, *options, *places]) as client:
         measure(loads[0])
         yield measure
 
@@ -71,8 +81,16 @@ def warmup_of(setting, loads):
 @contextlib.contextmanager
 def servers_of(setting, group):
     """Starts the ensemble of a group of rows, and PostgreSQL if they need it."""
-    with contextlib.nullcontext() if group == TREES else Postgres(setting) as postgres:
-        env = ADMINISTRATOR
+    with contextlib.ExitStack() as stack:
+        env, postgres = ADMINISTRATOR, None
+        if group == FAR_SERVICES:
+            postgres = stack.enter_context(Postgres(setting, FLUSH_US, relay=setting.base + SQL_RELAY))
+            switch = pathlib.Path(setting.directory, 'always-slow')
+            switch.touch()
+            setting, slow = slow_down(stack, setting, switch, *(setting.base + HTTP_RELAYS + i for i in (1, 2)))
+            env = {**env, **slow}
+        elif group != TREES:
+            postgres = stack.enter_context(Postgres(setting))
         if group == GRAINS:
             postgres.execute('create table states (key text primary key, version bigint, data bytea); '
                              'alter table states alter data set storage external')
@@ -88,7 +106,7 @@ class RatiosBlock(Block):
 
     def measure(self, setting, results, wanted):
         recorders = [Recorder(results, setting, OURS, number, wanted) for number in range(setting.rounds_of(5))]
-        for group in (TREES, DATABASES, GRAINS, CLUSTER, SERVICES, CARTS):
+        for group in (TREES, DATABASES, GRAINS, CLUSTER, SERVICES, FAR_SERVICES, CARTS):
             ratios = [r for r in RATIOS.values() if r.note == group and recorders[-1].needs(r.name)]
             try:
                 if ratios and isinstance(results, TurnResults):
@@ -111,12 +129,13 @@ class RatiosBlock(Block):
             seconds, warmup = setting.scale(2, 1), warmup_of(setting, loads)
             if group == TREES:
                 # Only the client of this checkout has all loads.
-                program = dataclasses.replace(setting, other=None).benchmarks
+                program = client_of(dataclasses.replace(setting, other=None).benchmarks, ensemble, postgres)
                 measure = stack.enter_context(waiting_client(program, places_of(ensemble), loads, seconds, warmup / 2))
             elif setting.gains:
                 # A session keeps its server, so a random one would favor one version in all rounds.
                 places = places_of(ensemble, postgres, [follower_of(ensemble)])
-                measure = stack.enter_context(waiting_client(setting.benchmarks, places, loads, seconds, warmup))
+                program = client_of(setting.benchmarks, ensemble, postgres)
+                measure = stack.enter_context(waiting_client(program, places, loads, seconds, warmup))
             else:
                 run_loads(setting, ensemble, loads, 0, 0, warmup, postgres)
             for recorder in recorders:

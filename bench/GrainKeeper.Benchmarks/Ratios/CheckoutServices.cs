@@ -1,10 +1,12 @@
 using System.Data.Common;
 using System.Diagnostics;
+using System.Globalization;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Transactions;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
+using Microsoft.EntityFrameworkCore;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
 using Npgsql;
@@ -14,12 +16,16 @@ namespace GrainKeeper.Benchmarks.Ratios;
 /// <summary>
 /// Three web services, each a process with its own database. Clients send orders to the first, which changes a row in
 /// each database: by calls in a transaction, on its own three connections, or by calls with local commits.
-/// A cart calls only the second service, once for each of its lines.
+/// With attributes, all three use EF Core. A cart calls only the second service, once for each of its lines.
 /// </summary>
 internal sealed class CheckoutServices(ConnectString servers, string postgres) : IAsyncDisposable
 {
     private const int Lines = 3;
     private static readonly string[] Databases = ["gk_orders", "gk_stock", "gk_payment"];
+
+    // On a slower network: the port before those of the called services' relays, and how much higher these listen.
+    private static readonly int Relays = NumberOf("GK_BENCH_RELAYS");
+    private static readonly int RelayOffset = NumberOf("RELAY_OFFSET");
     private readonly HttpClient _http = new(new SocketsHttpHandler { UseProxy = false });
     private readonly List<Process> _processes = [];
     private string? _orders;
@@ -29,12 +35,14 @@ internal sealed class CheckoutServices(ConnectString servers, string postgres) :
     {
         var sources = Databases.ToDictionary(name => name, name => SourceOf(postgres, name));
         var own = sources[database];
-        var builder = WebApplication.CreateSlimBuilder(["--urls", "http://127.0.0.1:0"]);
+        var relay = Relays > 0 && called is [] ? Relays + Array.IndexOf(Databases, database) : (int?)null;
+        var builder = WebApplication.CreateSlimBuilder(["--urls", $"http://127.0.0.1:{relay + RelayOffset ?? 0}"]);
         builder.Logging.ClearProviders();
         builder.AddGrainKeeperClient(configure: client => client.Servers = servers);
 
         // The caller also changes the databases of the services on its own connections.
         builder.Services.AddGrainKeeperTransactions(o => o.Recover(called is [] ? [own] : sources.Values));
+        builder.Services.AddDbContextPool<CheckoutStore>(o => o.UseNpgsql(own).UseGrainKeeperTransactions());
         builder.Services.AddHttpClient("called").AddGrainKeeperTransactionHandler()
             .ConfigurePrimaryHttpMessageHandler(() => new SocketsHttpHandler { UseProxy = false });
         await using var app = builder.Build();
@@ -44,6 +52,15 @@ internal sealed class CheckoutServices(ConnectString servers, string postgres) :
             request.JoinTransactionAsync(own, (_, connection, _) => ChangeAsync(connection, row)));
         app.MapPost("/services/{row}", (int row) => OrderAsync(own, row, transaction =>
             Task.WhenAll(called.Select(url => transaction.CallAsync(() => PostAsync(http, $"{url}/branch/{row}"))))));
+        app.MapPost("/joined/{row}", [JoinTransaction<CheckoutStore>] (CheckoutStore store, int row) =>
+            store.ChangeAsync(row));
+        app.MapPost("/attributes/{row}", (CheckoutStore store, int row) =>
+            keeper.Transactions.RunAsync(store, async (transaction, token) =>
+            {
+                await store.ChangeAsync(row);
+                await Task.WhenAll(
+                    called.Select(url => transaction.CallAsync(() => PostAsync(http, $"{url}/joined/{row}"), token)));
+            }));
         app.MapPost("/enlisted/{row}", async (int row) =>
         {
             await using var stock = sources[Databases[1]].CreateConnection();
@@ -67,7 +84,7 @@ internal sealed class CheckoutServices(ConnectString servers, string postgres) :
         MapCarts("carts", new BranchOptions { Continues = false });
         MapCarts("continued-carts", new BranchOptions { Continues = true });
         await app.StartAsync();
-        Console.WriteLine(app.Urls.Single());
+        Console.WriteLine(relay is null ? app.Urls.Single() : $"http://127.0.0.1:{relay}");
         await Console.In.ReadToEndAsync();
         await app.StopAsync();
 
@@ -115,6 +132,9 @@ internal sealed class CheckoutServices(ConnectString servers, string postgres) :
             process.Dispose();
         }
     }
+
+    private static int NumberOf(string variable) =>
+        int.Parse(Environment.GetEnvironmentVariable(variable) ?? "0", CultureInfo.InvariantCulture);
 
     private static NpgsqlDataSource SourceOf(string postgres, string database) =>
         NpgsqlDataSource.Create($"{postgres};Database={database};Maximum Pool Size=40");

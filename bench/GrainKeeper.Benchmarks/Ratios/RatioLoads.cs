@@ -17,7 +17,7 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
 {
     public const string Kinds = "set, 2pc, 3pc, paxos, awaited, mixed, pausing, contended, refused; "
         + "with --postgres bare, own, scope, local, guarded, outbox, dual, "
-        + "hot-outbox, services, enlisted, unsafe, carts, continued-carts; "
+        + "hot-outbox, services, attributes, enlisted, unsafe, carts, continued-carts; "
         + "on servers that were started with 'serve' new-grains, old-grains, orleans, eight-grains, eight-orleans, "
         + "hot-grains, hot-orleans";
 
@@ -54,8 +54,8 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
             await StartClusterAsync(new(servers, postgres, isAtomic: kind == "outbox"), clients, token),
         "hot-outbox" when postgres is not null =>
             await StartClusterAsync(new(servers, postgres, isAtomic: true) { IsHot = true }, clients, token),
-        "services" or "enlisted" or "unsafe" or "carts" or "continued-carts" when postgres is not null =>
-            await (_checkout ??= new(servers, postgres)).CreateAsync(kind),
+        "services" or "attributes" or "enlisted" or "unsafe" or "carts" or "continued-carts"
+            when postgres is not null => await (_checkout ??= new(servers, postgres)).CreateAsync(kind),
         "new-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.NewPrefix, clients),
         "old-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.OldPrefix, clients),
         "orleans" => await _transfers.ByOrleansAsync(clients, token),
