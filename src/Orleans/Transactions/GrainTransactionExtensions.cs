@@ -30,7 +30,9 @@ public static class GrainTransactionExtensions
         ArgumentNullException.ThrowIfNull(transaction);
         ArgumentNullException.ThrowIfNull(grains);
         ArgumentNullException.ThrowIfNull(calls);
-        return ClusterResource.Of(transaction, grains).RunAsync(calls, cancellationToken);
+        return JoiningTransactionClient.MustSuppress ? new JoinedCalls(grains, RunAsync).SuppressAsync() : RunAsync();
+
+        Task RunAsync() => ClusterResource.Of(transaction, grains).RunAsync(calls, cancellationToken);
     }
 
     /// <inheritdoc cref="EnlistAsync(TransactionBuilder, GrainTransactions, Func{Task}, CancellationToken)"/>

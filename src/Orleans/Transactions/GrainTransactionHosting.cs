@@ -84,6 +84,7 @@ public static class GrainTransactionHosting
 
         services.AddSingleton(provider => new GrainTransactions(provider));
         services.AddSingleton<IOutgoingGrainCallFilter, EnlistmentFilter>();
+        TransactionWork.HasEnlistedGrains = () => JoiningTransactionClient.IsInEnlistedTransaction;
         services.AddSingleton<IGeneralizedCodec, ClientExceptionCodec>();
         return true;
     }

@@ -333,8 +333,13 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
         Assert.Equal(["outer rows", "action"], _sent);
     }
 
-    [Fact]
-    public async Task Code_after_a_branch_cannot_take_its_changes_for_committed()
+    [Theory]
+    [InlineData(true, 200, true)]
+    [InlineData(true, 409, true)]
+    [InlineData(false, 409, true)]
+    [InlineData(false, 200, false)]
+    public async Task Code_after_a_work_cannot_take_uncommitted_changes_for_committed(
+        bool isCalled, int status, bool isRefused)
     {
         await StartAsync(StoreKind.Postgres, app =>
         {
@@ -342,16 +347,33 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
             {
                 _sent.Enqueue($"before: {Send("a")}");
                 await next(http);
-                _sent.Enqueue($"after: {Record.Exception(() => Send("b"))?.Message[..36]}");
+                _sent.Enqueue($"after: {Record.Exception(() => Assert.False(Send("b")))?.Message[..36]}");
                 using var separately = TransactionWork.Separately();
                 _sent.Enqueue($"separately: {Send("c")}");
             });
-            app.MapPost("/", () => { }).JoinTransaction<CartStore>();
+            app.MapPost("/", () => Results.StatusCode(status)).JoinTransaction<CartStore>(new() { Begins = true });
         });
 
-        await _service.PostAsync("/", commits: false);
+        await _service.PostAsync("/", commits: isCalled ? false : null);
 
-        Assert.Equal(["before: False", "after: the request's branch can still abort", "separately: False"], _sent);
+        var after = isRefused ? "the request's work has not committed" : null;
+        Assert.Equal(["before: False", $"after: {after}", "separately: False"], _sent);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(null)]
+    public async Task Action_of_a_request_runs_outside_of_its_transaction(bool? commits)
+    {
+        await StartAsync(StoreKind.Postgres, app => app.MapPost("/", () => TransactionWork.TryAfterCommit(_ =>
+        {
+            _sent.Enqueue($"joins {Send("nested")}");
+            return Task.CompletedTask;
+        })).JoinTransaction<CartStore>(new() { Begins = true }));
+
+        await _service.PostAsync("/", commits);
+
+        Assert.Equal(["joins False"], _sent);
     }
 
     [Fact]

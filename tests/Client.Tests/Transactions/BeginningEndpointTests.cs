@@ -145,8 +145,9 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
     [InlineData("BeginAndThrow", true, "500", Unchanged)]
     [InlineData("lambda", false, "404", Unchanged)]
     [InlineData("group/plain", false, "404", Unchanged)]
+    [InlineData("group/inherited", false, "404", Unchanged)]
     [InlineData("group/overridden", false, "404", "a=1 old=1")]
-    public async Task Attribute_begins_too_and_wins_over_its_group(string path, bool hides, string start, string lines)
+    public async Task Attribute_begins_or_follows_its_group(string path, bool hides, string start, string lines)
     {
         await (_service = new(shop, server.ConnectString, StoreKind.Postgres)).StartAsync(
             app =>
@@ -155,7 +156,9 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
                 app.MapPost("/lambda", [JoinTransaction<CartStore>(Begins = true)] (Cart cart) => RefuseAsync(cart));
                 var group = app.MapGroup("/group").JoinTransaction<CartStore>(new() { Begins = true });
                 group.MapPost("/plain", RefuseAsync);
-                group.MapPost("/overridden", [JoinTransaction<CartStore>] (Cart cart) => RefuseAsync(cart));
+                group.MapPost("/inherited", [JoinTransaction<CartStore>] (Cart cart) => RefuseAsync(cart));
+                group.MapPost(
+                    "/overridden", [JoinTransaction<CartStore>(Begins = false)] (Cart cart) => RefuseAsync(cart));
             },
             builder => builder.Services.AddMvcCore(options => options.Filters.Add(new Envelope(hides))));
 

@@ -128,6 +128,20 @@ public sealed class DeferredTriggerTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Fact]
+    public async Task Trigger_that_cannot_be_deferred_again_fails_the_call_with_its_remedy()
+    {
+        await ShopDatabases.RunAsync(shop.Stock, "ALTER TABLE till.journal ADD CONSTRAINT enter CHECK (name <> '')");
+        await StartAsync(Setup.Opened, async till =>
+        {
+            await SellAsync(till, "first");
+            await SellAsync(till, "second");
+        });
+
+        Assert.Matches("^500 .*shares its name.*\"enter\".*: rename it", await PostAsync());
+        Assert.Equal(string.Empty, await ReadAsync());
+    }
+
+    [Fact]
     public async Task Trigger_of_an_earlier_call_keeps_its_tenant_after_an_undone_call()
     {
         var tenants = new Queue<string>(["east", "west", "till"]);

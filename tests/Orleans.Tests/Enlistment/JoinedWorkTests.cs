@@ -114,6 +114,63 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
         }
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Action_after_the_commit_calls_grains_in_transactions_of_their_own(bool passesGrains)
+    {
+        await using var bank = await StartAsync();
+        var (purse, other) = (bank.NewPurse(), bank.NewPurse());
+
+        await RunAsync(CallerOf(bank), own => passesGrains ? own.EnlistAsync(bank.Grains, WorkAsync) : WorkAsync());
+
+        Assert.Equal((11, 110), (await purse.Read(), await other.Read()));
+        Assert.Empty(bank.ClientLog.Problems);
+
+        async Task WorkAsync()
+        {
+            await purse.Add(1);
+            TransactionWork.TryAfterCommit(async _ =>
+            {
+                await purse.Add(10);
+                await other.AddSeparately(10);
+                await RunAsync(CallerOf(bank), _ => other.Add(50));
+                await RunAsync(CallerOf(bank), own => own.EnlistAsync(bank.Grains, () => other.Add(50)));
+            });
+        }
+    }
+
+    [Fact]
+    public async Task Separate_work_within_enlisted_calls_commits_its_grains_with_its_own_rows()
+    {
+        await using var bank = await StartAsync();
+        var purse = bank.NewPurse();
+
+        await Assert.ThrowsAsync<FormatException>(() => RunAsync(
+            CallerOf(bank),
+            own => own.EnlistAsync(bank.Grains, async () =>
+            {
+                using var separately = TransactionWork.Separately();
+                await RunAsync(CallerOf(bank), _ => purse.Add(1));
+                throw new FormatException();
+            })));
+
+        Assert.Equal((1, 1L), (await purse.Read(), await CountAsync()));
+    }
+
+    [Fact]
+    public async Task Grain_that_has_joined_cannot_add_an_action()
+    {
+        await using var bank = await StartAsync();
+        var purse = bank.NewPurse();
+
+        var error = await Assert.ThrowsAsync<OrleansTransactionAbortedException>(
+            () => RunAsync(CallerOf(bank), _ => purse.TryAfterCommit()));
+
+        Assert.Contains("add this one in the caller's work", error.InnerException!.Message, StringComparison.Ordinal);
+        Assert.False(await purse.TryAfterCommit());
+    }
+
     [Fact]
     public async Task Client_without_DetectRollbacks_commits_and_warns_once_of_updates()
     {

@@ -58,6 +58,9 @@ public interface IPurse : IGrainWithStringKey
 
     Task AskToAdd(IPurse other, int amount);
 
+    [Transaction(TransactionOption.CreateOrJoin)]
+    Task<bool> TryAfterCommit();
+
     /// <summary>Adds to its own state and that of the payee, in a work that does not name the grains.</summary>
     Task Donate(IPurse payee, bool fails);
 
@@ -110,6 +113,8 @@ public sealed class PurseGrain([TransactionalState(PurseGrain.State)] ITransacti
     public Task ReadAndLeave() => Task.WhenAll(Read(), Leave());
 
     public Task<int> ReadExclusively() => Read();
+
+    public Task<bool> TryAfterCommit() => Task.FromResult(TransactionWork.TryAfterCommit(_ => Task.CompletedTask));
 
     public Task<int> AskToReadExclusively(IPurse other) => other.ReadExclusively();
 

@@ -30,7 +30,7 @@ internal sealed class AmbientHttpRequest(HttpContext http) : AmbientRequest, IDi
     {
         lock (_lock)
         {
-            _http = null;
+            (_http, HasUncommittedWork) = (null, false);
         }
     }
 }

@@ -1,6 +1,7 @@
 using System.Text;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Hosting;
+using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using Microsoft.AspNetCore.Http;
@@ -37,6 +38,7 @@ internal sealed class EndpointTransaction(HttpContext http)
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(http.RequestAborted);
         limit.CancelAfter(options.Timeout);
         TransactionBuilder? transaction = null;
+        AmbientRequest.Current?.HasUncommittedWork = true;
         try
         {
             transaction = await (client.Unwrap() ?? client).Transactions.BeginAsync(options.ToSettings(), limit.Token)
@@ -71,6 +73,8 @@ internal sealed class EndpointTransaction(HttpContext http)
         {
             throw explained;
         }
+
+        AmbientRequest.Current?.HasUncommittedWork = false;
 
         async Task<bool> WorkAsync()
         {

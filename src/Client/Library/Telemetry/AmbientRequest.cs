@@ -12,6 +12,9 @@ internal abstract class AmbientRequest
         set => _current.Value = value;
     }
 
+    /// <summary>Whether the running request has begun a work that it has not seen commit.</summary>
+    public bool HasUncommittedWork { get; set; }
+
     /// <summary>The method and the endpoint's pattern; null without an endpoint, and after the request.</summary>
     public abstract string? Route { get; }
 }

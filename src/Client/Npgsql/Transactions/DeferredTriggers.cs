@@ -27,7 +27,12 @@ internal static class DeferredTriggers
                 done := names;
             END LOOP;
             IF deferred IS NOT NULL THEN
-                EXECUTE 'SET CONSTRAINTS ' || deferred || ' DEFERRED';
+                BEGIN
+                    EXECUTE 'SET CONSTRAINTS ' || deferred || ' DEFERRED';
+                EXCEPTION WHEN wrong_object_type THEN
+                    RAISE 'a deferred trigger cannot join, because it shares its name in its schema (%): rename it',
+                        SQLERRM USING ERRCODE = 'wrong_object_type';
+                END;
             END IF;
         END $$
         """;
