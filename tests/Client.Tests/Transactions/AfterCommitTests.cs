@@ -8,6 +8,7 @@ using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.Diagnostics;
+using Microsoft.EntityFrameworkCore.Infrastructure;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
 using Npgsql;
@@ -187,6 +188,41 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
 
         Assert.Contains("dispose of it after RunAsync", error.Message);
         Assert.Equal((JoiningService.Unchanged, 0), (await _service.ReadAsync(id), _sent.Count));
+    }
+
+    [Fact]
+    public async Task Context_with_an_open_connection_reports_its_commit_and_drops_the_actions_of_savepoints()
+    {
+        await StartAsync(StoreKind.Postgres, _ => { }, new Publisher(_sent));
+        await using var scope = _service.App.Services.CreateAsyncScope();
+        var (store, id) = (scope.ServiceProvider.GetRequiredService<CartStore>(), await _service.CreateCartAsync());
+        await store.Database.OpenConnectionAsync();
+
+        await Transactions.RunAsync(store, async (_, token) =>
+        {
+            await store.Database.CurrentTransaction!.CreateSavepointAsync("a", token);
+            Send("undone");
+            await store.Database.CurrentTransaction.RollbackToSavepointAsync("a", token);
+            store.Add(new CartLine { Cart = id, Item = "kept" });
+        });
+
+        Assert.Equal(["kept, asynchronous"], _sent);
+    }
+
+    [Fact]
+    public async Task Branch_refuses_to_own_a_context_with_an_interceptor_of_commits()
+    {
+        await StartAsync(StoreKind.Postgres, _ => { });
+        var options = new DbContextOptionsBuilder<CartStore>().AddInterceptors(new Publisher(_sent));
+        _service.Configure(options);
+        var contexts = new PooledDbContextFactory<CartStore>(options.Options).AsBranchDatabase();
+        await using var transaction = await Transactions.BeginAsync();
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(() => transaction.CallServiceAsync(
+            async token => (0, (string?)(await Transactions.JoinAsync(
+                token, contexts, (_, _, _) => Task.FromResult(0))).Vote)));
+
+        Assert.Contains("use JoinTransaction<T>, or call AfterCommit", error.Message);
     }
 
     [Fact]

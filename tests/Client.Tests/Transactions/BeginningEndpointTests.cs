@@ -1,10 +1,12 @@
 using System.Data;
 using System.Net;
+using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Testing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Mvc.Filters;
+using Microsoft.AspNetCore.TestHost;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
@@ -182,6 +184,21 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
 
         Assert.Equal((HttpStatusCode.ServiceUnavailable, 0), (response.StatusCode, _runs));
         Assert.Equal(1, log.Count("set GrainKeeper:JoinTransactions to false"));
+    }
+
+    [Fact]
+    public async Task Host_with_the_handler_but_without_a_client_fails_its_start()
+    {
+        _service = new(shop, string.Empty, StoreKind.Postgres);
+        var builder = WebApplication.CreateEmptyBuilder(new());
+        builder.WebHost.UseTestServer();
+        builder.Services.AddRouting().AddHttpClient("stock").AddGrainKeeperTransactionHandler();
+        await using var app = builder.Build();
+        app.MapPost("/", [JoinTransaction<CartStore>(Begins = true)] () => 1);
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(() => app.StartAsync());
+
+        Assert.Contains("call AddGrainKeeperClient", error.Message);
     }
 
     [Fact]

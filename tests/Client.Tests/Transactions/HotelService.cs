@@ -24,7 +24,7 @@ internal sealed class HotelService(HotelDatabases databases) : IAsyncDisposable
     {
         var builder = WebApplication.CreateEmptyBuilder(new());
         builder.WebHost.UseKestrelCore().ConfigureKestrel(o => o.Listen(IPAddress.Loopback, 0));
-        builder.AddGrainKeeperClient(configure: settings => settings.Servers = servers);
+        builder.AddGrainKeeperClient(configure: s => (s.Servers, s.ConnectAtStart) = (servers, true));
         builder.Services.AddGrainKeeperTransactions(Recover);
         builder.Services.AddRouting().AddHttpContextAccessor().AddSingleton(databases).AddScoped<HotelVisit>();
         builder.Services.AddHttpClient("own", http => http.BaseAddress = new(_app!.Urls.Single()))

@@ -460,7 +460,7 @@ public sealed class HttpBranchTests(ShopDatabases shop, GrainKeeperTestServer se
         var builder = WebApplication.CreateEmptyBuilder(new());
         builder.WebHost.UseKestrelCore().ConfigureKestrel(o => o.Listen(
             IPAddress.Loopback, 0, port => port.Protocols = grpc is null ? HttpProtocols.Http1 : HttpProtocols.Http2));
-        builder.AddGrainKeeperClient(configure: settings => settings.Servers = server.ConnectString);
+        builder.AddGrainKeeperClient(configure: s => (s.Servers, s.ConnectAtStart) = (server.ConnectString, true));
         builder.Services.AddSingleton<DbDataSource>(shop.Stock).AddRouting();
         builder.Services.AddMvcCore().AddApplicationPart(typeof(StockController).Assembly);
         builder.Services.AddGrpc();

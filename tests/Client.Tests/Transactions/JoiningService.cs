@@ -43,7 +43,7 @@ internal sealed class JoiningService(ShopDatabases shop, string servers, StoreKi
             "CREATE TABLE IF NOT EXISTS line (cart int, item varchar(20), n int, PRIMARY KEY (cart, item))");
         var builder = WebApplication.CreateEmptyBuilder(new());
         builder.WebHost.UseKestrelCore().ConfigureKestrel(o => o.Listen(IPAddress.Loopback, 0));
-        builder.AddGrainKeeperClient(configure: settings => settings.Servers = servers);
+        builder.AddGrainKeeperClient(configure: s => (s.Servers, s.ConnectAtStart) = (servers, servers.Length > 0));
         builder.Services.AddRouting().AddHttpContextAccessor().AddScoped<Cart>().AddMvcCore()
             .ConfigureApplicationPartManager(parts => parts.FeatureProviders.Add(new Controllers()));
         _ = kind == StoreKind.Postgres

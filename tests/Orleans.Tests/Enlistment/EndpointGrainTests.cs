@@ -66,6 +66,7 @@ public sealed class EndpointGrainTests(GrainKeeperFixture keeper)
         builder.WebHost.UseKestrelCore().ConfigureKestrel(o => o.Listen(IPAddress.Loopback, 0));
         builder.Configuration["GrainKeeper:Servers"] = servers;
         builder.Configuration["GrainKeeper:ClusterId"] = TestSilo.Cluster;
+        builder.Configuration["GrainKeeper:ConnectAtStart"] = "true";
         builder.AddGrainKeeperTransactions(database);
         builder.Services.AddRouting().AddDbContext<Store>(o => o.UseNpgsql(database).UseGrainKeeperTransactions());
         builder.Services.AddHttpClient("own").AddGrainKeeperTransactionHandler()

@@ -7,15 +7,20 @@ namespace GrainKeeper.Client.Hosting;
 public static class TransactionHandlerHosting
 {
     /// <summary>
-    /// Makes the client's requests within <c>CallAsync</c> carry the transaction. Other requests stay unchanged. The
-    /// handler is the outermost one, whenever it is added, so that retries and hedging yield one vote.
+    /// Makes the client's requests in <c>CallAsync</c> or a joined endpoint carry the transaction. Others stay
+    /// unchanged. The handler is the outermost one, whenever it is added, so retries and hedging yield one vote.
     /// </summary>
-    public static IHttpClientBuilder AddGrainKeeperTransactionHandler(this IHttpClientBuilder builder) =>
-        builder.ConfigureAdditionalHttpMessageHandlers((handlers, services) =>
+    public static IHttpClientBuilder AddGrainKeeperTransactionHandler(this IHttpClientBuilder builder)
+    {
+        // Without a client, nothing would apply the attribute of a minimal API, and its calls would commit alone.
+        ArgumentNullException.ThrowIfNull(builder);
+        BranchStartupFilter.RegisterChecks(builder.Services);
+        return builder.ConfigureAdditionalHttpMessageHandlers((handlers, services) =>
         {
             if (!handlers.OfType<TransactionHandler>().Any())
             {
                 handlers.Insert(0, new TransactionHandler(HttpBranches.ServiceOf(services)));
             }
         });
+    }
 }

@@ -16,11 +16,11 @@ internal sealed class Savepoint(
     DbTransaction local,
     Guid id,
     IDiagnosticsLogger<DbLoggerCategory.Database.Transaction> logger,
-    ISqlGenerationHelper sql) : RelationalTransaction(connection, local, id, logger, transactionOwned: false, sql)
+    ISqlGenerationHelper sql) : MarkingTransaction(connection, local, id, logger, sql)
 {
-    // The marks of the actions at its savepoints, by their names. A name may occur again.
-    private readonly List<(string Name, long Mark)> _marks = [(NameOf(id), CommitActions.Mark)];
     private bool _hasEnded;
+
+    protected override AmbientWork Work => AmbientWork.Current ?? named.Work;
 
     private DbTransaction Instance => this.GetDbTransaction();
 
@@ -94,42 +94,9 @@ internal sealed class Savepoint(
         await base.DisposeAsync().ConfigureAwait(false);
     }
 
-    public override void CreateSavepoint(string name)
-    {
-        base.CreateSavepoint(name);
-        _marks.Add((name, CommitActions.Mark));
-    }
-
-    public override async Task CreateSavepointAsync(string name, CancellationToken cancellationToken = default)
-    {
-        await base.CreateSavepointAsync(name, cancellationToken).ConfigureAwait(false);
-        _marks.Add((name, CommitActions.Mark));
-    }
-
-    public override void ReleaseSavepoint(string name)
-    {
-        base.ReleaseSavepoint(name);
-        Forget(name, isReleased: true);
-    }
-
-    public override async Task ReleaseSavepointAsync(string name, CancellationToken cancellationToken = default)
-    {
-        await base.ReleaseSavepointAsync(name, cancellationToken).ConfigureAwait(false);
-        Forget(name, isReleased: true);
-    }
-
-    public override void RollbackToSavepoint(string name)
-    {
-        base.RollbackToSavepoint(name);
-        Forget(name, isReleased: false);
-    }
-
     // A cancelled save passes its own token, and only logs that its rollback has failed.
-    public override async Task RollbackToSavepointAsync(string name, CancellationToken cancellationToken = default)
-    {
-        await base.RollbackToSavepointAsync(name, CancellationToken.None).ConfigureAwait(false);
-        Forget(name, isReleased: false);
-    }
+    public override Task RollbackToSavepointAsync(string name, CancellationToken cancellationToken = default) =>
+        base.RollbackToSavepointAsync(name, CancellationToken.None);
 
     public override void Dispose()
     {
@@ -156,23 +123,6 @@ internal sealed class Savepoint(
         }
     }
 
-    /// <summary>Follows the end of a savepoint, which also ends the later ones. A rollback drops its actions.</summary>
-    private void Forget(string name, bool isReleased)
-    {
-        if (_marks.FindLastIndex(each => each.Name == name) is not (>= 0 and var index))
-        {
-            return;
-        }
-
-        foreach (var transaction in isReleased ? [] : (AmbientWork.Current ?? named.Work).Transactions)
-        {
-            transaction.Actions?.DropAfter(_marks[index].Mark, isSavepoint: true);
-        }
-
-        var kept = isReleased ? index : index + 1;
-        _marks.RemoveRange(kept, _marks.Count - kept);
-    }
-
     internal sealed class Factory(RelationalTransactionFactoryDependencies dependencies)
         : RelationalTransactionFactory(dependencies)
     {
@@ -181,17 +131,23 @@ internal sealed class Savepoint(
             DbTransaction transaction,
             Guid transactionId,
             IDiagnosticsLogger<DbLoggerCategory.Database.Transaction> logger,
-            bool transactionOwned) =>
-            transactionOwned && JoiningContext.Of(connection.Context) is { Named: { } named } joining
-            && joining.Savepoint == transactionId
-                ? new Savepoint(
-                    named,
-                    joining,
-                    connection,
-                    transaction,
-                    transactionId,
-                    logger,
-                    Dependencies.SqlGenerationHelper)
-                : base.Create(connection, transaction, transactionId, logger, transactionOwned);
+            bool transactionOwned)
+        {
+            var sql = Dependencies.SqlGenerationHelper;
+            if (!transactionOwned)
+            {
+                return new MarkingTransaction(connection, transaction, transactionId, logger, sql);
+            }
+
+            if (JoiningContext.Of(connection.Context) is not { Named: { } named } joining
+                || joining.Savepoint != transactionId)
+            {
+                return base.Create(connection, transaction, transactionId, logger, transactionOwned);
+            }
+
+            var savepoint = new Savepoint(named, joining, connection, transaction, transactionId, logger, sql);
+            savepoint.Mark(NameOf(transactionId));
+            return savepoint;
+        }
     }
 }
