@@ -108,6 +108,17 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
     }
 
     [Fact]
+    public async Task Call_of_gRPC_is_refused_before_it_runs()
+    {
+        await StartAsync(_ => Task.FromResult(Results.Ok()));
+        using var body = new StringContent(string.Empty, null, "application/grpc+proto");
+
+        using var response = await _service.Http.PostAsync($"/?cart={await _service.CreateCartAsync()}", body);
+
+        Assert.Equal((HttpStatusCode.InternalServerError, 0), (response.StatusCode, _runs));
+    }
+
+    [Fact]
     public async Task Unknown_outcome_has_its_status_and_names_the_transaction()
     {
         await using var own = await GrainKeeperTestServer.StartAsync();

@@ -27,6 +27,12 @@ internal sealed class EndpointTransaction(HttpContext http)
     /// <exception cref="CommitInDoubtException">The transaction may have committed.</exception>
     public async Task RunAsync(Func<TransactionBuilder, CancellationToken, Task> work, BranchOptions options)
     {
+        if (http.Request.ContentType?.StartsWith(TransactionHandler.Grpc, StringComparison.OrdinalIgnoreCase) == true)
+        {
+            throw new NotSupportedException(
+                "failed calls of gRPC have the status 200 too, so they would commit: remove Begins, and call RunAsync");
+        }
+
         if (await FirstConnection.FindFailuresAsync(http).ConfigureAwait(false) is { } failures)
         {
             throw new ConnectionLossException(
