@@ -340,7 +340,7 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
     [Fact]
     public async Task Action_of_an_inner_branch_waits_for_the_rows_of_the_outer_one()
     {
-        var isInnerDone = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        var innerActions = new TaskCompletionSource<Task>(TaskCreationOptions.RunContinuationsAsynchronously);
         await StartAsync(StoreKind.Postgres, app => app.MapPost("/", (HttpContext http, Cart _) =>
             http.JoinTransactionAsync(async (outer, _) =>
             {
@@ -348,7 +348,8 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
                 {
                     OnCommit = async () =>
                     {
-                        await isInnerDone.Task;
+                        // They cannot end before this does, unless they are early.
+                        await Task.WhenAny(await innerActions.Task, Task.Delay(500, CancellationToken.None));
                         _sent.Enqueue("outer rows");
                     },
                 });
@@ -357,7 +358,7 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
                     // An action that is added outside of the works waits for neither.
                     using (TransactionWork.Separately())
                     {
-                        inner.AfterCommit(_ => Task.FromResult(isInnerDone.TrySetResult()));
+                        inner.AfterCommit(_ => Task.FromResult(innerActions.TrySetResult(inner.Actions!.Ended)));
                     }
 
                     return Task.FromResult(Send("action"));
