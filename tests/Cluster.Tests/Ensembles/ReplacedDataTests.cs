@@ -123,7 +123,9 @@ public sealed class ReplacedDataTests
         await WaitAsync(cluster, 1, s => s.Summary.Condition == ReplicaCondition.Foreign
             || s.LeadershipObstacle?.Contains("server 2 has no data", StringComparison.Ordinal) == true);
         await cluster.StartAsync(3);
-        await RecoverAsync(cluster);
+
+        // In the first case, the command demands the choice of a copy.
+        await RecoverAsync(cluster, "--tree", "root", "--from", "1");
         Assert.Equal(["old", "zookeeper"], await cluster.ChildrenAsync(3, "/"));
     }
 
@@ -160,13 +162,13 @@ public sealed class ReplacedDataTests
     }
 
     /// <summary>Runs <c>gk recover</c> with the servers' secret.</summary>
-    internal static async Task RecoverAsync(MiniCluster cluster)
+    internal static async Task RecoverAsync(MiniCluster cluster, params string[] options)
     {
         using var directory = new TemporaryDirectory();
         await File.WriteAllBytesAsync(directory.Below("secret"), MiniCluster.Secret);
         await cluster.WaitForFullMeshAsync();
-        var (code, output, error) =
-            await Gk.RunAsync(cluster.Address("recover", "--yes", "--secret-file", directory.Below("secret")));
+        var (code, output, error) = await Gk.RunAsync(
+            cluster.Address(["recover", "--yes", "--secret-file", directory.Below("secret"), .. options]));
         Assert.True(code == 0, output + error);
         await cluster.WaitForLeaderAsync();
     }
