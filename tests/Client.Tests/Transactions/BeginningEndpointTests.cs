@@ -124,14 +124,17 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
         await using var own = await GrainKeeperTestServer.StartAsync();
         var id = string.Empty;
         _service = new(shop, own.ConnectString, StoreKind.Postgres);
-        await _service.StartAsync(app => app.MapPost("/", () =>
-        {
-            id = Transaction.Enlist(new HookedResource { OnPrepare = () => Task.Run(own.Pause) }).Id;
-        }).JoinTransaction<CartStore>(new() { Begins = true, Timeout = TimeSpan.FromSeconds(2) }));
+        await _service.StartAsync(
+            app => app.MapPost("/", () =>
+            {
+                id = Transaction.Enlist(new HookedResource { OnPrepare = () => Task.Run(own.Pause) }).Id;
+            }).JoinTransaction<CartStore>(new() { Begins = true, Timeout = TimeSpan.FromSeconds(2) }),
+            builder => builder.Services.Configure<GrainKeeperClientSettings>(s => s.QueueTimeout = new(0, 0, 2)));
 
         using var response = await _service.Http.PostAsync("/", null);
 
         own.Resume();
+        await _service.DisposeAsync();
         Assert.Equal(HttpStatusCode.GatewayTimeout, response.StatusCode);
         Assert.StartsWith($"the outcome of transaction {id} is unknown", await response.Content.ReadAsStringAsync());
     }

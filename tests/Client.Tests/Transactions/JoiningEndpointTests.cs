@@ -355,23 +355,64 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Theory]
-    [InlineData(false)]
-    [InlineData(true)]
-    public async Task Statement_that_the_endpoint_does_not_await_fails_the_call_and_leaves_no_lock(bool continues)
+    [InlineData(StoreKind.Postgres, false, "SELECT pg_sleep(600)::text")]
+    [InlineData(StoreKind.Postgres, true, "SELECT pg_sleep(600)::text")]
+    [InlineData(StoreKind.Postgres, false, "SELECT repeat('a', 20000) || pg_sleep(0.1) FROM generate_series(1, 6000)")]
+    [InlineData(StoreKind.PooledMySql, false, "SELECT concat(sleep(600))")]
+    [InlineData(StoreKind.PooledMySql, true, "SELECT concat(sleep(600))")]
+    public async Task Statement_that_the_endpoint_does_not_await_fails_the_call_and_leaves_no_lock(
+        StoreKind kind, bool continues, string query)
     {
-        await using var service = Create(StoreKind.Postgres);
-        await service.StartAsync(app => Handle(app, 500).MapPost("/", async (Cart cart) =>
+        Task abandoned = null!;
+        await using var service = Create(kind);
+        await service.StartAsync(app =>
         {
-            var own = cart.Store.Database.GetDbConnection();
-            await own.ExecuteAsync($"UPDATE line SET n = 2 WHERE cart = {cart.Id}");
-            await Task.WhenAny(own.QueryAsync("SELECT pg_sleep(0.5)::text"), Task.Delay(50));
-        }).JoinTransaction<CartStore>(new() { Continues = continues }));
+            var group = Handle(app, 500).MapGroup("/").JoinTransaction<CartStore>(new() { Continues = continues });
+            group.MapPost("/abandon", async (Cart cart) =>
+            {
+                var own = cart.Store.Database.GetDbConnection();
+                await own.ExecuteAsync($"UPDATE line SET n = 2 WHERE cart = {cart.Id}");
+                await Task.WhenAny(abandoned = own.QueryAsync(query, commandTimeout: 0), Task.Delay(300));
+            });
+            group.MapPost("/save", (Cart cart) => cart.SaveAsync("a"));
+        });
 
-        var (response, lines) = await service.PostAsync("/", commits: false).WaitAsync(TimeSpan.FromSeconds(20));
+        var (response, lines) =
+            await service.PostAsync("/abandon", commits: false).WaitAsync(TimeSpan.FromSeconds(20));
 
         Assert.Equal(("500", Unchanged), (response[..3], lines));
-        await ShopDatabases.RunAsync(
-            shop.Stock, "SELECT FROM line WHERE cart = (SELECT max(cart) FROM line) FOR UPDATE NOWAIT");
+        await Eventually.Is(() => abandoned.IsCompleted, "the end of the statement");
+        await using var other = await service.Database.OpenConnectionAsync();
+        await other.ExecuteAsync("SELECT n FROM line WHERE cart = (SELECT max(cart) FROM line) FOR UPDATE NOWAIT");
+        Assert.Equal(A, (await service.PostAsync("/save", commits: true)).Lines);
+    }
+
+    [Theory]
+    [InlineData(StoreKind.Postgres)]
+    [InlineData(StoreKind.PooledMySql)]
+    public async Task Open_branch_outlives_requests_whose_services_include_its_connection(StoreKind kind)
+    {
+        await using var service = Create(kind);
+        await service.StartAsync(
+            app => app.MapPost("/{item}", async ([FromServices] DbConnection own, Cart cart, string item) =>
+            {
+                await own.ExecuteAsync($"INSERT INTO line VALUES ({cart.Id}, '{item}', 1)");
+                return item == "b" ? Results.Conflict() : Results.Ok();
+            }).JoinTransaction<CartStore>(new() { Continues = true }),
+            builder => builder.Services.AddScoped(s => s.GetRequiredService<CartStore>().Database.GetDbConnection()));
+        var id = await service.CreateCartAsync();
+
+        await using (var transaction = await service.Keeper.Transactions.BeginAsync())
+        {
+            foreach (var item in "abc")
+            {
+                await transaction.CallAsync(() => service.Http.PostAsync($"/{item}?cart={id}", null));
+            }
+
+            await transaction.CommitOrThrowAsync();
+        }
+
+        Assert.Equal(AC, await service.ReadAsync(id));
     }
 
     [Fact]

@@ -34,7 +34,7 @@ internal sealed class JoiningService(ShopDatabases shop, string servers, StoreKi
 
     public GrainKeeperClient Keeper => App.Services.GetRequiredService<GrainKeeperClient>();
 
-    private System.Data.Common.DbDataSource Database => kind == StoreKind.PooledMySql ? shop.MySql.Stock : shop.Stock;
+    public System.Data.Common.DbDataSource Database => kind == StoreKind.PooledMySql ? shop.MySql.Stock : shop.Stock;
 
     public async Task StartAsync(Action<WebApplication> map, Action<WebApplicationBuilder>? configure = null)
     {

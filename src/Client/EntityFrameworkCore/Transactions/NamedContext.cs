@@ -23,7 +23,15 @@ internal sealed class NamedContext(DbContext context) : INamedContext
     public AmbientWork Work { get; private set; } = null!;
 
     /// <summary>The result of <c>GetDbConnection()</c>, which the program may use at any time.</summary>
-    public LentConnection? Taken { get; set; }
+    public LentConnection? Taken
+    {
+        get;
+        set
+        {
+            (field is null && value is not null ? Work.Transaction?.Connections.Exposing : null)?.Invoke();
+            field = value;
+        }
+    }
 
     /// <summary>Whether an endpoint has named it, whose code also runs without a transaction.</summary>
     public bool IsOfEndpoint { get; private init; }

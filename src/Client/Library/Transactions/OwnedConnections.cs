@@ -28,6 +28,9 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
     /// <summary>Receives the id of each database that the running call uses. It throws to refuse the call.</summary>
     public Action<string>? Admit { get; set; }
 
+    /// <summary>Runs when the program receives a lent connection, which it may register as a scoped service.</summary>
+    public Action? Exposing { get; set; }
+
     public IReadOnlyList<BranchConnection> All => _all;
 
     /// <summary>Opens a connection, and begins its transaction. It is disposed of if that fails.</summary>

@@ -49,6 +49,11 @@ internal sealed class IncomingRequest(string? header, string service, object ide
         branch.InheritedKeys = used.Select(use => use.Key).Concat(around?.InheritedKeys ?? [])
             .Concat(Call?.Separate.Union(Call.Open.Keys) ?? []);
         (_earlierRequests, _earlierActions) = (branch.Enlisted?.Calls?.Requests ?? 0, CommitActions.Mark);
+
+        // The request would dispose of a connection that the open branch still needs.
+        branch.Connections.Exposing = branch.Continues && KeepServices is { } keep
+            ? () => keep(branch.RequireActions().Ended)
+            : null;
         branch.Connections.Admit = database =>
         {
             var key = KeyOf(service, database);
