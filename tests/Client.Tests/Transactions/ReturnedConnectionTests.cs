@@ -159,7 +159,7 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
 
         await Task.Delay(Patience);
         Assert.Equal(1, await _used.ExecuteScalarAsync<int>("SELECT 1"));
-        await RequireFencedAsync(reason == "read-only" ? "XAE07" : "25006");
+        await RequireFencedAsync(reason == "read-only" && await shop.MySql.IsMariaDbAsync() ? "XAE07" : "25006");
         await _order.CommitOrThrowAsync();
         await RequireFinishedAsync(true);
 
