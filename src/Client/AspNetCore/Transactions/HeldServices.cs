@@ -59,7 +59,7 @@ internal sealed class HeldServices(IServiceScopeFactory scopes) : IServiceScopeF
             return _scope.DisposeAsync();
         }
 
-        // The server would not read the next request of this connection meanwhile.
+        // A wait here would delay the next request of this connection.
         ServiceProvider.GetService<RequestEnd>()?.Dispose();
         _ended.TrySetResult();
         _ = DisposeLaterAsync(_users);
