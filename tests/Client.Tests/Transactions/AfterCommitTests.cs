@@ -22,18 +22,13 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
     : IClassFixture<GrainKeeperTestServer>, IAsyncLifetime, IAsyncDisposable
 {
     private readonly ConcurrentQueue<string> _sent = new();
-    private readonly ServiceLog _log = new();
     private JoiningService _service = null!;
 
     private ITransactions Transactions => _service.Keeper.Transactions;
 
     public Task InitializeAsync() => Task.CompletedTask;
 
-    public async ValueTask DisposeAsync()
-    {
-        await _service.DisposeAsync();
-        _log.Dispose();
-    }
+    public ValueTask DisposeAsync() => _service.DisposeAsync();
 
     Task IAsyncLifetime.DisposeAsync() => DisposeAsync().AsTask();
 
@@ -56,11 +51,11 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
         Assert.StartsWith("200 false", (await _service.PostAsync("/", commits: null)).Response);
         Assert.StartsWith("200 true", (await _service.PostAsync("/", commits: false)).Response);
         Assert.Empty(_sent);
-        Assert.Equal(1, _log.Count("rolled back after the answer"));
+        Assert.Equal(1, _service.CountLogged("rolled back after the answer"));
 
         Assert.StartsWith("200 true", (await _service.PostAsync("/", commits: true)).Response);
         Assert.Equal(["a old"], _sent);
-        Assert.Equal(1, _log.Count("rolled back after the answer"));
+        Assert.Equal(1, _service.CountLogged("rolled back after the answer"));
     }
 
     [Fact]
@@ -89,7 +84,7 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
 
         Assert.Equal("a=1 b=1 old=1", await _service.ReadAsync(id));
         Assert.Equal(["a", "b"], _sent);
-        Assert.Equal(1, _log.Count("rolled back after the answer"));
+        Assert.Equal(1, _service.CountLogged("rolled back after the answer"));
 
         Task<HttpResponseMessage> PostAsync(string item) => _service.Http.PostAsync($"/{item}?cart={id}", null);
     }
@@ -268,7 +263,7 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
         });
 
         Assert.Equal(["attempt 2 finds 1, joins False"], _sent);
-        Assert.Equal(1, _log.Count("an action of AfterCommit has failed: no broker"));
+        Assert.Equal(1, _service.CountLogged("an action of AfterCommit has failed: no broker"));
     }
 
     [Fact]
@@ -317,7 +312,7 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
             await transaction.CommitOrThrowAsync();
         }
 
-        Assert.Equal((0, 1), (_sent.Count, _log.Count("may commit without its 1 actions")));
+        Assert.Equal((0, 1), (_sent.Count, _service.CountLogged("may commit without its 1 actions")));
     }
 
     [Fact]
@@ -334,7 +329,7 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
 
         await transaction.CommitOrThrowAsync();
 
-        Assert.Equal((true, 1), (limit.IsCancellationRequested, _log.Count("are cancelled")));
+        Assert.Equal((true, 1), (limit.IsCancellationRequested, _service.CountLogged("are cancelled")));
     }
 
     [Fact]
@@ -435,7 +430,7 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
     private Task StartAsync(StoreKind kind, Action<WebApplication> map, params IInterceptor[] interceptors) =>
         (_service = new(shop, server.ConnectString, kind)).StartAsync(map, builder =>
         {
-            builder.Logging.AddProvider(_log);
+            builder.Logging.AddFakeLogging();
             builder.Services.AddScoped(_ => new Resource(_sent))
                 .ConfigureDbContext<CartStore>(o => o.AddInterceptors(interceptors), ServiceLifetime.Singleton);
         });

@@ -189,15 +189,14 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
     [Fact]
     public async Task Host_without_servers_answers_503_and_logs_the_setting_for_tests()
     {
-        using var log = new ServiceLog();
         await (_service = new(shop, string.Empty, StoreKind.Postgres)).StartAsync(
             app => app.MapPost("/", () => ++_runs).JoinTransaction<CartStore>(new() { Begins = true }),
-            builder => builder.Logging.AddProvider(log));
+            builder => builder.Logging.AddFakeLogging());
 
         using var response = await _service.Http.PostAsync("/", null);
 
         Assert.Equal((HttpStatusCode.ServiceUnavailable, 0), (response.StatusCode, _runs));
-        Assert.Equal(1, log.Count("set GrainKeeper:JoinTransactions to false"));
+        Assert.Equal(1, _service.CountLogged("set GrainKeeper:JoinTransactions to false"));
     }
 
     [Fact]

@@ -1,31 +1,12 @@
-using System.Collections.Concurrent;
-using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
-/// <summary>Collects the messages of a host, each with that of its exception.</summary>
-internal sealed class ServiceLog : ILoggerProvider, ILogger
+/// <summary>Reads the log of a service that has <c>AddFakeLogging</c>.</summary>
+internal static class ServiceLog
 {
-    private readonly ConcurrentQueue<string> _lines = new();
-
-    public int Count(string part) => _lines.Count(line => line.Contains(part, StringComparison.Ordinal));
-
-    public ILogger CreateLogger(string categoryName) => this;
-
-    public IDisposable? BeginScope<TState>(TState state)
-        where TState : notnull => null;
-
-    public bool IsEnabled(LogLevel logLevel) => true;
-
-    public void Log<TState>(
-        LogLevel logLevel,
-        EventId eventId,
-        TState state,
-        Exception? exception,
-        Func<TState, Exception?, string> formatter) =>
-        _lines.Enqueue($"{formatter(state, exception)}: {exception?.Message}");
-
-    public void Dispose()
-    {
-    }
+    /// <summary>Counts the messages that contain a text. Each includes that of its exception.</summary>
+    public static int CountLogged(this JoiningService service, string part) =>
+        service.App.Services.GetFakeLogCollector().GetSnapshot()
+            .Count(line => $"{line.Message}: {line.Exception?.Message}".Contains(part, StringComparison.Ordinal));
 }
