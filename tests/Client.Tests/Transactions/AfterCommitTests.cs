@@ -333,6 +333,24 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
     }
 
     [Fact]
+    public async Task Action_that_blocks_its_thread_is_cancelled_too()
+    {
+        await StartAsync(StoreKind.Postgres, _ => { });
+        await using var transaction = await Transactions.BeginAsync(new() { Timeout = TimeSpan.FromSeconds(2) });
+        var isCancelled = new TaskCompletionSource<bool>();
+        transaction.Enlist(new FakeResource()).AfterCommit(token =>
+        {
+            using var never = new ManualResetEventSlim();
+            isCancelled.SetResult(Record.Exception(() => never.Wait(20_000, token)) is OperationCanceledException);
+            return Task.CompletedTask;
+        });
+
+        await transaction.CommitOrThrowAsync();
+
+        Assert.Equal((true, 1), (await isCancelled.Task, _service.CountLogged("are cancelled")));
+    }
+
+    [Fact]
     public async Task Action_of_an_inner_branch_waits_for_the_rows_of_the_outer_one()
     {
         var innerActions = new TaskCompletionSource<Task>(TaskCreationOptions.RunContinuationsAsynchronously);

@@ -129,6 +129,8 @@ internal sealed class CommitActions(string transaction, TimeSpan limit, ILogger?
 
     private async Task RunAllAsync(Entry[] entries, CancellationToken token)
     {
+        // An action that blocks would otherwise run before its limit begins.
+        await Task.Yield();
         foreach (var entry in entries)
         {
             var running = Task.CompletedTask;
