@@ -1,7 +1,6 @@
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Lab.Traces;
 using GrainKeeper.Lab.World;
 
@@ -38,12 +37,13 @@ internal sealed class ModelCommit
         Store = new ModelStore(program, session);
         _calls = new ModelCalls(program, Store, transaction);
         _openCalls = new ModelOpenCalls(program, Store, transaction);
-        _record = new()
+        _record = new EnlistedTransactionRecord
         {
             Program = program.Name,
             Caller = transaction.Caller?.Id,
+            Continues = transaction.Continues,
             Databases = [.. plan.Databases.Select(d => new EnlistedDatabase(d.Name, d.Name))],
-        };
+        }.WithRequest(transaction.Request);
     }
 
     public ModelTransaction Transaction { get; }
@@ -285,25 +285,34 @@ internal sealed class ModelCommit
         for (var deadline = World.Loop.Now + Timeout; World.Loop.Now < deadline;)
         {
             var store = mayBeLocked || !_session.IsOpen ? new ModelStore(_program, null) : Store;
-            if (await store.EndAsync(Id) is not (true, var state))
+            var reads = new OutcomeReads();
+            while (await AnswerAsync(store, reads.State) is { } answer)
             {
-                continue;
+                reads.Step(answer);
             }
 
-            var lineage = state is null or EnlistedTransactionState.Aborted
-                ? await store.CallAsync(Tree.ReadLineage())
-                : new Reply<Lineage>(true, default);
-            var isRolledBack = lineage.IsAnswered && state is null
-                ? await store.CallAsync(Tree.AskIfRolledBack(_created!.Value))
-                : new Reply<bool>(lineage.IsAnswered, false);
-            if (isRolledBack.IsAnswered)
+            if (reads.Result is { } resolved)
             {
-                return new CommitInput.Resolved(state, lineage.Value, isRolledBack.Value);
+                return resolved;
             }
         }
 
         return new CommitInput.TimedOut();
     }
+
+    /// <summary>Returns null after a failure, and if no request remains.</summary>
+    private async Pending<OutcomeAnswer?> AnswerAsync(ModelStore store, OutcomeRead request) => request switch
+    {
+        OutcomeRead.DeletingOwner when await store.CallAsync(Tree.DeleteOwner(Id)) is (true, var hasExisted) =>
+            new OutcomeAnswer.OwnerDeleted(hasExisted),
+        OutcomeRead.ReadingRecord when await store.ReadAsync([Id]) is { } found =>
+            new OutcomeAnswer.RecordRead(found.FirstOrDefault()?.State, found.FirstOrDefault()?.Record.Decision),
+        OutcomeRead.ReadingLineage when await store.CallAsync(Tree.ReadLineage()) is (true, var lineage) =>
+            new OutcomeAnswer.LineageRead(lineage),
+        OutcomeRead.AskingHistory when await store.CallAsync(Tree.AskIfRolledBack(_created!.Value)) is (true, var lacks)
+            => new OutcomeAnswer.HistoryAnswered(lacks),
+        _ => null,
+    };
 
     private async Pending<CommitInput> CommitPartsAsync(CommitEffect.Commit commit)
     {

@@ -1,3 +1,4 @@
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Lab.Programs;
@@ -51,6 +52,12 @@ internal sealed class ModelTransaction(string id, ModelTransaction? caller)
     public bool IsDecisionLost { get; set; }
 
     public bool IsAbortedByOperator { get; set; }
+
+    /// <summary>In a branch: the request that has begun it.</summary>
+    public CallRequest? Request { get; init; }
+
+    /// <inheritdoc cref="EnlistedTransactionRecord.Continues"/>
+    public bool Continues { get; init; }
 
     /// <summary>What its program has last learned: committed, aborted or in-doubt.</summary>
     public string? Reported { get; set; }

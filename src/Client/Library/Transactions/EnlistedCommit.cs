@@ -108,6 +108,9 @@ internal sealed class EnlistedCommit : IAsyncDisposable
     /// <summary>In a branch: the transaction that decides it. Otherwise null.</summary>
     public CallToken? Caller { get; set; }
 
+    /// <summary>In a branch: the request that has begun it, if its transport describes that.</summary>
+    public CallRequest? Request { get; set; }
+
     /// <inheritdoc cref="EnlistedTransactionRecord.Continues"/>
     public bool Continues { get; set; }
 

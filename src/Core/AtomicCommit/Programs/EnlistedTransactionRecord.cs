@@ -4,7 +4,7 @@ using System.Text.Json.Serialization;
 namespace GrainKeeper.Core.AtomicCommit.Programs;
 
 /// <summary>The record of a transaction over a program's own database connections: the data of its node, in JSON. Later versions may add members.</summary>
-internal sealed record EnlistedTransactionRecord
+internal sealed partial record EnlistedTransactionRecord
 {
     /// <summary>The parent node of all records, relative to the chroot of the program that writes them.</summary>
     public const string Parent = "/grainkeeper/transactions";
@@ -207,7 +207,7 @@ internal enum EnlistedTransactionState
 /// <summary>A database in the record of an enlisted transaction.</summary>
 /// <param name="Name">Where the program has reached it: host, port and database, without secrets.</param>
 /// <param name="Id">Identifies the database itself, regardless of its host names and of which host is the primary.</param>
-internal sealed record EnlistedDatabase(string Name, string Id)
+internal sealed partial record EnlistedDatabase(string Name, string Id)
 {
     /// <summary>Begins the <see cref="Id"/> of the grains of an Orleans service.</summary>
     public const string GrainsPrefix = "orleans:";

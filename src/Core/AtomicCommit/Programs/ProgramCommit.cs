@@ -122,7 +122,7 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
             return;
         }
 
-        var record = _recorded!.Record with
+        var record = _recorded!.Record.WithRequest(null) with
         {
             Decision = EnlistedTransactionRecord.Commit,
             HasUnlistedDatabases = prepared.HasUnlistedDatabases,

@@ -58,17 +58,21 @@ internal static class OwnerDeletion
     private static async Task<CommitInput> ReadAsync(
         EnlistedTransactionStore store, RecordWriter record, CancellationToken token)
     {
-        var state = await store.EndAsync(record.Id!, token).OnPool();
-        var lineage = state is null or EnlistedTransactionState.Aborted
-            ? await store.ReadLineageAsync(token).OnPool()
-            : default;
-        var isRolledBack = state is null && await store.IsRolledBackAsync(record.Created, token).OnPool();
-        var found = state == EnlistedTransactionState.Aborted && lineage.MayHaveLost(0)
-            ? await store.ReadAsync(record.Id!, token).OnPool()
-            : null;
-        return new CommitInput.Resolved(state, lineage, isRolledBack)
+        var reads = new OutcomeReads();
+        while (reads.Result is null)
         {
-            IsAbortedByOperator = found?.Record.Decision == EnlistedTransactionRecord.Abort,
-        };
+            reads.Step(reads.State switch
+            {
+                OutcomeRead.DeletingOwner =>
+                    new OutcomeAnswer.OwnerDeleted(await store.DeleteOwnerAsync(record.Id!, token).OnPool()),
+                OutcomeRead.ReadingRecord when await store.ReadAsync(record.Id!, token).OnPool() is var found =>
+                    new OutcomeAnswer.RecordRead(found?.State, found?.Record.Decision),
+                OutcomeRead.ReadingLineage =>
+                    new OutcomeAnswer.LineageRead(await store.ReadLineageAsync(token).OnPool()),
+                _ => new OutcomeAnswer.HistoryAnswered(await store.IsRolledBackAsync(record.Created, token).OnPool()),
+            });
+        }
+
+        return reads.Result;
     }
 }

@@ -88,7 +88,7 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
             if (Creating is null)
             {
                 Trace = TransactionTrace.Start("Execute");
-                _record = Describe(_record) with
+                _record = Describe(_record).WithRequest(commit.Request) with
                 {
                     Transaction = transaction,
                     Caller = commit.Caller?.Record,

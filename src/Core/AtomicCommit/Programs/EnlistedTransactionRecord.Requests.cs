@@ -1,0 +1,30 @@
+using System.Buffers.Binary;
+using System.Security.Cryptography;
+using System.Text;
+
+namespace GrainKeeper.Core.AtomicCommit.Programs;
+
+/// <summary>The request that has begun a branch. Only an operator's decision needs it, so a commit omits it.</summary>
+internal sealed partial record EnlistedTransactionRecord
+{
+    /// <summary><see cref="SenderOf"/> the record that has sent the request; null if that is unknown.</summary>
+    public long? Sender { get; init; }
+
+    /// <inheritdoc cref="CallRequest.Number"/>
+    public int Request { get; init; }
+
+    /// <summary>The sender's last requests that will never count, or null.</summary>
+    public IReadOnlyList<int>? Failed { get; init; }
+
+    /// <summary>Returns the <see cref="CallRequest.Sender"/> of the requests of a transaction or branch.</summary>
+    public static long SenderOf(string recordId) =>
+        BinaryPrimitives.ReadInt64BigEndian(SHA256.HashData(Encoding.UTF8.GetBytes(recordId))) & long.MaxValue;
+
+    /// <summary>Returns the record with the description of a request, or without one.</summary>
+    public EnlistedTransactionRecord WithRequest(CallRequest? request) => this with
+    {
+        Sender = request?.Sender,
+        Request = request?.Number ?? 0,
+        Failed = request?.Failed is [_, ..] failed ? failed : null,
+    };
+}
