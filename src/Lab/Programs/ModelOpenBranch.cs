@@ -23,7 +23,8 @@ internal sealed class ModelOpenBranch(ModelProgram service, ModelTransaction cal
     private ModelPart Part => _commit.Transaction.Parts[0];
 
     /// <summary>Begins the branch, which lasts until its outcome.</summary>
-    public void Open(TransactionPlan work) => _ = service.JoinAsync(caller, work, Answer, ServeAsync);
+    public void Open(CallRequest first, TransactionPlan work) =>
+        _ = service.JoinAsync(caller, first, work, Answer, ServeAsync);
 
     /// <summary>Runs a request.</summary>
     public async Pending<CallReply> CallAsync(CallRequest request)
@@ -116,12 +117,13 @@ internal sealed class ModelOpenBranch(ModelProgram service, ModelTransaction cal
 /// <param name="transaction">Its transaction.</param>
 internal sealed class ModelOpenCalls(ModelProgram program, ModelStore store, ModelTransaction transaction)
 {
-    public CallLedger Ledger { get; } = new(1);
+    public CallLedger Ledger { get; } = new();
 
     /// <summary>Makes a call, and counts it if it succeeds. A request without a response is sent again.</summary>
     public async Pending<bool> RunAsync(PlannedCall call)
     {
-        var (request, earlier) = (Ledger.Begin(), transaction.CountedRows.ToArray());
+        var request = Ledger.Begin(EnlistedTransactionRecord.SenderOf(transaction.Id));
+        var earlier = transaction.CountedRows.ToArray();
         var sent = await SendAsync(call, request);
         var reply = (sent.IsAnswered ? sent : await SendAsync(call, request)).Value;
         if (reply?.Row is { } row)
@@ -171,7 +173,7 @@ internal sealed class ModelOpenCalls(ModelProgram program, ModelStore store, Mod
 
         async Pending<bool> ServeAsync(Action<Reply<CallReply>, string> answer)
         {
-            var reply = await instance.OpenBranchOf(transaction, call.Work).CallAsync(request);
+            var reply = await instance.OpenBranchOf(transaction, request, call.Work).CallAsync(request);
             answer(new(true, reply), reply.HasSucceeded ? $"{reply.Row}" : reply.IsMisdirected ? "421" : "error");
             return true;
         }

@@ -37,11 +37,13 @@ internal sealed class ModelProgram(ProgramWorld world, string name) : ModelProce
 
     /// <summary>Runs a branch, as <c>BranchRun</c> and <c>CallerDecider</c> do.</summary>
     /// <param name="caller">The transaction that the request names.</param>
+    /// <param name="request">The description of the request.</param>
     /// <param name="work">The branch's work.</param>
     /// <param name="answer">Sends the votes, or a failure.</param>
     /// <param name="serve">Runs the calls of an open branch. It also receives the end of the caller.</param>
     public async Pending<bool> JoinAsync(
         ModelTransaction caller,
+        CallRequest request,
         TransactionPlan work,
         Action<Reply<IReadOnlyList<CommittedRecord>>, string> answer,
         Func<ModelCommit, Pending<bool>, Pending<bool>>? serve = null)
@@ -54,7 +56,8 @@ internal sealed class ModelProgram(ProgramWorld world, string name) : ModelProce
         }
 
         var number = World.Transactions.Count(t => t.Caller == caller) + 1;
-        var commit = Begin(new ModelTransaction($"{caller.Id}.{number}", caller), work);
+        var commit = Begin(
+            new($"{caller.Id}.{number}", caller) { Request = request, Continues = serve is not null }, work);
         var (hasVoted, released) = (false, tree.WatchOwnerAsync(caller.Id));
         _ = await commit.WorkAsync() && (serve is null || await serve(commit, released))
             && await commit.CommitAsync(Decider.Caller, VoteAsync) == Decision.Commit;
@@ -88,11 +91,11 @@ internal sealed class ModelProgram(ProgramWorld world, string name) : ModelProce
     }
 
     /// <summary>Returns the branch that takes the calls of a transaction, which the first call opens.</summary>
-    public ModelOpenBranch OpenBranchOf(ModelTransaction caller, TransactionPlan work)
+    public ModelOpenBranch OpenBranchOf(ModelTransaction caller, CallRequest request, TransactionPlan work)
     {
         if (_open.GetValueOrDefault(caller) is not { IsClosed: false } branch)
         {
-            (branch = _open[caller] = new ModelOpenBranch(this, caller)).Open(work);
+            (branch = _open[caller] = new ModelOpenBranch(this, caller)).Open(request, work);
         }
 
         return branch;
@@ -138,17 +141,21 @@ internal sealed class ModelCalls(ModelProgram program, ModelStore store, ModelTr
     // Long enough for a request of the service to fail.
     public const long Timeout = ModelProcess.RequestTimeout + (2 * EventLoop.Second);
 
+    private readonly CallLedger _ledger = new();
+
     /// <summary>The votes that count.</summary>
     public List<CommittedRecord> Counted { get; } = [];
 
     /// <summary>Makes a call, and counts its votes if it succeeds.</summary>
     public async Pending<bool> RunAsync(PlannedCall call)
     {
+        var own = _ledger.Begin(EnlistedTransactionRecord.SenderOf(transaction.Id));
         var request = new ModelMessage(program, call.Service, $"call in {transaction.Id}", false, IsRead: false);
         var reply = await program.ExchangeAsync<IReadOnlyList<CommittedRecord>>(
-            request, Timeout, answer => _ = call.Service.JoinAsync(transaction, call.Work, answer));
+            request, Timeout, answer => _ = call.Service.JoinAsync(transaction, own, call.Work, answer));
         if (reply is not (true, var votes))
         {
+            _ledger.Fail(own.Number);
             return false;
         }
 
@@ -158,6 +165,11 @@ internal sealed class ModelCalls(ModelProgram program, ModelStore store, ModelTr
         {
             program.World[vote.Id].Counts = areOpen;
             _ = areOpen ? null : DropAsync(vote.Id);
+        }
+
+        if (!areOpen)
+        {
+            _ledger.Fail(own.Number);
         }
 
         Counted.AddRange(areOpen ? votes : []);

@@ -433,7 +433,7 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
     private Task<int> ContinueAsync(TransactionBuilder caller, Func<Task<int>> work) => caller.RunCallAsync(
         async call =>
         {
-            var (number, header) = call.Calls.BeginRequest("test");
+            var (number, header) = await call.Calls.BeginRequestAsync("test", default);
             var options = new BranchOptions
             {
                 Continues = true,

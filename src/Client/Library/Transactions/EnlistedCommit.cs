@@ -148,7 +148,7 @@ internal sealed class EnlistedCommit : IAsyncDisposable
     {
         Record.Ensure();
         Record.Trace?.Adopt();
-        return LazyInitializer.EnsureInitialized(ref _calls, () => new OutgoingCalls(Client));
+        return LazyInitializer.EnsureInitialized(ref _calls, () => new OutgoingCalls(Client, GetReferenceAsync));
     }
 
     /// <summary>Returns the name under which the connection that was added last will be prepared.</summary>

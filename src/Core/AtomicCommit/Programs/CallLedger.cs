@@ -3,8 +3,7 @@ namespace GrainKeeper.Core.AtomicCommit.Programs;
 /// <summary>
 /// What a caller knows about the <see cref="OpenBranch"/>es of its calls: where they are, and which calls count.
 /// </summary>
-/// <param name="sender">Distinguishes the caller from the other callers in its transaction.</param>
-internal sealed class CallLedger(long sender)
+internal sealed class CallLedger
 {
     private readonly Dictionary<string, string> _records = new(StringComparer.Ordinal);
     private readonly HashSet<string> _known = new(StringComparer.Ordinal);
@@ -32,7 +31,8 @@ internal sealed class CallLedger(long sender)
         [.. _counted.Order().GroupBy(c => c.Record, c => c.Number).Select(g => new CountedCalls(g.Key, [.. g]))];
 
     /// <summary>Returns the description of a new request.</summary>
-    public CallRequest Begin() => new(sender, ++Requests, [.. _failed], new Dictionary<string, string>(_records))
+    /// <param name="sender">See <see cref="CallRequest.Sender"/>.</param>
+    public CallRequest Begin(long sender) => new(sender, ++Requests, [.. _failed], _records.ToDictionary())
     {
         // A caller returns the keys of this branch's own open branches to it.
         Separate =
@@ -65,15 +65,6 @@ internal sealed class CallLedger(long sender)
     /// <summary>Whether a call that may count has used a key, so that the caller itself would miss its rows.</summary>
     public bool HasUsed(string key) => _uses.ContainsKey((key, false)) || _uses.ContainsKey((key, true));
 
-    /// <summary>Notes that a response does not count, so that a retry is no second call.</summary>
-    public void Forget(int request)
-    {
-        foreach (var use in _keys.Remove(request, out var uses) ? uses : [])
-        {
-            _ = --_uses[use] == 0 && _uses.Remove(use);
-        }
-    }
-
     /// <summary>Notes a successful response. Returns false if its service has another branch for this caller.</summary>
     public bool Receive(string record, OpenCall call)
     {
@@ -89,22 +80,33 @@ internal sealed class CallLedger(long sender)
     /// <summary>Makes a call a part of the transaction.</summary>
     public void Count(string record, OpenCall call) => _counted.Add((record, call.Number));
 
-    /// <summary>Notes that a request will never count, so that later ones need not see its changes.</summary>
+    /// <summary>Notes that a request will never count. Later ones need not see it, and may repeat it.</summary>
     public void Fail(int request)
     {
         Forget(request);
+        if (!_failed.Contains(request))
+        {
+            _failed.Enqueue(request);
+        }
 
         // A branch that misses an older failure notices it when it prepares.
-        _failed.Enqueue(request);
         if (_failed.Count > CallRequest.MaxFailed)
         {
             _failed.Dequeue();
         }
     }
+
+    private void Forget(int request)
+    {
+        foreach (var use in _keys.Remove(request, out var uses) ? uses : [])
+        {
+            _ = --_uses[use] == 0 && _uses.Remove(use);
+        }
+    }
 }
 
 /// <summary>Describes a request of a caller that can ask open branches to prepare.</summary>
-/// <param name="Sender">The caller.</param>
+/// <param name="Sender"><see cref="EnlistedTransactionRecord.SenderOf"/> the caller's own record.</param>
 /// <param name="Number">Its number, from 1. A repeated or hedged request keeps it.</param>
 /// <param name="Failed">The last requests that will never count.</param>
 /// <param name="Open">The records of the caller's open branches, by the keys of their services.</param>

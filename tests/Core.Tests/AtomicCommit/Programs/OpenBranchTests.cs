@@ -86,24 +86,24 @@ public sealed class OpenBranchTests
     [InlineData("payment", "run 1")]
     public void Request_after_a_separate_branch_of_the_same_service_is_refused(string key, string expected)
     {
-        var ledger = new CallLedger(7);
+        var ledger = new CallLedger();
         ledger.NoteKeys(0, [key], []);
-        Assert.Equal(expected, Step(new OpenBranchInput.Request(ledger.Begin())));
+        Assert.Equal(expected, Step(new OpenBranchInput.Request(ledger.Begin(7))));
     }
 
     [Fact]
     public void Request_lists_the_keys_of_calls_that_may_count_and_of_callers_except_for_own_open_branches()
     {
-        var ledger = new CallLedger(7) { Inherited = ["caller's", "open"] };
-        ledger.NoteKeys(ledger.Begin().Number, ["twice"], []);
-        ledger.NoteKeys(ledger.Begin().Number, ["twice", "dropped"], []);
-        ledger.NoteKeys(ledger.Begin().Number, ["failed"], []);
-        ledger.NoteKeys(ledger.Begin().Number, [], ["open"]);
+        var ledger = new CallLedger { Inherited = ["caller's", "open"] };
+        ledger.NoteKeys(ledger.Begin(7).Number, ["twice"], []);
+        ledger.NoteKeys(ledger.Begin(7).Number, ["twice", "dropped"], []);
+        ledger.NoteKeys(ledger.Begin(7).Number, ["failed"], []);
+        ledger.NoteKeys(ledger.Begin(7).Number, [], ["open"]);
 
-        ledger.Forget(2);
+        ledger.Fail(2);
         ledger.Fail(3);
 
-        Assert.Equal(["twice", "caller's"], ledger.Begin().Separate);
+        Assert.Equal(["twice", "caller's"], ledger.Begin(7).Separate);
         Assert.Equal(["twice", "open"], ledger.KeysAfter(0));
         Assert.Equal(["open"], ledger.KeysAfter(1));
     }
@@ -144,15 +144,15 @@ public sealed class OpenBranchTests
     [Fact]
     public void Ledger_names_the_open_branches_the_last_failures_and_the_calls_that_count()
     {
-        var ledger = new CallLedger(7);
-        var first = ledger.Begin();
+        var ledger = new CallLedger();
+        var first = ledger.Begin(7);
         Assert.True(ledger.Receive("b", new(Key, 2)) && ledger.Receive("b", new(Key, 1)));
         Assert.True(ledger.Receive("a", new("payment", 1)));
         ledger.Count("b", new(Key, 2));
         ledger.Count("b", new(Key, 1));
         Enumerable.Range(1, CallRequest.MaxFailed + 1).ToList().ForEach(ledger.Fail);
 
-        var second = ledger.Begin();
+        var second = ledger.Begin(7);
 
         Assert.Equal((7, 1, 0, 0), (first.Sender, first.Number, first.Failed.Count, first.Open.Count));
         Assert.Equal((2, "b", "a", false), (second.Number, second.Open[Key], second.Open["payment"], ledger.HasMissed));
@@ -166,7 +166,7 @@ public sealed class OpenBranchTests
     [InlineData(false)]
     public void Ledger_remembers_that_a_call_has_missed_its_branch(bool isRefused)
     {
-        var ledger = new CallLedger(7);
+        var ledger = new CallLedger();
         Assert.True(ledger.Receive("a", new(Key, 1)));
         if (isRefused)
         {
