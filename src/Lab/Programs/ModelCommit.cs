@@ -23,7 +23,6 @@ internal sealed class ModelCommit
     private readonly ModelSession _session;
     private readonly TransactionPlan _plan;
     private readonly ModelCalls _calls;
-    private readonly ModelOpenCalls _openCalls;
     private readonly HashSet<ModelPart> _broken = [];
     private EnlistedTransactionRecord _record;
     private Func<DecidingWrite, Pending<CommitInput>>? _decide;
@@ -36,7 +35,6 @@ internal sealed class ModelCommit
         (_program, _session, Transaction, _plan) = (program, session, transaction, plan);
         Store = new ModelStore(program, session);
         _calls = new ModelCalls(program, Store, transaction);
-        _openCalls = new ModelOpenCalls(program, Store, transaction);
         _record = new EnlistedTransactionRecord
         {
             Program = program.Name,
@@ -99,11 +97,7 @@ internal sealed class ModelCommit
     {
         _decide = decide;
         var participants = _plan.Databases.Select(d => new CommitParticipant(d.Name, d is ModelGrains));
-        return RunAsync(new CommitInput.Commit(decider, [.. participants], _calls.Counted)
-        {
-            Open = _openCalls.Ledger.Counted,
-            HasMissedCall = _openCalls.Ledger.HasMissed,
-        });
+        return RunAsync(_calls.Close(decider, [.. participants]));
     }
 
     public Pending<Decision?> RetryAsync() => RunAsync(new CommitInput.Retry());
@@ -138,7 +132,7 @@ internal sealed class ModelCommit
         return true;
 
         async Pending<bool> CallAsync(PlannedCall call) =>
-            await _openCalls.RunAsync(call) || await _openCalls.RunAsync(call);
+            await _calls.RunAsync(call) || await _calls.RunAsync(call);
     }
 
     private async Pending<Decision?> RunAsync(CommitInput? input)
@@ -268,7 +262,7 @@ internal sealed class ModelCommit
 
     private async Pending<CommitInput> PrepareAsync(CommitEffect.Prepare request)
     {
-        var asking = AllAsync(request.Open.Select(_openCalls.PrepareAsync));
+        var asking = AllAsync(request.Open.Select(_calls.PrepareAsync));
         var replies = await AllAsync(Parts.Select(p => UseAsync(p, p.Database.Prepare(p, request.Id))));
         CommittedRecord[] votes = [.. (await asking).SelectMany(each => each)];
         return replies.All(reply => reply.Value)

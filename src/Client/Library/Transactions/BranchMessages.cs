@@ -28,53 +28,38 @@ internal sealed record CallToken(string Record, string Transaction, bool IsAwait
     public override string ToString() => IsAwaited ? $"{Record}/{Transaction}/{Wait}" : $"{Record}/{Transaction}";
 }
 
-/// <summary>
-/// States that a branch is prepared, as <c>RECORD.BASE64URL</c>, or that an open branch has run a call, as
-/// <c>RECORD~NUMBER~KEY</c>. Commas separate several votes.
-/// </summary>
-/// <param name="Record">The name of the branch's record.</param>
-/// <param name="Committed">The content of that record after a commit.</param>
-internal sealed record BranchVote(string Record, byte[] Committed)
+/// <summary>Reads the texts of <see cref="BranchVote"/>s, and explains why they are refused.</summary>
+internal static class VoteTexts
 {
-    /// <summary>The maximum number of branches of a transaction.</summary>
-    public const int MaxBranches = 64;
+    private const int MaxBranches = BranchVote.MaxBranches;
+    private const int MaxLength = BranchVote.MaxLength;
 
-    /// <summary>The maximum length of one vote.</summary>
-    public const int MaxLength = 4_096;
+    extension(BranchVote)
+    {
+        /// <summary>Parses the votes of a response.</summary>
+        /// <param name="text">The text.</param>
+        /// <param name="caller">The record that each vote must name as its caller.</param>
+        /// <exception cref="BadArgumentsException">The text has another form, or is too long.</exception>
+        public static BranchVote[] Parse(string text, string caller) =>
+            text.Split(',', MaxBranches + 1, StringSplitOptions.TrimEntries) is { Length: <= MaxBranches } all
+                ? Array.ConvertAll(all, one => ParseOne(one, caller))
+                : throw TooMany();
 
-    /// <summary>The call of an open branch; null if the branch is prepared.</summary>
-    public OpenCall? Call { get; init; }
+        public static BadArgumentsException TooMany() => new(
+            $"a transaction has at most {MaxBranches} branches, one for each call: do more work in one call, or let "
+            + "the services set Continues",
+            null);
 
-    /// <summary>The <see cref="CallRequest.Number"/> of the request that has received it, or 0.</summary>
-    public int Request { get; init; }
+        public static BadArgumentsException Foreign(string record) => new(
+            $"the response has a vote for {record}, which is no branch of this transaction: return the vote that "
+            + "joining it has given, and do not cache responses",
+            null);
 
-    /// <summary>Parses the votes of a response.</summary>
-    /// <param name="text">The text.</param>
-    /// <param name="caller">The record that each vote must name as its caller.</param>
-    /// <exception cref="BadArgumentsException">The text has another form, or is too long.</exception>
-    public static BranchVote[] Parse(string text, string caller) =>
-        text.Split(',', MaxBranches + 1, StringSplitOptions.TrimEntries) is { Length: <= MaxBranches } all
-            ? Array.ConvertAll(all, one => ParseOne(one, caller))
-            : throw TooMany();
-
-    public static BadArgumentsException TooMany() => new(
-        $"a transaction has at most {MaxBranches} branches, one for each call: do more work in one call, or let the "
-        + "services set Continues",
-        null);
-
-    public static BadArgumentsException Foreign(string record) => new(
-        $"the response has a vote for {record}, which is no branch of this transaction: return the vote that joining "
-        + "it has given, and do not cache responses",
-        null);
-
-    public static BadArgumentsException Malformed() => new(
-        $"the response has a vote that is malformed, or has more than {MaxLength} characters: return the vote that "
-        + "joining the transaction has given, unchanged",
-        null);
-
-    public override string ToString() => Call is { } call
-        ? FormattableString.Invariant($"{Record}~{call.Number}~{call.Key}")
-        : $"{Record}.{Base64Url.EncodeToString(Committed)}";
+        public static BadArgumentsException Malformed() => new(
+            $"the response has a vote that is malformed, or has more than {MaxLength} characters: return the vote that "
+            + "joining the transaction has given, unchanged",
+            null);
+    }
 
     private static BranchVote ParseOne(string text, string caller)
     {
@@ -82,7 +67,7 @@ internal sealed record BranchVote(string Record, byte[] Committed)
             && Base64Url.IsValid(encoded) && Base64Url.DecodeFromChars(encoded) is var data
             && EnlistedTransactionRecord.Decode(data) is { Decision: EnlistedTransactionRecord.Commit } record)
         {
-            return record.Caller == caller && record.Barriers is null ? new(id, data) : throw Foreign(id);
+            return BranchVote.MayWrite(record, caller) ? new(id, data) : throw Foreign(id);
         }
 
         return text.Length <= MaxLength && text.Split('~') is [var open, var call, var key]

@@ -4,17 +4,13 @@ using GrainKeeper.Core.AtomicCommit.Programs;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>One call: the token for its requests, and the votes of their responses. Thread-safe.</summary>
-internal sealed class ServiceCall(OutgoingCalls calls, CallToken token)
+internal sealed class ServiceCall(OutgoingCalls calls, CallVotes received, CallToken token)
 {
-    private readonly Lock _lock = new();
-    private readonly List<BranchVote> _votes = [];
-    private volatile bool _hasEnded;
-
     public CallToken Token => token;
 
     public OutgoingCalls Calls => calls;
 
-    public bool HasEnded => _hasEnded;
+    public bool HasEnded => calls.HasEnded(received);
 
     /// <summary>The work that sends its requests.</summary>
     public AmbientWork? Work { get; set; }
@@ -57,63 +53,15 @@ internal sealed class ServiceCall(OutgoingCalls calls, CallToken token)
         Accept(votes, uses.Select(use => use.Key));
     }
 
+    /// <inheritdoc cref="VoteLedger.Withdraw"/>
+    public void Withdraw(BranchVote[] votes) => calls.Withdraw(received, votes, token.Record);
+
     private BranchVote[] Parse(string text, int request) =>
         Array.ConvertAll(BranchVote.Parse(text, token.Record), vote => vote with { Request = request });
 
     private BranchVote[] Accept(BranchVote[] votes, IEnumerable<string> separate)
     {
-        calls.NoteKeys(votes[0].Request, separate, votes.Select(vote => vote.Call?.Key).OfType<string>());
-        if (!calls.Receive(votes))
-        {
-            calls.Drop(votes, token.Record);
-            throw new JoinFailedException(JoinFailure.Misdirected);
-        }
-
-        Add(votes);
+        calls.Receive(received, votes, separate, token);
         return votes;
-    }
-
-    /// <summary>Adds votes, or drops them and throws.</summary>
-    public void Add(IReadOnlyList<BranchVote> votes)
-    {
-        lock (_lock)
-        {
-            if (!_hasEnded && _votes.Concat(votes).DistinctBy(v => v.Record).Count() <= BranchVote.MaxBranches)
-            {
-                _votes.AddRange(votes);
-                return;
-            }
-        }
-
-        calls.Drop(votes, token.Record);
-        throw _hasEnded
-            ? new InvalidOperationException("the response has arrived after its call: await all requests in the call")
-            : BranchVote.TooMany();
-    }
-
-    /// <summary>Removes the votes of a response that has failed later, unless the call has ended.</summary>
-    public void Withdraw(BranchVote[] votes)
-    {
-        lock (_lock)
-        {
-            if (_hasEnded)
-            {
-                return;
-            }
-
-            _votes.RemoveAll(votes.Contains);
-        }
-
-        calls.Drop(votes, token.Record);
-    }
-
-    /// <summary>Returns the votes, which no longer change.</summary>
-    public IReadOnlyList<BranchVote> End()
-    {
-        lock (_lock)
-        {
-            _hasEnded = true;
-            return _votes;
-        }
     }
 }

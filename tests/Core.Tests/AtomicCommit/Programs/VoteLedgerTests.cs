@@ -1,0 +1,201 @@
+using GrainKeeper.Core.AtomicCommit.Programs;
+
+namespace GrainKeeper.Core.Tests.AtomicCommit.Programs;
+
+/// <summary>Which votes of a caller's calls count.</summary>
+public sealed class VoteLedgerTests
+{
+    private readonly VoteLedger _ledger = new();
+
+    [Fact]
+    public void Votes_count_when_their_call_returns_and_are_dropped_when_it_fails()
+    {
+        var (returned, failed, running) = (Call("a"), Call("b"), Call("c"));
+
+        Assert.Null(_ledger.Return(returned));
+        _ledger.Fail(failed);
+
+        Assert.Equal("counts a; drops b; failed 2", Close());
+        Assert.Equal(VoteRefusal.AfterClose, _ledger.Return(running));
+        Assert.Equal("counts a; drops c; failed 2,3", Close());
+    }
+
+    [Theory]
+    [InlineData(true, "counts outer,inner; drops ; failed ")]
+    [InlineData(false, "counts ; drops outer,inner; failed 1,2")]
+    public void Call_within_a_call_counts_only_if_that_returns_too(bool returns, string expected)
+    {
+        var outer = Call("outer");
+        Assert.Null(_ledger.Return(Call("inner", outer)));
+
+        if (returns)
+        {
+            Assert.Null(_ledger.Return(outer));
+        }
+        else
+        {
+            _ledger.Fail(outer);
+        }
+
+        Assert.Equal(expected, Close());
+    }
+
+    [Fact]
+    public void Response_or_inner_call_after_the_end_of_its_call_is_refused_but_a_new_call_is_not()
+    {
+        var outer = Call("outer");
+        var inner = Call("inner", outer);
+        Assert.Null(_ledger.Return(outer));
+
+        Assert.Equal(VoteRefusal.AfterCall, _ledger.Return(inner));
+        Assert.Equal(VoteRefusal.AfterCall, _ledger.Receive(outer, Response("late"), []));
+        Assert.Null(_ledger.Return(Call("next", outer)));
+
+        Assert.Equal("counts outer,next; drops inner,late; failed 2,3", Close());
+    }
+
+    [Fact]
+    public void Open_branch_calls_only_within_a_call_that_it_serves()
+    {
+        _ledger.HoldsAll = true;
+        var served = new CallVotes(null);
+        Assert.Null(_ledger.Return(Call("a", served)));
+        var held = served.End();
+
+        Assert.Equal((null, null), (_ledger.Begin(null), _ledger.Begin(served)));
+        Assert.Null(_ledger.Count(held));
+        Assert.Equal("counts a; drops ; failed ", Close());
+    }
+
+    [Fact]
+    public void Withdrawn_response_is_dropped_unless_its_call_has_ended()
+    {
+        var (call, cut, whole) = (_ledger.Begin(null)!, Response("cut"), Response("whole"));
+        Assert.Equal((null, null), (_ledger.Receive(call, cut, ["key"]), _ledger.Receive(call, whole, [])));
+
+        _ledger.Withdraw(call, cut);
+        call.End();
+        _ledger.Withdraw(call, whole);
+
+        Assert.Null(_ledger.Return(call));
+        Assert.Equal(("counts whole; drops cut; failed 1", false), (Close(), _ledger.Calls.HasUsed("key")));
+    }
+
+    [Fact]
+    public void Repeated_vote_counts_once_and_its_failure_does_not_end_the_branch()
+    {
+        Assert.Equal((null, null), (_ledger.Return(Call("a")), _ledger.Return(Call("a"))));
+        _ledger.Fail(Call("a"));
+
+        Assert.Equal("counts a; drops ; failed 3", Close());
+    }
+
+    [Fact]
+    public void Open_branch_is_dropped_only_at_the_commit_and_only_without_a_call_that_counts()
+    {
+        Assert.Null(_ledger.Return(Call("a~1")));
+        _ledger.Fail(Call("a~2"));
+        _ledger.Fail(Call("b~1"));
+        Assert.Equal("counts ; drops ; failed 2,3", Close());
+
+        var open = Assert.Single(_ledger.CloseOpenBranches());
+
+        Assert.Equal(("a", 1), (open.Record, Assert.Single(open.Numbers)));
+        Assert.Null(_ledger.CountPrepared([new("a", []), new("below", [])]));
+        Assert.Equal("counts a,below; drops b; failed 2,3", Close());
+    }
+
+    [Fact]
+    public void Second_open_branch_of_one_service_is_refused()
+    {
+        var call = Call("a~1");
+        BranchVote[] other = [Response("a~1")[0] with { Record = "b" }];
+
+        Assert.Equal(VoteRefusal.Misdirected, _ledger.Receive(call, other, []));
+        Assert.Equal(("a", true), (Assert.Single(call.Votes).Record, _ledger.Calls.HasMissed));
+    }
+
+    [Fact]
+    public void Aborted_branch_drops_all_its_calls()
+    {
+        Assert.Equal((null, null), (_ledger.Return(Call("a")), _ledger.Return(Call("b~1"))));
+
+        _ledger.DropAll();
+
+        Assert.Equal(["a", "b"], _ledger.TakeDropped());
+        Assert.Equal(VoteRefusal.AfterClose, _ledger.Return(Call("c")));
+    }
+
+    [Fact]
+    public void Call_and_transaction_have_a_limit_of_branches()
+    {
+        var call = Call("open~1");
+        Assert.All(
+            Enumerable.Range(2, BranchVote.MaxBranches - 1),
+            number => Assert.Null(_ledger.Receive(call, Response($"{number}"), [])));
+
+        Assert.Equal(VoteRefusal.TooMany, _ledger.Receive(call, Response("in the call"), []));
+        Assert.Null(_ledger.Return(call));
+        Assert.Equal(VoteRefusal.TooMany, _ledger.Return(Call("after it")));
+        Assert.Equal(VoteRefusal.TooMany, _ledger.CountPrepared([new("open", []), new("below", [])]));
+
+        Assert.Equal(["in the call", "after it"], _ledger.TakeDropped());
+        Assert.Equal(BranchVote.MaxBranches - 1, _ledger.Close().Count);
+    }
+
+    [Theory]
+    [InlineData("a below", true)]
+    [InlineData("below a", false)]
+    [InlineData("a below~1", false)]
+    public void Open_branch_must_answer_with_its_own_vote_first_and_only_with_prepared_ones(string text, bool isValid)
+    {
+        var refusal = VoteLedger.CheckPrepared(new("a", [1]), [.. text.Split(' ').SelectMany(Response)]);
+        Assert.Equal(isValid ? null : VoteRefusal.Unprepared, refusal);
+    }
+
+    [Theory]
+    [InlineData("Open", "own", "")]
+    [InlineData("Open", "other", "Foreign")]
+    [InlineData("Open", null, "Foreign")]
+    [InlineData("Committed", "other", "Foreign")]
+    [InlineData("Committed", "own", "Ended")]
+    [InlineData("Aborted", "own", "Ended")]
+    [InlineData("InDoubt", "own", "Ended")]
+    [InlineData("Unknown", null, "Unreadable")]
+    [InlineData(null, null, "Missing")]
+    public void Vote_needs_an_open_record_that_names_the_caller(string? state, string? caller, string expected)
+    {
+        var refusal = state is null
+            ? BranchVote.Verify(null, null, "own")
+            : BranchVote.Verify(Enum.Parse<EnlistedTransactionState>(state), new() { Caller = caller }, "own");
+        Assert.Equal(expected, $"{refusal}");
+    }
+
+    [Fact]
+    public void Content_of_a_vote_must_name_the_caller_and_no_barrier()
+    {
+        EnlistedTransactionRecord[] all =
+            [new() { Caller = "own" }, new() { Caller = "other" }, new(), new() { Caller = "own", Barriers = ["/b"] }];
+        Assert.Equal([true, false, false, false], all.Select(content => BranchVote.MayWrite(content, "own")));
+    }
+
+    /// <summary>Returns the vote of a new request: RECORD, or RECORD~CALL of an open branch.</summary>
+    private BranchVote[] Response(string text) =>
+    [
+        new(text.Split('~')[0], [])
+        {
+            Request = _ledger.Calls.Begin(7).Number,
+            Call = text.Split('~') is [var key, var call] ? new(key, int.Parse(call, provider: null)) : null,
+        },
+    ];
+
+    private CallVotes Call(string vote, CallVotes? around = null)
+    {
+        var call = _ledger.Begin(around)!;
+        Assert.Null(_ledger.Receive(call, Response(vote), []));
+        return call;
+    }
+
+    private string Close() => $"counts {string.Join(',', _ledger.Close().Select(vote => vote.Record))}; "
+        + $"drops {string.Join(',', _ledger.TakeDropped())}; failed {string.Join(',', _ledger.Calls.Begin(7).Failed)}";
+}
