@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Runtime.ExceptionServices;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
 using Orleans.Transactions;
@@ -167,7 +168,8 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     }
 
     public Task RollbackAsync(string? branch, CancellationToken cancellationToken) =>
-        Task.WhenAll(End().Select(c => AbortAsync(c.Key))).WaitAsync(RollbackTimeout, cancellationToken);
+        Task.WhenAll(End().Select(c => AbortAsync(c.Key)))
+            .WaitAsync(RollbackTimeout, ProgramContext.Time, cancellationToken);
 
     public bool IsConflict(Exception failure) => (FindFailure() ?? failure) is OrleansCascadingAbortException
         or OrleansBrokenTransactionLockException or OrleansTransactionLockUpgradeException;
@@ -498,7 +500,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     // A state that misses the abort reads the record, or loses its lock after the timeout.
     private async Task<bool> TryAbortAsync(IEnumerable<ParticipantId> states)
     {
-        var aborts = Task.WhenAll(states.Select(AbortAsync)).WaitAsync(RollbackTimeout);
+        var aborts = Task.WhenAll(states.Select(AbortAsync)).WaitAsync(RollbackTimeout, ProgramContext.Time);
         await aborts.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         return aborts.IsCompletedSuccessfully;
     }

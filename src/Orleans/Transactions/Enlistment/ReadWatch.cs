@@ -1,4 +1,4 @@
-using System.Diagnostics;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Transactions;
 using Orleans.Transactions;
 
@@ -17,11 +17,12 @@ internal sealed class ReadWatch(TransactionBuilder transaction, ClusterResource 
     /// <summary>Runs until the read is released or must stay protected, or the work has ended.</summary>
     public async Task RunAsync()
     {
-        var began = Stopwatch.GetTimestamp();
+        var time = ProgramContext.Time;
+        var began = time.GetTimestamp();
         for (long? suspected = null; ;)
         {
-            var pause = Math.Clamp(Stopwatch.GetElapsedTime(began).TotalMilliseconds / 4, 20, 250);
-            await Task.Delay((int)pause).ConfigureAwait(false);
+            var pause = Math.Clamp(time.GetElapsedTime(began).TotalMilliseconds / 4, 20, 250);
+            await Task.Delay(TimeSpan.FromMilliseconds((int)pause), time).OnPool();
             if (!resource.KeepsWatching(state))
             {
                 return;
@@ -29,13 +30,13 @@ internal sealed class ReadWatch(TransactionBuilder transaction, ClusterResource 
 
             var callsService = transaction.ServiceCalls.Exist;
             var waiter = callsService || transaction.GrainCalls.Exist
-                ? await AskAsync().ConfigureAwait(false)
+                ? await AskAsync().OnPool()
                 : Waiter.None;
             var mayBeOwn = waiter is null or Waiter.OwnReader || (waiter == Waiter.Unmarked && callsService);
-            suspected = mayBeOwn ? suspected ?? Stopwatch.GetTimestamp() : null;
-            if (waiter == Waiter.OwnWriter || (suspected is { } since && Stopwatch.GetElapsedTime(since) >= Patience))
+            suspected = mayBeOwn ? suspected ?? time.GetTimestamp() : null;
+            if (waiter == Waiter.OwnWriter || (suspected is { } since && time.GetElapsedTime(since) >= Patience))
             {
-                await resource.ReleaseReadAsync(state, waiter == Waiter.OwnWriter).ConfigureAwait(false);
+                await resource.ReleaseReadAsync(state, waiter == Waiter.OwnWriter).OnPool();
                 suspected = null;
             }
         }
@@ -46,7 +47,7 @@ internal sealed class ReadWatch(TransactionBuilder transaction, ClusterResource 
     {
         try
         {
-            return _canAnswer ? await resource.FindWaiterAsync(state).ConfigureAwait(false) : null;
+            return _canAnswer ? await resource.FindWaiterAsync(state).OnPool() : null;
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {

@@ -41,7 +41,7 @@ internal static class OwnerMessages
     /// <summary>Reports why the branch cannot prepare, and waits until the caller has deleted the owner.</summary>
     public static async Task RefuseAsync(GrainKeeperClient client, string id, string reason)
     {
-        using var limit = new CancellationTokenSource(ReasonLifetime);
+        using var limit = new CancellationTokenSource(ReasonLifetime, ProgramContext.Time);
         if (await TryWriteAsync(client, id, No + Printable(reason), limit.Token).OnPool())
         {
             await ReadAsync(client, id, [], limit.Token).OnPool();

@@ -1,6 +1,5 @@
 using System.Data;
 using System.Data.Common;
-using System.Diagnostics;
 using System.Threading.Channels;
 using GrainKeeper.Client.Scheduling;
 
@@ -122,7 +121,8 @@ internal sealed class FinishingPool : IDisposable
     {
         lock (_lock)
         {
-            var isDue = _opening.IsCompleted && _sessions < Size && Stopwatch.GetElapsedTime(_failedAt) >= Pause;
+            var isDue = _opening.IsCompleted && _sessions < Size
+                && ProgramContext.Time.GetElapsedTime(_failedAt) >= Pause;
             return _opening = isDue ? Task.Run(() => AddAsync(source)) : _opening;
         }
     }
@@ -132,7 +132,7 @@ internal sealed class FinishingPool : IDisposable
         var result = Opening.Failed;
         try
         {
-            using var limit = new CancellationTokenSource(OpeningLimit);
+            using var limit = new CancellationTokenSource(OpeningLimit, ProgramContext.Time);
             if (await source.OpenAsync(limit.Token).OnPool() is { } session)
             {
                 Interlocked.Increment(ref _sessions);
@@ -145,7 +145,7 @@ internal sealed class FinishingPool : IDisposable
             result = source.IsFull(e) ? Opening.Full : Opening.Failed;
         }
 
-        _failedAt = Stopwatch.GetTimestamp();
+        _failedAt = ProgramContext.Time.GetTimestamp();
         return result;
     }
 

@@ -1,3 +1,5 @@
+using GrainKeeper.Client.Scheduling;
+
 namespace GrainKeeper.Client.Transactions.Detaching;
 
 /// <summary>The <see cref="FinishingPool"/>s of a client. Each ends when it has been unused. Thread-safe.</summary>
@@ -20,7 +22,8 @@ internal sealed class FinishingPools : IDisposable
                 // The timer must not keep the first request alive.
                 var key = source.Key;
                 using var alone = ExecutionContext.SuppressFlow();
-                _pools[key] = entry = new(new(), new Timer(_ => CloseIfUnused(key)));
+                _pools[key] = entry = new(new(), ProgramContext.Time.CreateTimer(
+                    _ => CloseIfUnused(key), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan));
             }
 
             entry.Users++;
@@ -66,7 +69,7 @@ internal sealed class FinishingPools : IDisposable
         }
     }
 
-    private sealed record Entry(FinishingPool Pool, Timer Timer)
+    private sealed record Entry(FinishingPool Pool, ITimer Timer)
     {
         public int Users { get; set; }
     }
