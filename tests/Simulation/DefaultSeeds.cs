@@ -31,6 +31,9 @@ public static class DefaultSeeds
     /// <summary>Orders in databases that are restored.</summary>
     public const int Restores = 500;
 
+    /// <summary>Carts of several calls to a service.</summary>
+    public const int Carts = 200;
+
     /// <summary>A bank of participant grains.</summary>
     public const int Grains = 150;
 

@@ -53,9 +53,9 @@ if (options.Combined is { } required)
     return PairSimulationCommand.Run(required, options);
 }
 
-if (options.Restores)
+if (options.Restores || options.Carts)
 {
-    return SeedCommand.Restores.Run(options);
+    return (options.Restores ? SeedCommand.Restores : SeedCommand.Carts).Run(options);
 }
 
 if (options.Client || options.Applications)

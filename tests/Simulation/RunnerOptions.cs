@@ -33,6 +33,7 @@ public sealed record RunnerOptions
           --client       the .NET client with all recipes, in programs whose threads and links stall
           --applications counters, invoices and leaders that commit under locks with the .NET client
           --restores     orders in two databases, which crash and are restored from a backup
+          --carts        carts of several calls to a service with Continues, with lost responses and retries
           --explore W    all runs of a small world: TwoPhase, ThreePhase, PaxosCommit, Program, Service, Cart,
                          Founding, FirstStart, Election or Failover
           --deviations N with --explore: the most deviations from the normal run (default: as in the gate)
@@ -46,6 +47,7 @@ public sealed record RunnerOptions
     {
         { Applications: true } => DefaultSeeds.Applications,
         { Restores: true } => DefaultSeeds.Restores,
+        { Carts: true } => DefaultSeeds.Carts,
         { Client: true } => DefaultSeeds.Client,
         { Grains: true } => DefaultSeeds.Grains,
         { Migration: true } => DefaultSeeds.Migration,
@@ -119,6 +121,9 @@ public sealed record RunnerOptions
     /// <summary>Whether to simulate the restore of programs' databases.</summary>
     public bool Restores { get; private init; }
 
+    /// <summary>Whether to run carts with open branches.</summary>
+    public bool Carts { get; private init; }
+
     /// <summary>Whether to run the .NET client.</summary>
     public bool Client { get; private init; }
 
@@ -163,6 +168,7 @@ public sealed record RunnerOptions
                 "--with" => options with { Combined = Required() },
                 "--pairs" => options with { Combined = Features.Pair },
                 "--restores" => options with { Restores = true },
+                "--carts" => options with { Carts = true },
                 "--applications" => options with { Applications = true },
                 "--client" => options with { Client = true },
                 "--keep-going" => options with { KeepGoing = true },

@@ -24,6 +24,9 @@ public sealed class SeedCommand(string option, Action<long, Action<string>?> run
     /// <summary>Orders in databases that crash, and are restored.</summary>
     public static SeedCommand Restores { get; } = new("--restores", (seed, to) => RestoreSimulation.Run(seed, to));
 
+    /// <summary>Carts of several calls to a service with <c>Continues</c>.</summary>
+    public static SeedCommand Carts { get; } = new("--carts", (seed, to) => CartSimulation.Run(seed, to));
+
     /// <summary>An ensemble whose clients use ACLs.</summary>
     public static SeedCommand Acls { get; } = new("--acls", (seed, to) => Simulation.RunWithAcls(seed, to));
 

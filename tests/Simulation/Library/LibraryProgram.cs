@@ -5,7 +5,7 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Simulation.Library;
 
 /// <summary>A process with a real client. It runs calls, cancels them, and checks how they end.</summary>
-internal sealed class LibraryProgram : ILogger
+internal sealed class LibraryProgram : ILogger, ICartProcess
 {
     /// <summary>How long a process may take to notice that its lease has ended.</summary>
     public const long Reaction = 5 * EventLoop.Millisecond;
@@ -91,6 +91,8 @@ internal sealed class LibraryProgram : ILogger
             _world.Loop.After(_random.Between(0, 4 * EventLoop.Second), () => Cancel(call));
         }
     }
+
+    public void Run(Func<Task> work) => Threads.Pool.Post(() => _ = work());
 
     public void CancelAll() => _calls.ToList().ForEach(Cancel);
 
