@@ -1,4 +1,3 @@
-using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Lab.World;
 

@@ -1,6 +1,5 @@
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Lab.World;
 
 namespace GrainKeeper.Lab.Programs;
 
