@@ -96,7 +96,8 @@ internal sealed class ModelCommit
     public Pending<Decision?> CommitAsync(Decider decider, Func<DecidingWrite, Pending<CommitInput>> decide)
     {
         _decide = decide;
-        var participants = _plan.Databases.Select(d => new CommitParticipant(d.Name, d is ModelGrains));
+        var participants = _plan.Databases
+            .Select(d => new CommitParticipant(d.Name, d is ModelGrains) { NamesStates = d is ModelGrains });
         return RunAsync(_calls.Close(decider, [.. participants]));
     }
 
@@ -141,7 +142,9 @@ internal sealed class ModelCommit
         {
             input = Step(input) switch
             {
-                CommitEffect.Record => await StoreAsync(),
+                CommitEffect.NameStates => new CommitInput.Named([.. Parts.Where(p => p.Database is ModelGrains)
+                    .Select(p => new NamedStates(p.Database.Name, p.Name))]),
+                CommitEffect.Record record => await StoreAsync(record.States),
                 CommitEffect.Prepare prepare => await PrepareAsync(prepare),
                 CommitEffect.Decide decide => await _decide!(decide.Write),
                 CommitEffect.Resolve resolve => await ResolveAsync(resolve.MayBeLocked),
@@ -248,12 +251,13 @@ internal sealed class ModelCommit
             || (await Store.CallAsync(Tree.Write($"write {Id}: all databases", Id, _record, 0))).Value;
     }
 
-    private async Pending<CommitInput> StoreAsync()
+    private async Pending<CommitInput> StoreAsync(IReadOnlyList<NamedStates> states)
     {
         var isStored = await _writing!;
         if (isStored && _plan.RequiresLock)
         {
-            (_record, _hasBarrier) = (_record with { Barriers = [Id] }, true);
+            // Each plan with grains requires a lock, so this write also names their states.
+            (_record, _hasBarrier) = (states.Aggregate(_record, NamedStates.Add) with { Barriers = [Id] }, true);
             isStored = (await Store.CallAsync(Tree.CreateBarrier(Id, _record))).Value;
         }
 

@@ -1,5 +1,4 @@
 using GrainKeeper.Core.AtomicCommit.Grains;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Lab.World;
 
 namespace GrainKeeper.Lab.Programs;
@@ -18,6 +17,9 @@ internal sealed class ModelGrains(ProgramWorld world, string name) : ModelDataba
         $"confirm {xid}",
         () => Finish(PartOf(xid), commits: true, null) ? PartState.Committed : PartState.RolledBack,
         state => $"{state}");
+
+    /// <summary>A worker delivers the abort in this way.</summary>
+    public Request<bool> Abort(string xid) => RollBack(PartOf(xid));
 
     protected override void OnStarted()
     {
@@ -50,21 +52,11 @@ internal sealed class ModelGrains(ProgramWorld world, string name) : ModelDataba
         }
 
         var found = records.FirstOrDefault();
-        var outcome = found?.State switch
-        {
-            null => await JudgeMissingAsync(store, part.Transaction),
-            EnlistedTransactionState.Committed => RecordedOutcome.Commit,
-            EnlistedTransactionState.Aborted => RecordedOutcome.Abort,
-            EnlistedTransactionState.InDoubt => RecordedOutcome.InDoubt,
-            _ => RecordedOutcome.Open,
-        };
+        var outcome = found is null
+            ? await JudgeMissingAsync(store, part)
+            : EnlistedState.JudgeRecord(found.Record, found.State, Name, part.IsRecovered);
         if (outcome is RecordedOutcome.Commit or RecordedOutcome.Abort)
         {
-            if (found is null && part is { IsRestored: true, HasCommitted: true })
-            {
-                part.LostBy = ProgramChecker.LostGrains;
-            }
-
             Finish(part, outcome == RecordedOutcome.Commit, () => check(part));
         }
 
@@ -73,9 +65,10 @@ internal sealed class ModelGrains(ProgramWorld world, string name) : ModelDataba
             : outcome is not null;
     }
 
-    private static async Pending<RecordedOutcome?> JudgeMissingAsync(ModelStore store, ModelTransaction transaction) =>
-        await store.CallAsync(store.Tree.AskIfRolledBack(transaction.Created)) is (true, var isRolledBack)
+    private static async Pending<RecordedOutcome?> JudgeMissingAsync(ModelStore store, ModelPart part) =>
+        await store.CallAsync(store.Tree.AskIfRolledBack(part.Transaction.Created)) is (true, var isRolledBack)
         && await store.CallAsync(store.Tree.ReadLineage()) is (true, var lineage)
-            ? EnlistedState.JudgeMissingRecord(true, lineage.MayHaveLost(transaction.Created.Epoch.Value), isRolledBack)
+            ? EnlistedState.JudgeMissingRecord(
+                true, lineage.MayHaveLost(part.Transaction.Created.Epoch.Value), isRolledBack, part.IsRecovered)
             : null;
 }

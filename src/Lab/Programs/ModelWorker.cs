@@ -215,6 +215,14 @@ internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, Prog
             }
         }
 
+        foreach (var xid in isInquiring && found.State == EnlistedTransactionState.Aborted ? own.Xids : [])
+        {
+            if (!(await CallAsync(((ModelGrains)database).Abort(xid))).IsAnswered)
+            {
+                return false;
+            }
+        }
+
         return (RecordLifetime.AfterFinishing(found.Record, found.State, own, isInquiring) is { } record
             ? await Store.WriteAsync(found, record, $"{database.Name} has finished")
             : await CallAsync(Tree.Delete(found.Id, found.Node.Version))).IsAnswered;

@@ -99,7 +99,10 @@ public static class GrainTransactionHosting
         var grains = services.GetRequiredService<SiloEnlistment>().Grains;
         options.Recover(new InquiringDatabase(
             grains.Name,
-            (xid, token) => WorkerCalls.CommitAsync(xid, grains.Factory).WaitAsync(DeliveryTimeout, token)));
+            (xid, token) => WorkerCalls.CommitAsync(xid, grains.Factory).WaitAsync(DeliveryTimeout, token))
+        {
+            Abort = (xid, token) => WorkerCalls.AbortAsync(xid, grains.Factory).WaitAsync(DeliveryTimeout, token),
+        });
         foreach (var recover in services.GetServices<Action<TransactionRecoveryOptions>>())
         {
             recover(options);

@@ -27,7 +27,7 @@ public sealed class OutcomeInquiryTests : RecipeTest
         var record = await RecordAsync(client, decision, Grains, Rows with { IsFinished = haveRowsFinished });
         var inquiry = new OutcomeInquiry(client, "grains");
 
-        Assert.Equal(outcome, await inquiry.AskAsync(record, () => Task.FromResult(true), default));
+        Assert.Equal(outcome, await inquiry.AskAsync(record, false, () => Task.FromResult(true), default));
         Assert.Equal(hasFinished, await inquiry.HasFinishedAsync(record.Id, default));
     }
 
@@ -41,7 +41,7 @@ public sealed class OutcomeInquiryTests : RecipeTest
         var client = await ConnectAsync();
 
         var outcome = await new OutcomeInquiry(client, "grains")
-            .AskAsync(record, () => Task.FromResult(isPrepared), default);
+            .AskAsync(record, false, () => Task.FromResult(isPrepared), default);
 
         var stored = await client.EnlistedTransactions.ReadAsync(record.Id, default);
         Assert.Equal(RecordedOutcome.InDoubt, outcome);
@@ -59,7 +59,8 @@ public sealed class OutcomeInquiryTests : RecipeTest
         Assert.False(await client.EnlistedTransactions.IsOwnAsync(foreign.Id, default));
         Assert.True(await inquiry.CanFindAsync(await RecordAsync(client, "open", Grains), default));
         Assert.False(await inquiry.CanFindAsync(foreign, default));
-        Assert.Equal(RecordedOutcome.InDoubt, await inquiry.AskAsync(foreign, () => Task.FromResult(false), default));
+        Assert.Equal(
+            RecordedOutcome.InDoubt, await inquiry.AskAsync(foreign, false, () => Task.FromResult(false), default));
     }
 
     [Theory]

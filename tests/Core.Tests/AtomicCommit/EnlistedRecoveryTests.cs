@@ -1,4 +1,5 @@
 using GrainKeeper.Core.AtomicCommit.Grains;
+using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit;
 
@@ -10,16 +11,62 @@ public sealed class EnlistedRecoveryTests
     private readonly EnlistedState _state = new();
 
     [Theory]
-    [InlineData(true, false, false, true)]
-    [InlineData(false, false, false, false)]
-    [InlineData(true, true, false, false)]
-    [InlineData(true, false, true, false)]
+    [InlineData(true, false, false, false, true)]
+    [InlineData(false, false, false, false, false)]
+    [InlineData(true, true, false, false, false)]
+    [InlineData(true, false, true, false, false)]
+    [InlineData(true, false, false, true, false)]
     public void Missing_record_proves_an_abort_only_if_it_cannot_be_lost(
-        bool isOwn, bool isBeforeLoss, bool isRolledBack, bool aborts)
+        bool isOwn, bool isBeforeLoss, bool isRolledBack, bool mayBeRestored, bool aborts)
     {
         Assert.Equal(
             aborts ? RecordedOutcome.Abort : RecordedOutcome.InDoubt,
-            EnlistedState.JudgeMissingRecord(isOwn, isBeforeLoss, isRolledBack));
+            EnlistedState.JudgeMissingRecord(isOwn, isBeforeLoss, isRolledBack, mayBeRestored));
+    }
+
+    [Theory]
+    [InlineData("commit", true, true, true, RecordedOutcome.InDoubt)]
+    [InlineData("abort", true, true, true, RecordedOutcome.InDoubt)]
+    [InlineData(null, true, true, true, RecordedOutcome.Abort)]
+    [InlineData("commit", false, true, true, RecordedOutcome.Commit)]
+    [InlineData("commit", true, false, true, RecordedOutcome.Commit)]
+    [InlineData("abort", true, false, true, RecordedOutcome.Abort)]
+    [InlineData("commit", true, true, false, RecordedOutcome.Commit)]
+    [InlineData("unknown", false, false, false, RecordedOutcome.InDoubt)]
+    [InlineData("later", true, true, true, RecordedOutcome.Open)]
+    internal void Loaded_version_is_in_doubt_if_its_decision_was_already_delivered(
+        string? decision, bool isFinished, bool hasStates, bool mayBeRestored, RecordedOutcome outcome)
+    {
+        EnlistedDatabase own = new("g", "g") { IsFinished = isFinished, Xids = hasStates ? ["x"] : [] };
+        EnlistedDatabase rows = new("rows", "rows") { IsFinished = true, Xids = ["7"] };
+        var record = new EnlistedTransactionRecord { Decision = decision, Databases = [rows, own] };
+        var state = EnlistedTransactionRecord.StateOf(record, hasOwner: false, mayLackDecision: false);
+
+        Assert.Equal(outcome, EnlistedState.JudgeRecord(record, state, "g", mayBeRestored));
+    }
+
+    [Theory]
+    [InlineData(true, true, true)]
+    [InlineData(true, false, false)]
+    [InlineData(false, true, false)]
+    public void Only_a_loaded_version_of_a_named_state_may_be_restored(bool isLoaded, bool isNamed, bool mayBe)
+    {
+        PendingVersion[] stored = [new(1, default, First, isNamed ? EnlistedState.MarkAsNamed("r@10") : "r@10")];
+        _state.Loaded(isLoaded ? stored : [], 0);
+        _state.Stored(isLoaded ? [] : stored, null, null, 0);
+
+        Assert.Equal((mayBe, false), (_state.MayBeRestored(First), _state.MayBeRestored(Second)));
+    }
+
+    [Fact]
+    public void Version_may_exist_from_the_start_of_its_write_until_a_load_lacks_it()
+    {
+        _state.Storing = [new(1, default, First, "r")];
+        Assert.Equal((true, false), (_state.MayHaveVersion(First), _state.MayHaveVersion(Second)));
+
+        _state.Loaded([new(1, default, Second, "s")], 0);
+
+        Assert.Equal((false, true), (_state.MayHaveVersion(First), _state.MayHaveVersion(Second)));
     }
 
     [Theory]

@@ -311,7 +311,7 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
             _bob.Add(amount).Ignore();
             branch.Enlist(voter);
         });
-        await voter.Preparing.Task;
+        await voter.Reached.Task;
         await blocker.DisposeAsync();
 
         Assert.Equal(amount < 0, await Record.ExceptionAsync(() => running) is CommitAbortedException);
@@ -470,22 +470,26 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
         Assert.Equal((alice, bob), (await _alice.Read(), await _bob.Read()));
     }
 
-    private sealed class Row : ITransactionResource
+    private sealed class Row : INamingResource
     {
         public string Name { get; init; } = "rows";
 
         public string DatabaseId => Name;
 
-        public TaskCompletionSource Preparing { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        /// <summary>Completes when the commit has begun.</summary>
+        public TaskCompletionSource Reached { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
         /// <summary>Delays its commit; null for no delay.</summary>
         public TaskCompletionSource? Commit { get; init; }
 
-        public Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken)
+        public Task<string?> NameStatesAsync(CancellationToken cancellationToken)
         {
-            Preparing.SetResult();
+            Reached.SetResult();
             return Task.FromResult<string?>(null);
         }
+
+        public Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken) =>
+            Task.FromResult<string?>(null);
 
         public Task CommitAsync(string branch, CancellationToken cancellationToken) =>
             Commit?.Task.WaitAsync(cancellationToken) ?? Task.CompletedTask;

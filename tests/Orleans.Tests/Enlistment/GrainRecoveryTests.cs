@@ -80,17 +80,21 @@ public sealed class GrainRecoveryTests(GrainKeeperFixture keeper) : IAsyncLifeti
         Assert.Equal((true, (30, 0), (0, 1)), (held is not null, _storage.Of(purse), _storage.Of(broken)));
     }
 
-    [Fact]
-    public async Task Only_the_worker_passes_call_filters_that_demand_a_user()
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Only_the_worker_passes_call_filters_that_demand_a_user(bool commits)
     {
         await using var old = await StartAsync();
-        var purse = await old.CommitHalfAsync();
+        var purse = commits ? await old.CommitHalfAsync() : old.NewPurse();
+        _storage.KeepPrepared(purse);
+        await (commits ? Task.CompletedTask : old.PrepareAsync(await old.AddAsync(30, [purse]), purse));
         await old.DisposeAsync();
         _storage.Repair(purse);
 
         await using var bank = await StartAsync(silo => Filter(Filter(silo).UseGrainKeeperTransactions()));
 
-        await bank.SettlesAsync(purse, 30);
+        await bank.SettlesAsync(purse, commits ? 30 : 0);
         var records = await bank.Keeper.GetChildrenPageAsync(PurseCluster.Records, null, 100);
         var record = $"{PurseCluster.Records}/{records.Names.Single()}";
         await Eventually.Is(
@@ -160,7 +164,7 @@ public sealed class GrainRecoveryTests(GrainKeeperFixture keeper) : IAsyncLifeti
     }
 
     [Fact]
-    public async Task Grain_cancels_an_aborted_transaction_after_its_record_was_deleted()
+    public async Task Grain_cancels_a_version_that_no_record_has_named_after_that_record_was_deleted()
     {
         await using var old = await StartAsync();
         var purse = old.NewPurse();
@@ -170,9 +174,15 @@ public sealed class GrainRecoveryTests(GrainKeeperFixture keeper) : IAsyncLifeti
             await old.PrepareAsync(transaction, purse);
         }
 
-        await Eventually.Is(
-            async () => await old.Keeper.ExistsAsync(PurseCluster.Records) is { NumChildren: 0 }, "the deletion");
-        await old.DisposeAsync();
+        // Up to 0.10.0, a program did not wait for the storage, and a version had no mark.
+        var id = (await old.Keeper.GetChildrenAsync(PurseCluster.Records)).Names.Single();
+        await using (var session = await old.ConnectAsync())
+        {
+            await old.DisposeAsync();
+            await session.EnlistedTransactions.RemoveAsync(id);
+        }
+
+        _storage.Replace(purse, id + "@0", id + "@");
         _storage.Repair(purse);
         await using var bank = await StartAsync();
 

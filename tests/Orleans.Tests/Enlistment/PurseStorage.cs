@@ -31,6 +31,31 @@ internal sealed class PurseStorage
 
     public void Repair(IPurse purse) => _hooks.TryRemove(purse.GetGrainId(), out _);
 
+    /// <summary>Returns the action that restores the present content.</summary>
+    public Action BackUp(IPurse purse)
+    {
+        var key = (purse.GetGrainId(), PurseGrain.State);
+        var row = _rows[key];
+        return () => _rows[key] = row;
+    }
+
+    /// <summary>Returns the action that restores the next prepared version, once that has finished.</summary>
+    public Action BackUpPrepared(IPurse purse)
+    {
+        Action? restore = null;
+        BeforeWrite(purse, pending => Task.FromResult(restore ??= pending == 0 ? BackUp(purse) : null));
+        return () => restore!();
+    }
+
+    /// <summary>Replaces a text in the stored JSON.</summary>
+    public void Replace(IPurse purse, string text, string replacement)
+    {
+        var key = (purse.GetGrainId(), PurseGrain.State);
+        var json = _rows[key].Data.ToString();
+        Assert.Contains(text, json, StringComparison.Ordinal);
+        _rows[key] = _rows[key] with { Data = new(json.Replace(text, replacement, StringComparison.Ordinal)) };
+    }
+
     public IGrainStorage Connect(IGrainStorageSerializer serializer) => new Provider(this, serializer);
 
     private sealed record Row(string Tag, BinaryData Data, (int Committed, int Pending) Summary, int CommitRecords);

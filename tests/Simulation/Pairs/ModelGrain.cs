@@ -88,7 +88,9 @@ internal sealed class ModelGrain(RecordReference record, GrainAccess access, Sim
         {
             branch.Wait(now);
             var reference = RecordReference.Parse(branch.Record);
-            switch (branch.Follow(await inquiry.AskAsync(reference, () => Task.FromResult(IsPrepared), default)))
+            var mayBeRestored = activation.Core.MayBeRestored(Id);
+            var outcome = await inquiry.AskAsync(reference, mayBeRestored, () => Task.FromResult(IsPrepared), default);
+            switch (branch.Follow(outcome))
             {
                 case Decision.Commit:
                     Confirm(activation);

@@ -184,7 +184,7 @@ internal sealed class EnlistedCommit : IAsyncDisposable
     }
 
     /// <summary>Stores all that must exist before a connection is prepared: the record and the barriers.</summary>
-    public Task StoreAsync() => Record.StoreAsync();
+    public Task StoreAsync() => Record.StoreAsync([]);
 
     /// <inheritdoc cref="RequiredHoldings.NoteWaitEnded"/>
     public void NoteIfUnfinished() => Required.NoteWaitEnded();
@@ -270,7 +270,10 @@ internal sealed class EnlistedCommit : IAsyncDisposable
         Record.Close();
         var request = new CommitInput.Commit(
             decider.Kind,
-            [.. Resources.Select(r => new CommitParticipant(r.DatabaseId, r is IOrderingResource))],
+            [.. Resources.Select(r => new CommitParticipant(r.DatabaseId, r is IOrderingResource)
+            {
+                NamesStates = r is INamingResource,
+            })],
             [.. (Calls?.Close() ?? []).Select(vote => new CommittedRecord(vote.Record, vote.Committed))]);
         if (Calls?.CloseOpenBranches(Caller?.Record ?? Record.Id!) is var (open, hasMissed))
         {
@@ -306,9 +309,12 @@ internal sealed class EnlistedCommit : IAsyncDisposable
         {
             switch (Step(input))
             {
-                case CommitEffect.Record:
+                case CommitEffect.NameStates:
+                    input = Explain(await Participants.NameStatesAsync().OnPool());
+                    break;
+                case CommitEffect.Record record:
                     Record.Trace?.Enter("Prepare");
-                    input = Explain(await Record.StoreAsync().OnPool());
+                    input = Explain(await Record.StoreAsync(record.States).OnPool());
                     break;
                 case CommitEffect.Prepare prepare:
                     input = Explain(await Preparation.RunAsync(this, prepare, decider).OnPool());

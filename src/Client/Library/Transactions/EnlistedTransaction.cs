@@ -1,4 +1,3 @@
-using GrainKeeper.Core.AtomicCommit.Grains;
 using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;
@@ -25,13 +24,4 @@ internal sealed record EnlistedTransaction(string Id, EnlistedTransactionState S
 
     /// <summary>The epoch in which its record was created.</summary>
     public int Epoch { get; init; }
-
-    /// <summary>The outcome for a prepared participant. It waits while the record cannot be read.</summary>
-    public RecordedOutcome Outcome => State switch
-    {
-        EnlistedTransactionState.Committed => RecordedOutcome.Commit,
-        EnlistedTransactionState.Aborted => RecordedOutcome.Abort,
-        EnlistedTransactionState.InDoubt => RecordedOutcome.InDoubt,
-        _ => RecordedOutcome.Open,
-    };
 }

@@ -24,13 +24,16 @@ internal sealed class OutcomeInquiry(IGrainKeeperClient client, string database)
 
     /// <summary>Reads an outcome. If it is in doubt, records that, so that an operator can decide it.</summary>
     /// <param name="record">The transaction.</param>
+    /// <param name="mayBeRestored">See <see cref="EnlistedState.MayBeRestored"/>.</param>
     /// <param name="isPrepared">Checks that the branch is still prepared, and has not finished during the read.</param>
     /// <param name="token">Cancels the attempt.</param>
     public async Task<RecordedOutcome> AskAsync(
-        RecordReference record, Func<Task<bool>> isPrepared, CancellationToken token)
+        RecordReference record, bool mayBeRestored, Func<Task<bool>> isPrepared, CancellationToken token)
     {
         var found = await _store.ReadAsync(record.Id, token).OnPool();
-        var outcome = found?.Outcome ?? await JudgeMissingAsync(record, token).OnPool();
+        var outcome = found is null
+            ? await JudgeMissingAsync(record, mayBeRestored, token).OnPool()
+            : EnlistedState.JudgeRecord(found.Record, found.State, database, mayBeRestored);
         if (outcome == RecordedOutcome.InDoubt
             && (found?.Record.Decision is null || found.Unfinished.All(d => d.Id != database))
             && await isPrepared().OnPool())
@@ -61,13 +64,15 @@ internal sealed class OutcomeInquiry(IGrainKeeperClient client, string database)
     /// <summary>Makes the next reads of this process show all that the trees have applied.</summary>
     public void RefreshReads() => client.Unwrap()?.Session.FreshReads.MarkAll();
 
-    private async Task<RecordedOutcome> JudgeMissingAsync(RecordReference record, CancellationToken token)
+    private async Task<RecordedOutcome> JudgeMissingAsync(
+        RecordReference record, bool mayBeRestored, CancellationToken token)
     {
         // The zxid of another tree would raise a false alarm.
         var isOwn = await IsOwnAsync(record, token).OnPool();
         var isRolledBack = isOwn && await _store.IsRolledBackAsync(record.Created, token).OnPool();
         var lineage = await _store.ReadLineageAsync(token).OnPool();
-        return EnlistedState.JudgeMissingRecord(isOwn, lineage.MayHaveLost(record.Created.Epoch.Value), isRolledBack);
+        return EnlistedState.JudgeMissingRecord(
+            isOwn, lineage.MayHaveLost(record.Created.Epoch.Value), isRolledBack, mayBeRestored);
     }
 
     private async Task<bool> IsOwnAsync(RecordReference record, CancellationToken token)
@@ -95,7 +100,7 @@ internal readonly record struct RecordReference(string Id, Zxid Created)
 
 /// <summary>
 /// A database whose prepared branches cannot be listed, such as the grains of an Orleans service. They ask for their
-/// outcomes themselves. A worker only delivers commits, to the branches that the decision names.
+/// outcomes themselves. A worker only delivers outcomes to the branches that the record names.
 /// </summary>
 /// <param name="name">Its name and id.</param>
 /// <param name="commit">Commits the branches of an xid, and returns the result of <see cref="VerifyAsync"/>.</param>
@@ -103,6 +108,10 @@ internal sealed class InquiringDatabase(string name, Func<string, CancellationTo
     : IRecoverableDatabase
 {
     public string Name => name;
+
+    /// <summary>Aborts the branches of an xid, and throws unless all have stored that.</summary>
+    public Func<string, CancellationToken, Task> Abort { get; init; } =
+        (_, _) => throw new NotSupportedException($"{name} names no branches before their prepare");
 
     public Task<PreparedTransactions> ListAsync(string prefix, CancellationToken cancellationToken) =>
         Task.FromResult(new PreparedTransactions(name, []));

@@ -12,6 +12,16 @@ internal interface IOrderingResource : ITransactionResource
     Task CommitAsync(string branch, bool isApplied, CancellationToken cancellationToken);
 }
 
+/// <summary>
+/// A resource whose prepared states no worker can list, so that the record names them before their prepare. Its
+/// rollback succeeds only when each of them has stored the abort.
+/// </summary>
+internal interface INamingResource : ITransactionResource
+{
+    /// <summary>Ends its calls before the prepare. Returns the changed states as an xid; null without any.</summary>
+    Task<string?> NameStatesAsync(CancellationToken cancellationToken);
+}
+
 /// <summary>A connection whose transaction the program can end by mistake.</summary>
 internal interface IEndableResource : ITransactionResource
 {

@@ -1,3 +1,5 @@
+using GrainKeeper.Core.AtomicCommit.Programs;
+
 namespace GrainKeeper.Core.AtomicCommit.Grains;
 
 /// <summary>
@@ -10,6 +12,9 @@ internal sealed class EnlistedState
     /// <summary>The milliseconds after which an unfinished transaction reads its record, and reads it again.</summary>
     public const long InquiryInterval = 1_000;
 
+    // A leading zero in the record's zxid, which silos up to 0.10.0 ignore. Versions store it, so it must not change.
+    private const string NamedMark = "@0";
+
     private readonly Dictionary<Guid, GrainBranch> _branches = [];
     private readonly List<PendingVersion> _pending = [];
 
@@ -19,12 +24,53 @@ internal sealed class EnlistedState
     /// <summary>The transactions that have left Orleans' queue, and whose rows or nodes may still appear.</summary>
     public UnappliedTransactions Unapplied { get; } = new();
 
+    /// <summary>The versions that the running write prepares; null without one. A load ends a failed one.</summary>
+    public List<PendingVersion>? Storing { get; set; }
+
+    /// <summary>Returns the name of a record for the version of a state that this record names.</summary>
+    public static string MarkAsNamed(string record) => record.Replace("@", NamedMark, StringComparison.Ordinal);
+
     /// <summary>Returns what a missing record proves. It proves an abort only if it cannot have been lost.</summary>
     /// <param name="isOwnOrigin">Whether the transaction began in this ensemble, tree and chroot.</param>
     /// <param name="isBeforeLoss">Whether a promotion or restore has followed the creation of the record.</param>
     /// <param name="isRolledBack">Whether the tree's history lacks the creation of the record.</param>
-    public static RecordedOutcome JudgeMissingRecord(bool isOwnOrigin, bool isBeforeLoss, bool isRolledBack) =>
-        isOwnOrigin && !isBeforeLoss && !isRolledBack ? RecordedOutcome.Abort : RecordedOutcome.InDoubt;
+    /// <param name="mayBeRestored">See <see cref="MayBeRestored"/>.</param>
+    public static RecordedOutcome JudgeMissingRecord(
+        bool isOwnOrigin, bool isBeforeLoss, bool isRolledBack, bool mayBeRestored) =>
+        isOwnOrigin && !isBeforeLoss && !isRolledBack && !mayBeRestored
+            ? RecordedOutcome.Abort
+            : RecordedOutcome.InDoubt;
+
+    /// <summary>
+    /// Returns what a record proves. A version that outlasts the delivery of its decision comes from a backup, in
+    /// which other states may not have prepared yet. A decision that names no states was not delivered.
+    /// </summary>
+    /// <param name="record">The record.</param>
+    /// <param name="state">Its state.</param>
+    /// <param name="database">The id of these grains in it.</param>
+    /// <param name="mayBeRestored">See <see cref="MayBeRestored"/>.</param>
+    public static RecordedOutcome JudgeRecord(
+        EnlistedTransactionRecord record, EnlistedTransactionState state, string database, bool mayBeRestored) =>
+        state switch
+        {
+            EnlistedTransactionState.Open or EnlistedTransactionState.Unknown => RecordedOutcome.Open,
+            _ when mayBeRestored && record.Decision is not null
+                && record.Databases.Any(d => d.Id == database && d is { IsFinished: true, Xids.Count: > 0 }) =>
+                RecordedOutcome.InDoubt,
+            EnlistedTransactionState.Committed => RecordedOutcome.Commit,
+            EnlistedTransactionState.Aborted => RecordedOutcome.Abort,
+            _ => RecordedOutcome.InDoubt,
+        };
+
+    /// <summary>
+    /// Whether a transaction's version was loaded, and its record has named this state. That record stays until the
+    /// storage has the outcome. So if the version outlasts it, the storage was restored.
+    /// </summary>
+    public bool MayBeRestored(Guid id) => _pending.Exists(
+        p => p.Id == id && p.IsLoaded && p.Record?.Contains(NamedMark, StringComparison.Ordinal) == true);
+
+    /// <summary>Whether this activation knows a stored version of a transaction, or may be storing one.</summary>
+    public bool MayHaveVersion(Guid id) => _pending.Concat(Storing ?? []).Any(p => p.Id == id);
 
     /// <summary>Notes that a transaction holds the lock.</summary>
     /// <param name="id">Orleans' id of the transaction.</param>
@@ -136,6 +182,7 @@ internal sealed class EnlistedState
         unapplied.ForEach(t => Unapplied.TryAdd(t, now));
         _branches.Values.ToList().ForEach(b => End(b, GrainBranchStage.Ended));
         _pending.Clear();
+        Storing = null;
         Add(pending.Select(p => p with { IsLoaded = true }), now);
     }
 

@@ -27,6 +27,9 @@ internal abstract record CommitInput
     /// <summary>The program asks again for an outcome that was in doubt, or not applied in time.</summary>
     public sealed record Retry : CommitInput;
 
+    /// <summary>The calls of grains have ended, and have changed these states.</summary>
+    public sealed record Named(IReadOnlyList<NamedStates> States) : CommitInput;
+
     /// <summary>The record, its owner and the barriers are stored.</summary>
     /// <param name="Id">The name of the record.</param>
     /// <param name="Record">Its content.</param>
@@ -76,7 +79,7 @@ internal abstract record CommitInput
     /// <summary>A wait for the servers' participants has ended, in a round of commits or after one.</summary>
     public sealed record ServersAnswered(bool HaveApplied) : CommitInput;
 
-    /// <summary>All participants have rolled back.</summary>
+    /// <summary>All participants have rolled back, and each named state has stored that.</summary>
     public sealed record RolledBack : CommitInput;
 
     /// <summary>A participant has failed to roll back, or cannot begin to. Others may still be rolling back.</summary>
@@ -86,8 +89,15 @@ internal abstract record CommitInput
 /// <summary>What the host of a <see cref="ProgramCommit"/> does. It answers requests, and retries changes.</summary>
 internal abstract record CommitEffect
 {
+    /// <summary>Request: end the calls of grains, and name the states that they have changed.</summary>
+    public sealed record NameStates : CommitEffect;
+
     /// <summary>Request: store the record with all databases, and the barriers.</summary>
-    public sealed record Record : CommitEffect;
+    public sealed record Record : CommitEffect
+    {
+        /// <summary>Further content. Its write needs the owner, because a worker may have read the record.</summary>
+        public IReadOnlyList<NamedStates> States { get; init; } = [];
+    }
 
     /// <summary>Request: prepare all participants, under names that begin with the id of the record.</summary>
     public sealed record Prepare(string Id) : CommitEffect

@@ -6,7 +6,7 @@ namespace GrainKeeper.Core.AtomicCommit.Programs;
 /// The commit that a program runs over its own databases, grains and services. Its record in the tree has an ephemeral
 /// child <c>owner</c>. docs/inside/program-commit.md explains the rules:
 /// <list type="number">
-/// <item>The record names a database before anything is prepared in it.</item>
+/// <item>The record names a database, and each changed state of a grain, before it is prepared.</item>
 /// <item>Only the write that deletes <c>owner</c> decides. A branch votes only when it is prepared.</item>
 /// <item>A participant commits only after that write. It rolls back only if no such write can follow.</item>
 /// <item>A missing record proves an abort only if nothing can have gone back in time.</item>
@@ -17,6 +17,7 @@ namespace GrainKeeper.Core.AtomicCommit.Programs;
 internal sealed class ProgramCommit(bool isPreparedByDriver)
 {
     private CommitInput.Commit _request = new(Decider.Program, [], []);
+    private IReadOnlyList<NamedStates> _states = [];
     private CommitInput.Recorded? _recorded;
     private DecidingWrite? _write;
     private CommitRounds? _rounds;
@@ -59,7 +60,12 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
                 break;
             case (ProgramCommitState.Working, CommitInput.Commit request):
                 (_request, State) = (request, ProgramCommitState.Recording);
-                effects.Add(new CommitEffect.Record());
+                var hasStates = request.Participants.Any(p => p.NamesStates);
+                effects.Add(hasStates ? new CommitEffect.NameStates() : new CommitEffect.Record());
+                break;
+            case (ProgramCommitState.Recording, CommitInput.Named named):
+                _states = named.States;
+                effects.Add(new CommitEffect.Record { States = _states });
                 break;
             case (ProgramCommitState.Recording, CommitInput.Recorded recorded):
                 Prepare(recorded, effects);
@@ -109,6 +115,7 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
     private void Prepare(CommitInput.Recorded recorded, List<CommitEffect> effects)
     {
         Invariant.That(_request.Participants.All(p => recorded.Record.Databases.Any(d => d.Id == p.DatabaseId)));
+        Invariant.That(_states.All(s => s.IsIn(recorded.Record)));
         (_recorded, _mayBePrepared, State) = (recorded, true, ProgramCommitState.Preparing);
         effects.Add(new CommitEffect.Prepare(recorded.Id) { Open = _request.Open });
     }
@@ -239,7 +246,7 @@ internal enum ProgramCommitState
     /// <summary>The program runs its statements and calls.</summary>
     Working,
 
-    /// <summary>It waits until the record names all databases, and the barriers exist.</summary>
+    /// <summary>It waits until the record names all databases and states, and the barriers exist.</summary>
     Recording,
 
     /// <summary>It waits for the votes of its participants.</summary>
@@ -280,7 +287,27 @@ internal enum Decider
 /// <summary>A connection, or the grains of a cluster.</summary>
 /// <param name="DatabaseId">Its database in the record.</param>
 /// <param name="IsOrdering">Whether its next transaction must see all changes of this one.</param>
-internal readonly record struct CommitParticipant(string DatabaseId, bool IsOrdering);
+internal readonly record struct CommitParticipant(string DatabaseId, bool IsOrdering)
+{
+    /// <summary>Whether no worker can list what it has prepared, so that the record must name that.</summary>
+    public bool NamesStates { get; init; }
+}
+
+/// <summary>The states of grains that a participant is about to prepare.</summary>
+/// <param name="DatabaseId">Its database in the record.</param>
+/// <param name="Xid">Names them, until the decision replaces it.</param>
+internal sealed record NamedStates(string DatabaseId, string Xid)
+{
+    public bool IsIn(EnlistedTransactionRecord record) =>
+        record.Databases.Any(d => d.Id == DatabaseId && d.Xids.Contains(Xid));
+
+    /// <summary>Returns a record that also names these states.</summary>
+    public static EnlistedTransactionRecord Add(EnlistedTransactionRecord record, NamedStates states) => record with
+    {
+        Databases = [.. record.Databases
+            .Select(d => d.Id == states.DatabaseId ? d with { Xids = [.. d.Xids, states.Xid] } : d)],
+    };
+}
 
 /// <summary>The part of a deciding write for one record: it deletes the owner, and stores the data.</summary>
 internal sealed record CommittedRecord(string Id, byte[] Data);

@@ -44,9 +44,10 @@ internal static class RecordLifetime
             record = record with { HasUnlistedDatabases = true };
         }
 
-        // Only databases that list their prepared transactions need the record of an abort.
+        // Only databases that list their prepared transactions, and named states, need the record of an abort.
+        var hasNoStates = isInquiring && finished.Xids.Count == 0;
         var isNeeded = state == EnlistedTransactionState.Committed
-            || (state == EnlistedTransactionState.Aborted && !(isInquiring && record.Databases.Count == 1));
+            || (state == EnlistedTransactionState.Aborted && !(hasNoStates && record.Databases.Count == 1));
         return isNeeded || record.HasUnlistedDatabases || record.Unfinished.Any() ? record : null;
     }
 

@@ -12,7 +12,7 @@ namespace GrainKeeper.Orleans.Enlistment;
 
 /// <summary>The caller's side: one transaction of Orleans as a resource of a GrainKeeper transaction.</summary>
 internal sealed class ClusterResource(TransactionBuilder transaction, GrainTransactions grains)
-    : IConflictingResource, IOrderingResource
+    : IConflictingResource, IOrderingResource, INamingResource
 {
     // A deactivating grain receives no calls. After this time the coordinator ends the record, which the grain reads.
     private static readonly TimeSpan RollbackTimeout = TimeSpan.FromSeconds(2);
@@ -29,6 +29,8 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     private TransactionInfo? _info;
     private string _record = string.Empty;
     private volatile Dictionary<GrainId, GrainReference> _references = [];
+    private KeyValuePair<ParticipantId, AccessCounter>[] _ended = [];
+    private bool _hasAllCalls;
     private WrittenStates? _written;
     private WrittenState[] _readers = [];
     private CallingGrain? _caller;
@@ -121,15 +123,23 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         }
     }
 
+    public async Task<string?> NameStatesAsync(CancellationToken cancellationToken)
+    {
+        _hasAllCalls = await WaitForJoinedCallsAsync(cancellationToken).ConfigureAwait(false);
+        RequireUsable(Volatile.Read(ref _running));
+        _ended = End();
+        WrittenState[] states = [.. _ended.Where(c => c.Value.Writes > 0)
+            .Select(c => new WrittenState(c.Key.Reference.GrainId, c.Key.Name, 0))];
+        return states is [] ? null : new WrittenStates(_info!.TransactionId, default, states).ToString();
+    }
+
     public async Task<string?> PrepareAsync(string branch, CancellationToken cancellationToken)
     {
-        var hasAllCalls = await WaitForJoinedCallsAsync(cancellationToken).ConfigureAwait(false);
         RequireUsable(Volatile.Read(ref _running));
-        var counts = End();
-        if (!hasAllCalls || _states.Loss is not null || _info is null)
+        if (!_hasAllCalls || _states.Loss is not null || _info is null)
         {
             // The calls have only read, and their states would vote No.
-            await TryAbortAsync(counts.Select(c => c.Key)).ConfigureAwait(false);
+            await TryAbortAsync(_ended.Select(c => c.Key)).ConfigureAwait(false);
             return (_written = new WrittenStates(Guid.Empty, default, [])).ToString();
         }
 
@@ -144,7 +154,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         // Without participants, the agent only assigns the timestamp.
         var stamped = CopyTransaction();
         await grains.Agent.Resolve(stamped).ConfigureAwait(false);
-        var votes = Task.WhenAll(counts.Select(c => PrepareAsync(c.Key, c.Value, stamped)));
+        var votes = Task.WhenAll(_ended.Select(c => PrepareAsync(c.Key, c.Value, stamped)));
         var states = await votes.WaitAsync(cancellationToken).ConfigureAwait(false);
         _readers = [.. states.Where(s => s.Sequence == IEnlistedGrain.RememberedReader)];
         _written = new WrittenStates(stamped.TransactionId, stamped.TimeStamp, [.. states.Where(s => s.Sequence > 0)]);
@@ -168,7 +178,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     }
 
     public Task RollbackAsync(string? branch, CancellationToken cancellationToken) =>
-        Task.WhenAll(End().Select(c => AbortAsync(c.Key)))
+        Task.WhenAll(End().Select(c => AbortAsync(c.Key, isNamed: branch is not null && c.Value.Writes > 0)))
             .WaitAsync(RollbackTimeout, ProgramContext.Time, cancellationToken);
 
     public bool IsConflict(Exception failure) => (FindFailure() ?? failure) is OrleansCascadingAbortException
@@ -476,7 +486,7 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
         try
         {
             var sequence = await Find(state.Reference)
-                .PrepareAsync(state.Name, info.TransactionId, info.TimeStamp, access, _record, Name)
+                .PrepareAsync(state.Name, info.TransactionId, info.TimeStamp, access, _record, Name, access.Writes > 0)
                 .ConfigureAwait(false);
             return new WrittenState(state.Reference.GrainId, state.Name, sequence);
         }
@@ -500,17 +510,18 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
     // A state that misses the abort reads the record, or loses its lock after the timeout.
     private async Task<bool> TryAbortAsync(IEnumerable<ParticipantId> states)
     {
-        var aborts = Task.WhenAll(states.Select(AbortAsync)).WaitAsync(RollbackTimeout, ProgramContext.Time);
+        var aborts = Task.WhenAll(states.Select(s => AbortAsync(s, isNamed: false)))
+            .WaitAsync(RollbackTimeout, ProgramContext.Time);
         await aborts.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         return aborts.IsCompletedSuccessfully;
     }
 
-    private async Task AbortAsync(ParticipantId state)
+    private async Task AbortAsync(ParticipantId state, bool isNamed)
     {
         var (grain, id) = (state.Reference, _info!.TransactionId);
         try
         {
-            await Find(grain).AbortAsync(state.Name, id).ConfigureAwait(false);
+            await Find(grain).AbortAsync(state.Name, id, isNamed).ConfigureAwait(false);
         }
         catch (GrainExtensionNotInstalledException)
         {

@@ -11,8 +11,10 @@ internal interface IEnlistedGrain : IGrainExtension
     const long RememberedReader = -1;
 
     /// <summary>Returns the sequence number of the prepared version, or a reader's vote. Throws to vote No.</summary>
+    /// <remarks>The last argument states that the record names it. Up to 0.10.0 it is neither sent nor read.</remarks>
     [AlwaysInterleave, Alias("Prepare")]
-    Task<long> PrepareAsync(string state, Guid id, DateTime time, AccessCounter access, string record, string service);
+    Task<long> PrepareAsync(
+        string state, Guid id, DateTime time, AccessCounter access, string record, string service, bool isNamed);
 
     /// <summary>Returns null when the commit is durable, or else why it is impossible. Throws if uncertain.</summary>
     /// <remarks>Version 0.7.0 neither sends nor reads the last argument.</remarks>
@@ -20,8 +22,9 @@ internal interface IEnlistedGrain : IGrainExtension
     Task<string?> CommitAsync(string state, Guid id, DateTime time, long sequence, bool isApplied);
 
     /// <summary>Releases the lock, and cancels a prepared version.</summary>
+    /// <remarks>A named state throws unless it has stored that. Up to 0.10.0 the last argument is unknown.</remarks>
     [AlwaysInterleave, Alias("Abort")]
-    Task AbortAsync(string state, Guid id);
+    Task AbortAsync(string state, Guid id, bool isNamed);
 
     /// <summary>Reports that a reader is applied. A state that misses this call reads the record.</summary>
     [AlwaysInterleave, OneWay, Alias("Release")]
@@ -54,13 +57,14 @@ internal sealed class CallingGrain(IGrainContext context, StateDrivers states) :
     public bool Serves(GrainId grain) => grain == context.GrainId && !context.Deactivated.IsCompleted;
 
     public Task<long> PrepareAsync(
-        string state, Guid id, DateTime time, AccessCounter access, string record, string service) =>
-        _turns.StartNew(() => _grain.PrepareAsync(state, id, time, access, record, service)).Unwrap();
+        string state, Guid id, DateTime time, AccessCounter access, string record, string service, bool isNamed) =>
+        _turns.StartNew(() => _grain.PrepareAsync(state, id, time, access, record, service, isNamed)).Unwrap();
 
     public Task<string?> CommitAsync(string state, Guid id, DateTime time, long sequence, bool isApplied) =>
         _turns.StartNew(() => _grain.CommitAsync(state, id, time, sequence, isApplied)).Unwrap();
 
-    public Task AbortAsync(string state, Guid id) => _turns.StartNew(() => _grain.AbortAsync(state, id)).Unwrap();
+    public Task AbortAsync(string state, Guid id, bool isNamed) =>
+        _turns.StartNew(() => _grain.AbortAsync(state, id, isNamed)).Unwrap();
 
     public Task Release(string state, Guid id) => _turns.StartNew(() => _grain.Release(state, id)).Unwrap();
 
@@ -74,13 +78,14 @@ internal sealed class CallingGrain(IGrainContext context, StateDrivers states) :
 internal sealed class EnlistedGrain(GrainId grain, StateDrivers states) : IEnlistedGrain
 {
     public Task<long> PrepareAsync(
-        string state, Guid id, DateTime time, AccessCounter access, string record, string service) =>
-        Find(state).PrepareAsync(id, time, access, record, service);
+        string state, Guid id, DateTime time, AccessCounter access, string record, string service, bool isNamed) =>
+        Find(state).PrepareAsync(id, time, access, record, service, isNamed);
 
     public Task<string?> CommitAsync(string state, Guid id, DateTime time, long sequence, bool isApplied) =>
         Find(state).CommitAsync(id, time, sequence, isApplied);
 
-    public Task AbortAsync(string state, Guid id) => Find(state).OnAbortedAsync(id);
+    public Task AbortAsync(string state, Guid id, bool isNamed) =>
+        isNamed ? Find(state).StoreAbortAsync(id) : Find(state).OnAbortedAsync(id);
 
     public Task Release(string state, Guid id)
     {

@@ -26,6 +26,9 @@ internal sealed class EnlistedStateDriver(
 
     // Most readers finish within these milliseconds, so that an access need not compare their records with its own.
     private const long SiblingDelay = 20;
+
+    // The milliseconds for which an abort waits for its write. A worker repeats it.
+    private const long AbortWait = 1_500;
     private static readonly TimeSpan Tick = TimeSpan.FromMilliseconds(250);
 
     private readonly EnlistedState _core = new();
@@ -105,7 +108,8 @@ internal sealed class EnlistedStateDriver(
     }
 
     /// <inheritdoc cref="IEnlistedGrain.PrepareAsync"/>
-    public async Task<long> PrepareAsync(Guid id, DateTime time, AccessCounter access, string record, string service)
+    public async Task<long> PrepareAsync(
+        Guid id, DateTime time, AccessCounter access, string record, string service, bool isNamed)
     {
         await RequireSameRecordsAsync(id, record, service);
         if (access.Writes == 0)
@@ -119,7 +123,8 @@ internal sealed class EnlistedStateDriver(
         Watch();
         try
         {
-            ParticipantId manager = new(ManagerPrefix + record, grain.GrainReference, ParticipantId.Role.Manager);
+            var stored = isNamed ? EnlistedState.MarkAsNamed(record) : record;
+            ParticipantId manager = new(ManagerPrefix + stored, grain.GrainReference, ParticipantId.Role.Manager);
             await Resource.Prepare(name, id, access, time, manager);
             RequireYes(id, await WaitForVoteAsync(vote.Task));
             if (_core.Vote(branch) is { } sequence)
@@ -160,6 +165,29 @@ internal sealed class EnlistedStateDriver(
     {
         _core.Unapplied.Remove(id);
         return AbortAsync(id);
+    }
+
+    /// <summary>Aborts, and throws unless a new read finds no stored version of the transaction.</summary>
+    public async Task StoreAbortAsync(Guid id)
+    {
+        // This waits for a load. It also stops a version that has not left the lock, which Orleans cannot cancel.
+        await Resource.Abort(name, id).WaitAsync(Timeout);
+        await OnAbortedAsync(id);
+        for (var until = Now + AbortWait; _core.MayHaveVersion(id) && Now < until; await AbortAsync(id))
+        {
+            await WaitForChangeAsync(Tick);
+        }
+
+        if (_core.MayHaveVersion(id) && _core.Storing is not null)
+        {
+            throw No(id, $"has not written its storage within {AbortWait} ms: see the log of its silo");
+        }
+
+        if ((await read()).IsPending(id))
+        {
+            Deactivate();
+            throw No(id, HasAbortedVersion);
+        }
     }
 
     /// <inheritdoc cref="IEnlistedGrain.Release"/>
@@ -210,6 +238,9 @@ internal sealed class EnlistedStateDriver(
         Wake();
         Watch();
     }
+
+    /// <inheritdoc cref="EnlistedState.Storing"/>
+    public void NoteStoring(List<PendingVersion>? prepared) => _core.Storing = prepared;
 
     /// <inheritdoc cref="EnlistedState.FindOmittedAbort"/>
     public long? FindOmittedAbort(List<PendingVersion> prepared, long? commitUpTo, long? abortAfter) =>
@@ -447,16 +478,17 @@ internal sealed class EnlistedStateDriver(
     {
         try
         {
-            var activation = new TaskFactory(TaskScheduler.Current);
+            var (activation, isPrepared) = (new TaskFactory(TaskScheduler.Current), true);
             var outcome = await silo.Inquiry.AskAsync(
                 RecordReference.Parse(branch.Record),
-                () => activation.StartNew(() => IsPreparedAsync(branch)).Unwrap(),
+                _core.MayBeRestored(branch.Id),
+                async () => isPrepared = await activation.StartNew(() => IsPreparedAsync(branch)).Unwrap(),
                 CancellationToken.None);
             if (branch.Follow(outcome) is { } decision && !grain.Deactivated.IsCompleted)
             {
                 await (decision == Decision.Commit ? ConfirmAsync(branch.Id) : AbortAsync(branch.Id));
             }
-            else if (outcome == RecordedOutcome.InDoubt && branch.IsPrepared)
+            else if (outcome == RecordedOutcome.InDoubt && branch.IsPrepared && isPrepared)
             {
                 Log(branch, LogLevel.Error, "Its decision is missing. If this silo has the wrong ensemble, tree or "
                     + "chroot, correct that. After a promotion or restore, decide it with 'gk tx resolve'");

@@ -110,6 +110,7 @@ internal sealed class ObservedStorageFactory(
             long? abortAfter)
         {
             var prepared = statesToPrepare?.ConvertAll(Describe) ?? [];
+            driver.NoteStoring(prepared);
             var unapplied = driver.UnappliedAfter(commitUpTo);
             metadata = unapplied.Count > 0 ? With(metadata, unapplied) : metadata;
             if (driver.FindOmittedAbort(prepared, commitUpTo, abortAfter) is { } last)
@@ -121,6 +122,7 @@ internal sealed class ObservedStorageFactory(
 
             driver.OnStoring(prepared, commitUpTo, abortAfter);
             var tag = await WriteAsync(statesToPrepare, commitUpTo, abortAfter);
+            driver.NoteStoring(null);
             driver.OnStored(prepared, commitUpTo, abortAfter, unapplied);
             return tag;
 

@@ -3,8 +3,8 @@ using Microsoft.Extensions.DependencyInjection;
 namespace GrainKeeper.Orleans.Enlistment;
 
 /// <summary>
-/// Delivers the commits of a recovery worker past the application's call filters. The worker has no user or tenant that
-/// a filter might require. All other calls, and all calls of Orleans clients, still pass every filter.
+/// Delivers the outcomes of a recovery worker past the application's call filters. The worker has no user or tenant
+/// that a filter might require. All other calls, and all calls of Orleans clients, still pass every filter.
 /// </summary>
 internal sealed class WorkerCalls : IIncomingGrainCallFilter
 {
@@ -35,6 +35,15 @@ internal sealed class WorkerCalls : IIncomingGrainCallFilter
             .CommitAsync(grain => grains.GetGrain(grain).AsReference<IEnlistedGrain>(), isApplied: false);
     }
 
+    /// <summary>Aborts the states of an xid, and throws unless all have stored that.</summary>
+    public static async Task AbortAsync(string xid, IGrainFactory grains)
+    {
+        RequestContext.Set(Key, true);
+        var written = WrittenStates.Parse(xid);
+        await Task.WhenAll(written.States.Select(
+            s => grains.GetGrain(s.Grain).AsReference<IEnlistedGrain>().AbortAsync(s.Name, written.Id, isNamed: true)));
+    }
+
     public Task Invoke(IIncomingGrainCallContext context) =>
         IsOfWorker(context) && context.SourceId is { } sender && sender.IsClient()
         && sender.Key.AsSpan().StartsWith("hosted-"u8)
@@ -46,7 +55,8 @@ internal sealed class WorkerCalls : IIncomingGrainCallFilter
 
     private static bool IsOfWorker(IGrainCallContext context) =>
         context.Request.GetInterfaceType() == typeof(IEnlistedGrain)
-        && context.MethodName == nameof(IEnlistedGrain.CommitAsync) && RequestContext.Get(Key) is true;
+        && context.MethodName is nameof(IEnlistedGrain.CommitAsync) or nameof(IEnlistedGrain.AbortAsync)
+        && RequestContext.Get(Key) is true;
 
     private static async Task InvokeDirectlyAsync(IIncomingGrainCallContext context) =>
         context.Response = await context.Request.Invoke();

@@ -6,7 +6,8 @@ namespace GrainKeeper.Orleans.Enlistment;
 
 /// <summary>
 /// The states that a transaction has prepared. The decision stores them as an xid: <c>ID TICKS</c>, followed by
-/// <c>TYPE,KEY,NAME,SEQUENCE</c> for each state. Names are URL-encoded, so JSON needs no escapes.
+/// <c>TYPE,KEY,NAME,SEQUENCE</c> for each state. Names are URL-encoded, so JSON needs no escapes. Before the prepare,
+/// the record names the states in the same form, with zeros as the timestamp and the sequence numbers.
 /// </summary>
 /// <param name="Id">Orleans' id of the transaction.</param>
 /// <param name="Time">Its timestamp.</param>

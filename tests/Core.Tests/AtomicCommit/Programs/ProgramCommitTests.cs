@@ -34,6 +34,22 @@ public sealed class ProgramCommitTests
             () => _commit.Step(new Input.Recorded(Id, RecordOf(Orders), default)));
     }
 
+    [Fact]
+    public void Nothing_is_prepared_before_the_record_names_the_changed_states()
+    {
+        NamedStates[] states = [new("grains", "x")];
+        var request = new Input.Commit(Decider.Program, [Orders, Grains with { NamesStates = true }], []);
+        var record = RecordOf(Orders, Grains);
+        _commit.Expect(request, Recording, new Output.NameStates())
+            .Expect(new Input.Named(states), Recording, new Output.Record { States = states });
+
+        Assert.Throws<InvariantViolationException>(() => _commit.Step(new Input.Recorded(Id, record, default)));
+        record = NamedStates.Add(record, states[0]);
+        _commit.Expect(new Input.Recorded(Id, record, default), Preparing, new Output.Prepare(Id));
+
+        Assert.Equal(["", "x"], record.Databases.Select(d => string.Concat(d.Xids)));
+    }
+
     [Theory]
     [InlineData(false)]
     [InlineData(true)]

@@ -14,7 +14,7 @@ public sealed class RecordLifetimeTests
     [InlineData(State.Committed, false, null, true)]
     [InlineData(State.Committed, true, null, true)]
     [InlineData(State.Aborted, false, null, true)]
-    [InlineData(State.Aborted, true, null, false)]
+    [InlineData(State.Aborted, true, null, true)]
     [InlineData(State.Aborted, true, true, true)]
     [InlineData(State.InDoubt, false, null, false)]
     [InlineData(State.InDoubt, false, true, false)]
@@ -40,6 +40,14 @@ public sealed class RecordLifetimeTests
     internal void Only_a_doubt_that_its_program_cannot_see_in_the_lineage_awaits_an_operator(
         State state, string program, bool isLost, bool awaits) =>
         Assert.Equal(awaits, RecordLifetime.AwaitsOperator(new() { Program = program }, state, isLost));
+
+    [Fact]
+    public void Record_of_an_abort_ends_if_its_grains_have_prepared_no_state()
+    {
+        var grains = Own with { Xids = [] };
+
+        Assert.Null(RecordLifetime.AfterFinishing(new() { Databases = [grains] }, State.Aborted, grains, true));
+    }
 
     [Fact]
     public void Record_in_doubt_stays_for_unlisted_databases()

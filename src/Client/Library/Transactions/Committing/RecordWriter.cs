@@ -113,10 +113,10 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
     }
 
     /// <summary>Answers <see cref="CommitEffect.Record"/>. A scope calls it earlier too.</summary>
-    public Task<Answer> StoreAsync()
+    public Task<Answer> StoreAsync(IReadOnlyList<NamedStates> states)
     {
         Close();
-        return _storing ??= StoreOnceAsync();
+        return _storing ??= StoreOnceAsync(states);
     }
 
     /// <summary>Refuses further databases and participants.</summary>
@@ -212,7 +212,7 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
         }
     }
 
-    private async Task<Answer> StoreOnceAsync()
+    private async Task<Answer> StoreOnceAsync(IReadOnlyList<NamedStates> states)
     {
         try
         {
@@ -224,11 +224,17 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
                 return Answer.Refused([refusal]);
             }
 
+            IEnumerable<TreeOperation>? barriers = null;
             if (commit.Required is { Paths.Count: > 0 } required)
             {
                 required.UseBarriers(id, null);
-                _record = _record with { Barriers = required.Barriers };
-                TreeOperation[] all = [.. EnlistedTransactionStore.Amend(id, _record), .. required.Operations];
+                (_record, barriers) = (_record with { Barriers = required.Barriers }, required.Operations);
+            }
+
+            if (barriers is not null || states.Count > 0)
+            {
+                _record = states.Aggregate(_record, NamedStates.Add);
+                TreeOperation[] all = [.. EnlistedTransactionStore.Amend(id, _record), .. barriers ?? []];
                 if (await commit.Client.MultiAsync(all).OnPool() is { Succeeded: false } result)
                 {
                     return Answer.Refused(commit, result, all, []);
