@@ -40,7 +40,7 @@ public sealed class ExplorationTests(ITestOutputHelper output)
     }
 
     [Theory]
-    [InlineData("Program", "a restored database has its part", "restored grains keep their commit")]
+    [InlineData("Program", "a restored database has its part")]
     [InlineData("Service", "a restored database has its part")]
     public void One_deviation_splits_a_commit_of_a_program_only_by_the_documented_restores(
         string world, params string[] limits)

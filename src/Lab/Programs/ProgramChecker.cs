@@ -8,9 +8,6 @@ internal sealed class ProgramChecker(ProgramWorld world)
     /// <summary>A documented limit: a backup from before the preparation lacks its part of a commit.</summary>
     public const string LostPart = "a restored database has its part";
 
-    /// <summary>A known defect: grains that are restored as prepared take a missing record for an abort.</summary>
-    public const string LostGrains = "restored grains keep their commit";
-
     public const string Ends = "every run ends";
 
     private const string Named = "the record names a database first";
@@ -68,7 +65,7 @@ internal sealed class ProgramChecker(ProgramWorld world)
             return;
         }
 
-        var isAllowed = !transaction.IsDecided || transaction.IsAbortedByOperator || part.LostBy == LostGrains;
+        var isAllowed = !transaction.IsDecided || transaction.IsAbortedByOperator;
         Require(isAllowed, RollbackIsFinal, part, "rolls back");
         part.IsUndone = true;
     }

@@ -67,7 +67,7 @@ internal sealed class ProgramRun : IProgramEnvironment
 
     /// <summary>Whether docs/use/guarantees.md names the violation.</summary>
     public static bool IsKnown(string property, Deviations taken) =>
-        property is ProgramChecker.LostPart or ProgramChecker.LostGrains && taken.HasFlag(Deviations.Restore);
+        property is ProgramChecker.LostPart && taken.HasFlag(Deviations.Restore);
 
     public void Send(ModelMessage message, Action deliver) => Loop.After(EventLoop.Millisecond, () =>
     {
