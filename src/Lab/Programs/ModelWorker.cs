@@ -5,9 +5,9 @@ using GrainKeeper.Lab.World;
 namespace GrainKeeper.Lab.Programs;
 
 /// <summary>
-/// A recovery worker, which hosts <see cref="WorkerDecision"/>. It makes the requests of the client's
-/// <c>EnlistedTransactionRecovery</c> and <c>PreparedFinisher</c> in the same order, but omits a round that could only
-/// repeat the previous one.
+/// A recovery worker, which hosts <see cref="WorkerRound{T}"/> and <see cref="WorkerDecision"/> as the client's
+/// <c>EnlistedTransactionRecovery</c> and <c>PreparedFinisher</c> do. It omits a round that could only repeat the
+/// previous one.
 /// </summary>
 internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, ProgramWorld.WorkerName)
 {
@@ -56,76 +56,47 @@ internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, Prog
     private async Pending<bool> RecoverAsync(DatabaseLoop loop)
     {
         var check = World.Checker.BeginInquiry();
-        if (await Store.ReadAsync(null) is not { } listed)
+        var round = new WorkerRound<FoundRecord>(
+            loop.Listed, f => new(f.Id, f.State, f.Record, f.Node.Created.Epoch.Value));
+        while (round.State != RoundRead.Done)
         {
-            return false;
-        }
-
-        var ended = listed.Select(f => _finished.GetValueOrDefault(f.Id).Found ?? f)
-            .Where(f => f.State != EnlistedTransactionState.Open).ToList();
-        foreach (var id in _finished.Keys.Except(listed.Select(f => f.Id)).ToList())
-        {
-            _finished.Remove(id);
-        }
-
-        foreach (var found in ended.Where(f => f.IsFinished && !_finished.ContainsKey(f.Id)))
-        {
-            if (found.Record.Barriers is null || (await CallAsync(Tree.ClearBarrier(found.Id))).Value)
+            if (await AnswerAsync(loop, round) is not { } answer)
             {
-                _finished.TryAdd(found.Id, (found, World.Loop.Now));
+                return false;
             }
-            else
+
+            round.Step(answer);
+            if (answer is RoundAnswer.Prepared && round.HasLineageChanged)
             {
+                _finished.Clear();
                 loop.IsSettled = false;
             }
         }
 
-        if (await CallAsync(Tree.ReadLineage()) is not (true, var lineage)
-            || (loop.Database is ModelGrains ? new(true, []) : await CallAsync(loop.Database.List()))
-                is not (true, var prepared))
-        {
-            return false;
-        }
-
-        if (lineage != loop.Listed.Lineage)
-        {
-            _finished.Clear();
-            loop.IsSettled = false;
-        }
-
-        loop.Listed.Note(lineage, prepared.Select(p => p.Name));
-        var ages = Array.ConvertAll(prepared, p => TimeSpan.FromMicroseconds(World.Loop.Now - p.PreparedAt!.Value));
-        if (await ReadRecordsAsync(prepared, ended) is not { } records)
-        {
-            return false;
-        }
-
         HashSet<string> remaining = [];
-        foreach (var (part, age) in prepared.Zip(ages))
+        foreach (var (part, age) in loop.Prepared)
         {
             var id = part.Transaction.Id;
-            _ = await FinishAsync(loop, part, age, records.Find(f => f.Id == id), check) || remaining.Add(id);
+            _ = await FinishAsync(loop, part, age, round.Find(id), check) || remaining.Add(id);
         }
 
-        // Running programs delete their records themselves, so it changes only those that it has seen before.
-        var known = loop.Known;
-        loop.Known = [.. ended.Select(f => f.Id)];
-        loop.IsSettled &= loop.Known.All(known.Contains);
-        ended.RemoveAll(f => remaining.Contains(f.Id));
-        foreach (var found in ended.Where(f => !f.IsFinished && known.Contains(f.Id)
-            && !RecordLifetime.AwaitsOperator(f.Record, f.State, lineage.MayHaveLost(f.Node.Created.Epoch.Value))))
+        var changed = round.FindUpdatable(remaining, loop.Known, loop.Database is ModelGrains);
+        loop.IsSettled &= loop.Known.IsSupersetOf(round.Ended);
+        loop.Known = [.. round.Ended];
+        foreach (var found in changed)
         {
             loop.IsSettled &= await UpdateAsync(loop.Database, found);
         }
 
-        foreach (var found in ended.Where(f => f.IsFinished && RecordLifetime.HasEnded(f.Record, f.State, AgeOf(f))))
+        var finished = round.FindFinished(remaining);
+        foreach (var found in finished.Where(f => RecordLifetime.HasEnded(f.Record, f.State, AgeOf(f))))
         {
             loop.IsSettled = false;
             _ = (await CallAsync(Tree.Delete(found.Id, found.Node.Version))).IsAnswered && _finished.Remove(found.Id);
         }
 
         // It reads the others again after their usual lifetime. That only matters for those that have changed.
-        foreach (var found in ended.Where(f => AgeOf(f).ByWorker > RecordLifetime.OfOutcome
+        foreach (var found in finished.Where(f => AgeOf(f).ByWorker > RecordLifetime.OfOutcome
             && !ReferenceEquals(Tree.Find(f.Id), f.Node)))
         {
             loop.IsSettled &= !_finished.Remove(found.Id);
@@ -139,17 +110,51 @@ internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, Prog
         TimeSpan.Zero,
         TimeSpan.Zero);
 
-    private async Pending<List<FoundRecord>?> ReadRecordsAsync(ModelPart[] prepared, List<FoundRecord> ended)
+    /// <summary>Returns null after a failure.</summary>
+    private async Pending<RoundAnswer?> AnswerAsync(DatabaseLoop loop, WorkerRound<FoundRecord> round)
     {
-        var current = ended.FindAll(f => !f.IsFinished);
-        string[] unread = [.. prepared.Select(p => p.Transaction.Id).Except(current.Select(f => f.Id))];
-        if ((unread is [] ? [] : await Store.ReadAsync(unread)) is not { } read)
+        switch (round.State)
         {
-            return null;
+            case RoundRead.ListingRecords when await Store.ReadAsync(null) is { } listed:
+                return new RoundAnswer.Records<FoundRecord>(await NoteFinishedAsync(loop, listed));
+            case RoundRead.ReadingLineage when await CallAsync(Tree.ReadLineage()) is (true, var lineage):
+                return new RoundAnswer.LineageRead(lineage);
+            case RoundRead.ListingDatabase
+                when (loop.Database is ModelGrains ? new(true, []) : await CallAsync(loop.Database.List()))
+                    is (true, var parts):
+                loop.Prepared =
+                    [.. parts.Select(p => (p, TimeSpan.FromMicroseconds(World.Loop.Now - p.PreparedAt!.Value)))];
+                return new RoundAnswer.Prepared(parts.Select(p => p.Name), parts.Select(p => p.Transaction.Id));
+            case RoundRead.ReadingRecords when await Store.ReadAsync([.. round.Unread]) is { } read:
+                Array.ForEach(read, found => _finished.Remove(found.Id));
+                return new RoundAnswer.Records<FoundRecord>(read);
+            default:
+                return null;
+        }
+    }
+
+    /// <summary>Clears the barriers of finished records. Returns the list, with those that it had noted.</summary>
+    private async Pending<List<FoundRecord>> NoteFinishedAsync(DatabaseLoop loop, FoundRecord[] listed)
+    {
+        var all = listed.Select(f => _finished.GetValueOrDefault(f.Id).Found ?? f).ToList();
+        foreach (var id in _finished.Keys.Except(listed.Select(f => f.Id)).ToList())
+        {
+            _finished.Remove(id);
         }
 
-        Array.ForEach(read, found => _finished.Remove(found.Id));
-        return [.. current, .. read];
+        foreach (var found in all.Where(f => f.IsFinished && !_finished.ContainsKey(f.Id)))
+        {
+            if (found.Record.Barriers is null || (await CallAsync(Tree.ClearBarrier(found.Id))).Value)
+            {
+                _finished.TryAdd(found.Id, (found, World.Loop.Now));
+            }
+            else
+            {
+                loop.IsSettled = false;
+            }
+        }
+
+        return all;
     }
 
     /// <summary>Returns whether the part is no longer prepared.</summary>
@@ -201,8 +206,7 @@ internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, Prog
     {
         var isInquiring = database is ModelGrains;
         if (found.Record.Unfinished.FirstOrDefault(d => d.Id == database.Name) is not { } own
-            || Contradictions.Contains((found.Id, database.Name))
-            || (isInquiring && found.State == EnlistedTransactionState.InDoubt))
+            || Contradictions.Contains((found.Id, database.Name)))
         {
             return true;
         }
@@ -235,8 +239,11 @@ internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, Prog
 
         public ListedLineage Listed { get; } = new();
 
+        /// <summary>The last list, with the age of each part.</summary>
+        public (ModelPart Part, TimeSpan Age)[] Prepared { get; set; } = [];
+
         /// <summary>The transactions that had ended in the previous round.</summary>
-        public string[] Known { get; set; } = [];
+        public HashSet<string> Known { get; set; } = [];
 
         /// <summary>Whether the next round would only repeat this one, unless the tree or a database changes.</summary>
         public bool IsSettled { get; set; }

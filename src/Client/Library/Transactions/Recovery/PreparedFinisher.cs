@@ -24,13 +24,13 @@ internal sealed class PreparedFinisher(EnlistedTransactionStore store, IRecovera
 
     /// <summary>Commits or rolls back the prepared transactions.</summary>
     /// <param name="prepared">The database's list.</param>
-    /// <param name="records">Their records. One is absent only if a read after the list has not found it.</param>
+    /// <param name="find">See <see cref="WorkerRound{T}.Find"/>.</param>
     /// <param name="ids">The ids of this tree.</param>
     /// <param name="token">Cancels the attempt.</param>
     /// <returns>The transactions that may still be prepared.</returns>
     public async Task<HashSet<string>> FinishAsync(
         PreparedTransactions prepared,
-        Dictionary<string, EnlistedTransaction> records,
+        Func<string, EnlistedTransaction?> find,
         EnlistedTransactionIds ids,
         CancellationToken token)
     {
@@ -38,7 +38,7 @@ internal sealed class PreparedFinisher(EnlistedTransactionStore store, IRecovera
         foreach (var (name, age) in prepared.Branches.OrderBy(b => IsCommitted(IdOf(b.Name))))
         {
             var id = IdOf(name);
-            var record = records.GetValueOrDefault(id);
+            var record = find(id);
             var earliest = record is null ? ids.FindZxid(id) : null;
             var found = new FoundTransaction(name, prepared.DatabaseId, age, record?.State, record?.Record, earliest);
             try
@@ -62,7 +62,7 @@ internal sealed class PreparedFinisher(EnlistedTransactionStore store, IRecovera
 
         return remaining;
 
-        bool IsCommitted(string id) => records.GetValueOrDefault(id)?.State == EnlistedTransactionState.Committed;
+        bool IsCommitted(string id) => find(id)?.State == EnlistedTransactionState.Committed;
     }
 
     private async Task<WorkerState> DecideAsync(FoundTransaction found, CancellationToken token)
