@@ -34,6 +34,9 @@ public static class DefaultSeeds
     /// <summary>Carts of several calls to a service.</summary>
     public const int Carts = 200;
 
+    /// <summary>Works that repeat their reads of grains.</summary>
+    public const int Reads = 200;
+
     /// <summary>A bank of participant grains.</summary>
     public const int Grains = 150;
 

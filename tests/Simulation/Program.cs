@@ -53,6 +53,11 @@ if (options.Combined is { } required)
     return PairSimulationCommand.Run(required, options);
 }
 
+if (options.Reads)
+{
+    return SeedCommand.Reads.Run(options);
+}
+
 if (options.Restores || options.Carts)
 {
     return (options.Restores ? SeedCommand.Restores : SeedCommand.Carts).Run(options);

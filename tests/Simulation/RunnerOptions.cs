@@ -34,6 +34,7 @@ public sealed record RunnerOptions
           --applications counters, invoices and leaders that commit under locks with the .NET client
           --restores     orders in two databases, which crash and are restored from a backup
           --carts        carts of several calls to a service with Continues, with lost responses and retries
+          --reads        works that release and repeat their reads of grains, while others change these
           --explore W    all runs of a small world: TwoPhase, ThreePhase, PaxosCommit, Program, Service, Cart,
                          Founding, FirstStart, Election or Failover
           --deviations N with --explore: the most deviations from the normal run (default: as in the gate)
@@ -48,6 +49,7 @@ public sealed record RunnerOptions
         { Applications: true } => DefaultSeeds.Applications,
         { Restores: true } => DefaultSeeds.Restores,
         { Carts: true } => DefaultSeeds.Carts,
+        { Reads: true } => DefaultSeeds.Reads,
         { Client: true } => DefaultSeeds.Client,
         { Grains: true } => DefaultSeeds.Grains,
         { Migration: true } => DefaultSeeds.Migration,
@@ -124,6 +126,9 @@ public sealed record RunnerOptions
     /// <summary>Whether to run carts with open branches.</summary>
     public bool Carts { get; private init; }
 
+    /// <summary>Whether to run works that repeat their reads of grains.</summary>
+    public bool Reads { get; private init; }
+
     /// <summary>Whether to run the .NET client.</summary>
     public bool Client { get; private init; }
 
@@ -169,6 +174,7 @@ public sealed record RunnerOptions
                 "--pairs" => options with { Combined = Features.Pair },
                 "--restores" => options with { Restores = true },
                 "--carts" => options with { Carts = true },
+                "--reads" => options with { Reads = true },
                 "--applications" => options with { Applications = true },
                 "--client" => options with { Client = true },
                 "--keep-going" => options with { KeepGoing = true },

@@ -27,6 +27,9 @@ public sealed class SeedCommand(string option, Action<long, Action<string>?> run
     /// <summary>Carts of several calls to a service with <c>Continues</c>.</summary>
     public static SeedCommand Carts { get; } = new("--carts", (seed, to) => CartSimulation.Run(seed, to));
 
+    /// <summary>Works that release and repeat their reads of grains.</summary>
+    public static SeedCommand Reads { get; } = new("--reads", (seed, to) => ReadSimulation.Run(seed, to));
+
     /// <summary>An ensemble whose clients use ACLs.</summary>
     public static SeedCommand Acls { get; } = new("--acls", (seed, to) => Simulation.RunWithAcls(seed, to));
 
