@@ -1,4 +1,5 @@
 using GrainKeeper.Core.AtomicCommit.Grains;
+using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Lab.World;
 
 namespace GrainKeeper.Lab.Programs;
@@ -10,6 +11,9 @@ namespace GrainKeeper.Lab.Programs;
 internal sealed class ModelGrains(ProgramWorld world, string name) : ModelDatabase(world, name)
 {
     private const long Interval = EventLoop.Second;
+
+    // After a crash, nothing activates a prepared grain before workers could have deleted its record.
+    private static readonly long Inactivity = 2 * (long)RecordLifetime.OfOutcome.TotalMicroseconds;
 
     /// <summary>A worker delivers the commit in this way.</summary>
     public override Request<PartState> Verify(string xid) => new(
@@ -29,6 +33,11 @@ internal sealed class ModelGrains(ProgramWorld world, string name) : ModelDataba
 
     private async Pending<bool> RunAsync()
     {
+        if (Parts.Exists(p => p is { State: PartState.Prepared, IsRestored: false }))
+        {
+            await SleepAsync(Inactivity);
+        }
+
         while (true)
         {
             await SleepAsync(Interval);
