@@ -116,7 +116,6 @@ public sealed class ClientTransactionTests : IAsyncLifetime
             "account.alice → coordinator: Vote Yes",
             "coordinator ← account.alice: Vote Yes",
             "coordinator forces commit",
-            "account.alice durable: prepared",
             "coordinator durable: commit",
             "coordinator decides Commit",
             "coordinator → account.alice: Commit",
@@ -126,6 +125,13 @@ public sealed class ClientTransactionTests : IAsyncLifetime
             "account.alice → coordinator: Ack",
             "coordinator ← account.alice: Ack",
             "coordinator done: all have acknowledged");
+
+        // The vote does not wait for this write, so either may come first. The decision follows it in the same log.
+        await FlowsAsync(
+            async () => (await client.Transactions.ShowAsync(committed.Id)).Lines,
+            "account.alice forces prepared",
+            "account.alice durable: prepared",
+            "coordinator durable: commit");
 
         var (code, output, error) = await GkAsync(["tx", "run", "-", "--output", "json"], """{"participants":[{"grain":"account.alice","data":"-1000"},{"grain":"account.bob","data":"1000"}]}""");
         Assert.True(code == ExitCode.Aborted, error);
