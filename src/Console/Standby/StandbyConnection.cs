@@ -75,23 +75,23 @@ internal sealed class StandbyConnection : IAsyncDisposable
         CommandContext context, ParseResult parsed, string servers, string? clusterId)
     {
         var options = context.ClientOptions(parsed);
-        var credentials = context.Credentials(parsed);
-        if (Environment.GetEnvironmentVariable(RemoteAuth) is { Length: > 0 } auth)
-        {
-            credentials = [ClientCredentials.Parse(auth)];
-        }
-
         try
         {
             clusterId ??= options.ClusterId;
             options = options with { Servers = ConnectString.Parse(servers), ClusterId = clusterId };
-            return new StandbyConnection(options, credentials);
+            return new StandbyConnection(options, RemoteCredentials(context, parsed));
         }
         catch (FormatException e)
         {
             throw new UsageException(e.Message);
         }
     }
+
+    /// <summary>Returns the credentials for the other ensemble.</summary>
+    internal static IReadOnlyList<ClientCredentials> RemoteCredentials(CommandContext context, ParseResult parsed) =>
+        Environment.GetEnvironmentVariable(RemoteAuth) is { Length: > 0 } auth
+            ? [ClientCredentials.Parse(auth)]
+            : context.Credentials(parsed);
 
     /// <inheritdoc/>
     public ValueTask DisposeAsync() => _client.DisposeAsync();

@@ -1,8 +1,12 @@
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Lab.Programs;
 
-/// <summary>Follows docs/use/transactions-in-doubt.md, at a time when no process does anything.</summary>
+/// <summary>
+/// Follows docs/use/transactions-in-doubt.md, at a time when no process does anything. It hosts
+/// <see cref="OperatorDecision"/>, in an ensemble with a standby.
+/// </summary>
 internal static class ModelOperator
 {
     /// <summary>Decides the transactions in doubt, and removes the record of a commit that was lost.</summary>
@@ -10,21 +14,12 @@ internal static class ModelOperator
     public static List<string> Act(ProgramWorld world)
     {
         List<string> done = [];
-        foreach (var found in world.Tree.Records.Select(world.Tree.Judge))
+        foreach (var id in world.Tree.Records.Select(r => r.Id))
         {
-            var transaction = world[found.Id];
+            var found = world.Tree.Judge(world.Tree.Find(id)!);
             if (found.State == EnlistedTransactionState.InDoubt)
             {
-                // The services' logs show which calls have failed.
-                var parts = world.Transactions.Where(t => t.Root == transaction.Root).SelectMany(t => t.Parts).ToList();
-                var isCommitShown = transaction.Root is { IsDecided: true, IsDecisionLost: false };
-                var commits = transaction.Counts && (parts.Exists(p => p.State == PartState.Committed)
-                    || (isCommitShown && parts.TrueForAll(p => !p.Transaction.Counts || p.HoldsLocks)));
-                var decision = commits ? EnlistedTransactionRecord.Commit : EnlistedTransactionRecord.Abort;
-                transaction.IsAbortedByOperator |= !commits;
-                done.Add($"gk tx resolve {found.Id} {decision}");
-                world.Tree.Write(done[^1], found.Id, found.Record with { Decision = decision }, found.Node.Version)
-                    .Execute();
+                done.AddRange(Resolve(world, world.Tree.Describe(id)!.Origin.Caller ?? id));
             }
             else if (found.State != EnlistedTransactionState.Open && !found.IsFinished
                 && found.Record.Unfinished.All(d => world.Worker.Contradictions.Contains((found.Id, d.Id))))
@@ -35,5 +30,61 @@ internal static class ModelOperator
         }
 
         return done;
+    }
+
+    private static List<string> Resolve(ProgramWorld world, string id)
+    {
+        // It commits only if it must. A branch whose record was lost has its own ID, and the services' logs show
+        // whether its call counts.
+        var transaction = world[id];
+        var all = world.Transactions.FindAll(t => t.Root == transaction.Root);
+        var commits = transaction.Counts && all.Exists(t => t.Parts.Exists(p => p.State == PartState.Committed));
+        var decision = new OperatorDecision(id, commits ? Decision.Commit : Decision.Abort) { HasStandby = true };
+        var last = Run(world, decision);
+        if (last is OperatorStep.Refuse { Reason: OperatorRefusal.Noted })
+        {
+            last = Run(world, decision = decision with { Decision = commits ? Decision.Abort : Decision.Commit });
+        }
+
+        if (last is OperatorStep.Refuse { Reason: OperatorRefusal.Ambiguous, Records: var choices })
+        {
+            // It first tries to commit a call together with its retry.
+            string[] ids = [.. choices.Select(c => c.Id)];
+            last = ids.Length > 1 ? Run(world, decision with { Branches = ids }) : last;
+            last = last is OperatorStep.Refuse
+                ? Run(world, decision with { Branches = [.. ids.Where(each => world[each].Counts)] })
+                : last;
+        }
+
+        return last is OperatorStep.Decide decided
+            ? [$"gk tx resolve {string.Join(", ", decided.Verdicts.Select(v => $"{v.Found.Id} {v.Choice}"))}"]
+            : [];
+    }
+
+    private static OperatorStep Run(ProgramWorld world, OperatorDecision decision)
+    {
+        while (true)
+        {
+            var known = world.Transactions.Select(t => world.Tree.Describe(t.Id)).OfType<KnownRecord>();
+            switch (decision.Step([.. known.Where(r => r.Id == decision.Id || r.Origin.Caller == decision.Id)]))
+            {
+                case OperatorStep.Note note:
+                    world.Tree.WriteAll(note.Verdicts.Select(v => (v.Found.Id, v.Noted)));
+                    break;
+                case OperatorStep.AwaitStandby:
+                    world.Tree.Copy();
+                    break;
+                case OperatorStep.Decide last:
+                    foreach (var verdict in last.Verdicts)
+                    {
+                        world[verdict.Found.Id].IsAbortedByOperator |= !verdict.Commits;
+                    }
+
+                    world.Tree.WriteAll(last.Verdicts.Select(v => (v.Found.Id, v.Decided)));
+                    return last;
+                case var refusal:
+                    return refusal;
+            }
+        }
     }
 }

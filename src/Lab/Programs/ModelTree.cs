@@ -18,6 +18,7 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
     private readonly HashSet<string> _removed = [];
     private Zxid _last = Zxid.Of(new Epoch(1), 0);
     private Lineage _lineage;
+    private int _copied = 1;
 
     public IReadOnlyList<RecordNode> Records => _history[^1].Records;
 
@@ -25,7 +26,7 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
     public IReadOnlyList<string> Barriers => _history[^1].Barriers;
 
     /// <summary>The number of writes that it could lose.</summary>
-    public int Writes => _history.Count - 1;
+    public int Writes => _history.Count - _copied;
 
     /// <summary>It changes only with a loss.</summary>
     public Epoch Epoch => _last.Epoch;
@@ -34,6 +35,28 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
 
     /// <summary>Returns the present state of a record.</summary>
     public FoundRecord Judge(RecordNode node) => FoundRecord.Of(node, _lineage);
+
+    /// <summary>Whether an operator has waited for the standby.</summary>
+    public bool HasCopiedWrites => _copied > 1;
+
+    /// <summary>Lets the standby copy all writes, so that no promotion loses them.</summary>
+    public void Copy() => _copied = _history.Count;
+
+    /// <summary>Returns what the tree, its log and the standby show about a record; null if nothing.</summary>
+    public KnownRecord? Describe(string id)
+    {
+        var versions = _history.SelectMany(nodes => nodes.Records).Where(r => r.Id == id).ToList();
+        return versions is [] ? null : new(id, Find(id) is { } node ? Judge(node).State : null, versions[^1].Record)
+        {
+            Origin = versions[0].Record,
+            WasCommitted = _history.Exists(nodes => nodes.Decided.Contains(id)),
+            Copied = Array.Find(_history[_copied - 1].Records, r => r.Id == id)?.Record.Chosen,
+        };
+    }
+
+    /// <summary>Replaces the content of records in one write.</summary>
+    public void WriteAll(IEnumerable<(string Id, EnlistedTransactionRecord Record)> records) =>
+        Append(Replace([.. records.Select(each => Find(each.Id)!.With(each.Record))]), _history[^1].Barriers);
 
     public ModelSession OpenSession()
     {

@@ -82,6 +82,7 @@ public sealed class BranchRequestTests(GrainKeeperTestServer server)
         await CallAsync("/run");
 
         Assert.Equal(["run: caller 1 [] aborts", "run: caller 1 [] commits"], await CommitAsync());
+        Assert.True(_begun.First().Record.IsOtherAttemptOf(_begun.Last().Record));
     }
 
     [Fact]
@@ -98,6 +99,7 @@ public sealed class BranchRequestTests(GrainKeeperTestServer server)
         await CallAsync("/both?joins=2");
 
         Assert.Equal(["both: caller 1 [] commits", "both: caller 1 [] commits"], await CommitAsync());
+        Assert.False(_begun.First().Record.IsOtherAttemptOf(_begun.Last().Record));
     }
 
     private Task CallAsync(string path) => _transaction.CallAsync(() => _service.PostAsync(path));

@@ -81,36 +81,4 @@ public sealed class TxShowBranchesTests
         async Task<IEnumerable<string>> SummaryAsync(string id) =>
             (await GkAsync("show", id)).Split('\n').TakeWhile(line => line.Trim().Length > 0);
     }
-
-    [Fact]
-    public async Task Manual_decision_names_the_other_parts_in_doubt_and_commits_no_branch_of_an_aborted_caller()
-    {
-        await using var server = await GrainKeeperTestServer.StartAsync();
-        await using var client = await server.ConnectAsync();
-        var store = new EnlistedTransactionStore(client);
-        var lost = new EnlistedTransactionRecord
-        {
-            Decision = EnlistedTransactionRecord.Lost, Databases = [new("items", "1")],
-        };
-        var caller = await store.CreateAsync(lost);
-        var (branch, foreign) = (await store.CreateAsync(lost with { Caller = caller }), await store.CreateAsync(lost));
-        await Task.WhenAll(new[] { caller, branch, foreign }.Select(id => store.EndAsync(id, default)));
-
-        var question = (await ResolveAsync(branch, "abort")).Error;
-        Assert.Contains($"It is a branch of {caller}", question, StringComparison.Ordinal);
-        Assert.Equal(
-            (0, $"gk: {branch} of (unknown program) belongs to the same transaction, and keeps its locks until you "
-                + "resolve it too"),
-            await ResolveAsync(caller, "abort", "--yes"));
-        Assert.Equal(
-            (1, $"gk: nothing was decided: {branch} is a branch of {caller}, which is aborted"),
-            await ResolveAsync(branch, "commit", "--yes"));
-        Assert.Equal((0, string.Empty), await ResolveAsync(branch, "abort", "--yes"));
-
-        async Task<(int Code, string Error)> ResolveAsync(params string[] arguments)
-        {
-            var (code, _, error) = await Gk.RunAsync(["--server", server.ConnectString, "tx", "resolve", .. arguments]);
-            return (code, error.Trim());
-        }
-    }
 }

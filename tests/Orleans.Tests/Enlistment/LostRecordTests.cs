@@ -35,7 +35,7 @@ public sealed class LostRecordTests : IAsyncLifetime, IDisposable
         await standby.StartAsync(isStandby: true);
         await GkAsync(standby, "standby", "promote", "--stopped", AddressOf(_server), "--timeout", "5s");
 
-        await DecideAsync(standby, bank, purse, id, "commit");
+        await DecideAsync(standby, bank, purse, id, "commit", "--without-standby");
 
         async Task StopStandbyAsync()
         {
@@ -128,7 +128,8 @@ public sealed class LostRecordTests : IAsyncLifetime, IDisposable
         return created.MaxBy(record => record.Value).Key;
     }
 
-    private async Task DecideAsync(TestSilo server, PurseCluster bank, IPurse purse, string id, string decision)
+    private async Task DecideAsync(
+        TestSilo server, PurseCluster bank, IPurse purse, string id, string decision, params string[] options)
     {
         await Eventually.Is(
             async () => await purse.Activate() is not null && bank.Log.Contains("decide it with 'gk tx resolve'"),
@@ -150,7 +151,7 @@ public sealed class LostRecordTests : IAsyncLifetime, IDisposable
         Assert.Equal((0, 1), _storage.Of(purse));
 
         // The decision must outlast the worker, because the grain is inactive.
-        await GkAsync(server, "tx", "resolve", id, decision, "--yes");
+        await GkAsync(server, ["tx", "resolve", id, decision, "--yes", .. options]);
         await Eventually.Is(
             async () => !(await GkAsync(server, "tx", "list")).Contains(id, StringComparison.Ordinal), "its end");
         Assert.Matches("\"unlisted\":true", await session.GetTextAsync($"{PurseCluster.Records}/{id}"));

@@ -33,7 +33,10 @@ internal sealed class ProgramRun : IProgramEnvironment
     public EventLoop Loop { get; } = new();
 
     /// <summary>The deviations that this world never offers.</summary>
-    private Deviations Omitted { get; init; }
+    private Deviations Omitted { get; set; }
+
+    /// <summary>The deviations that this world begins with.</summary>
+    private Deviations Given { get; set; }
 
     public long MaxTransit => LateRequest + EventLoop.Second;
 
@@ -52,13 +55,23 @@ internal sealed class ProgramRun : IProgramEnvironment
         run.Run(new TransactionPlan([databases[0]], [new PlannedCall(programs[1], new([databases[1]], []))]));
     }
 
+    /// <summary>The same has committed without a fault. Then both databases are restored with it prepared.</summary>
+    public static void OfRestore(Schedule schedule, Action<string>? listener)
+    {
+        var run = new ProgramRun(schedule, listener, ["shop", "stock"], ["orders", "items"], null);
+        var (programs, databases) = (run._world.Programs, run._world.Databases);
+        run.Run(
+            new TransactionPlan([databases[0]], [new PlannedCall(programs[1], new([databases[1]], []))]),
+            isRestored: true);
+    }
+
     /// <summary>A program makes two calls to a service with two instances, which continues its branch.</summary>
     public static void OfCart(Schedule schedule, Action<string>? listener)
     {
-        // After its vote, the branch is like that of the world Service.
+        // After its vote, the branch is like that of the world Service, except for an operator.
         var run = new ProgramRun(schedule, listener, ["shop", "stock", "stock2"], ["orders", "items"], null)
         {
-            Omitted = Deviations.Restore | Deviations.Promotion | Deviations.Rollback | Deviations.Hibernation,
+            Omitted = Deviations.Restore | Deviations.Rollback | Deviations.Hibernation,
         };
         var (programs, databases) = (run._world.Programs, run._world.Databases);
         var call = new PlannedCall(programs[1], new([databases[1]], [])) { Other = programs[2] };
@@ -139,18 +152,20 @@ internal sealed class ProgramRun : IProgramEnvironment
 
     public void Violate(string property, string message) => throw new PropertyViolatedException(property, message);
 
-    private void Run(TransactionPlan plan)
+    private void Run(TransactionPlan plan, bool isRestored = false)
     {
+        (Omitted, var omitted) = (isRestored ? ~Deviations.None : Omitted, Omitted);
         _ = _world.Programs[0].RunAsync("t", plan);
+        if (isRestored)
+        {
+            Settle();
+            (Omitted, Given) = (omitted, Deviations.Restore);
+            _world.Databases.ToList().ForEach(database => database.Restore(backup: 1));
+        }
+
         do
         {
-            while (Loop.ScheduledEvents > 0)
-            {
-                if (!Loop.RunNext(MaxTime))
-                {
-                    Violate(ProgramChecker.Ends, "processes are still busy after four hours");
-                }
-            }
+            Settle();
         }
         while (Fails(_world.Tree) || _world.Databases.Any(IsRestored) || CallsOperator());
 
@@ -162,11 +177,23 @@ internal sealed class ProgramRun : IProgramEnvironment
         _world.Checker.OnEnded();
     }
 
+    private void Settle()
+    {
+        while (Loop.ScheduledEvents > 0)
+        {
+            if (!Loop.RunNext(MaxTime))
+            {
+                Violate(ProgramChecker.Ends, "processes are still busy after four hours");
+            }
+        }
+    }
+
     private bool CallsOperator()
     {
         var done = ModelOperator.Act(_world);
         done.ForEach(command => _trace.Write("operator", $"{command}"));
-        var hasLost = (_schedule.Taken & (Deviations.Restore | Deviations.Promotion | Deviations.Rollback)) != 0;
+        const Deviations Losses = Deviations.Restore | Deviations.Promotion | Deviations.Rollback;
+        var hasLost = ((_schedule.Taken | Given) & Losses) != 0;
 
         // A program that prepares after its record was deleted, in a database that then restarts, looks like a restore.
         if (done.Count > 0 && !hasLost && !_schedule.Taken.HasFlag(Deviations.Hibernation | Deviations.Outage))
@@ -205,7 +232,8 @@ internal sealed class ProgramRun : IProgramEnvironment
         for (var lost = 0; lost <= tree.Writes; lost++)
         {
             // Nothing can detect a silent rollback to a copy that has the record.
-            var offered = Deviations.Promotion | (lost == tree.Writes && lost > 0 ? Deviations.Rollback : 0);
+            var isAll = lost == tree.Writes && lost > 0 && !tree.HasCopiedWrites;
+            var offered = Deviations.Promotion | (isAll ? Deviations.Rollback : 0);
             if (_schedule.Choose(offered & ~Omitted) is not Deviations.None and var deviation)
             {
                 _trace.Write(tree.Name, $"DEVIATION {deviation} without the last {lost} writes");

@@ -215,7 +215,9 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
 {
     private readonly List<(long Zxid, TransactionLine Line)> _events = [];
     private EnlistedTransactionRecord? _last;
+    private EnlistedTransactionRecord? _first;
     private NodeChange? _ownerDeleted;
+    private bool _wasCommitted;
 
     /// <summary>Whether all changes up to the present were added. Otherwise a removed record may have contained a decision.</summary>
     internal bool IsComplete { get; set; }
@@ -247,6 +249,11 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
 
     /// <summary>The databases as its program has committed them; empty without such a commit in the log.</summary>
     internal IReadOnlyList<EnlistedDatabase> Committed { get; private set; } = [];
+
+    /// <summary>What the log shows for an operator's decision; null if it has no content of the record.</summary>
+    internal KnownRecord? Known => _last is null
+        ? null
+        : new(Id!, null, _last) { Origin = _first!, WasCommitted = _wasCommitted };
 
     /// <summary>The events with their zxids, oldest first.</summary>
     internal IReadOnlyList<(long Zxid, TransactionLine Line)> Events => _events;
@@ -332,6 +339,8 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
 
     private void Add(NodeChange change, EnlistedTransactionRecord record)
     {
+        _first ??= record;
+        _wasCommitted |= _ownerDeleted is not null && record.Decision == EnlistedTransactionRecord.Commit;
         Caller ??= record.Caller;
         Trace ??= record.Trace;
         Route ??= record.Route;

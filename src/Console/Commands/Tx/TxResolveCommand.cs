@@ -16,6 +16,15 @@ internal static class TxResolveCommand
         var decision = new Argument<string>("decision") { Description = "commit or abort" };
         decision.AcceptOnlyFromAmong("commit", "abort");
         var participant = new Option<string?>("--participant", "-p") { Description = "Decide only for this participant instead of for all in doubt" };
+        var branches = new Option<string?>("--branches")
+        {
+            Description = "For a program's commit: the branches that count, where its records cannot show that. IDs "
+                + "with commas between them, or none",
+        };
+        var withoutStandby = new Option<bool>("--without-standby")
+        {
+            Description = "Decide a program's transaction although a promotion of the standby could undo that",
+        };
         var yes = Confirmation.Option();
         var output = TxCommand.Output();
         var command = new Command(
@@ -23,12 +32,16 @@ internal static class TxResolveCommand
             "Manually decide a transaction whose coordinator or decision is lost permanently. Requires the "
             + "administrator's credentials; for a program's transaction, the right to write its record")
         {
-            id, decision, participant, yes, output,
+            id, decision, participant, branches, withoutStandby, yes, output,
         };
         command.SetAction((parsed, token) => ResolveAsync(
             context,
             parsed,
-            new ResolveArguments(parsed.GetValue(id)!, parsed.GetValue(decision) == "commit" ? Decision.Commit : Decision.Abort, parsed.GetValue(participant), parsed.GetValue(yes)),
+            new ResolveArguments(parsed.GetValue(id)!, parsed.GetValue(decision) == "commit" ? Decision.Commit : Decision.Abort, parsed.GetValue(participant), parsed.GetValue(yes))
+            {
+                Branches = parsed.GetValue(branches),
+                IgnoresStandby = parsed.GetValue(withoutStandby),
+            },
             TxCommand.IsJson(parsed, output),
             token));
         return command;
@@ -38,14 +51,23 @@ internal static class TxResolveCommand
     {
         if (Guid.TryParseExact(resolveArguments.Id.Split('/')[0], "D", out var record))
         {
+            var decision = new OperatorDecision(record.ToString(), resolveArguments.Decision)
+            {
+                Branches = ParseBranches(resolveArguments),
+            };
             return resolveArguments.Participant is not null
                 ? throw new UsageException($"{record} has one decision for all its databases: omit --participant")
-                : await context.WithClientAsync(
-                    parsed,
-                    session => ResolveRecordAsync(
-                        context, new(session), resolveArguments with { Id = record.ToString() }, json, token),
-                    token,
-                    await RecordLocations.SelectAsync(context, parsed, record, token));
+                : await new RecordResolution(context, parsed, decision)
+                {
+                    IsSure = resolveArguments.IsSure,
+                    IsJson = json,
+                    IgnoresStandby = resolveArguments.IgnoresStandby,
+                }.RunAsync(token);
+        }
+
+        if (resolveArguments is { Branches: not null } or { IgnoresStandby: true })
+        {
+            throw new UsageException("--branches and --without-standby apply only to the ID of a program's record");
         }
 
         if (!TransactionId.TryParse(resolveArguments.Id, out var id))
@@ -114,90 +136,15 @@ internal static class TxResolveCommand
     internal static TransactionLine? FindOtherDecision(IEnumerable<TransactionLine> lines, Decision decision) =>
         lines.FirstOrDefault(l => TransactionReportCodec.ReadDecision(l.What) is { } made && made != decision);
 
-    /// <summary>Writes the decision for a program's own connections. Workers carry it out.</summary>
-    private static async Task<int> ResolveRecordAsync(
-        CommandContext context,
-        EnlistedTransactionStore store,
-        ResolveArguments arguments,
-        bool json,
-        CancellationToken token)
+    private static string[]? ParseBranches(ResolveArguments arguments) => arguments switch
     {
-        var (id, commits) = (arguments.Id, arguments.Decision == Decision.Commit);
-        var found = await store.ReadAsync(id, token);
-        var callerId = Guid.TryParseExact(found?.Record.Caller, "D", out _) ? found!.Record.Caller : null;
-        var caller = callerId is null ? null : await store.ReadAsync(callerId, token);
-        var objection = found?.State switch
-        {
-            EnlistedTransactionState.InDoubt when commits && caller?.State is EnlistedTransactionState.Aborted =>
-                $"is a branch of {callerId}, which is aborted",
-            null => "has no record in this tree and chroot: check 'gk tx list'",
-            EnlistedTransactionState.Unknown => "has a record that this user or version cannot read",
-            EnlistedTransactionState.Open when commits => "is still running, so only its program can commit it",
-            EnlistedTransactionState.Committed => "is committed: a program with AddGrainKeeperTransactions finishes it",
-            EnlistedTransactionState.Aborted => "is aborted: a program with AddGrainKeeperTransactions finishes it",
-            _ => null,
-        };
-        if (objection is not null)
-        {
-            await context.Terminal.Error.WriteLineAsync($"gk: nothing was decided: {id} {objection}");
-            return ExitCode.Failed;
-        }
-
-        var isRunning = found!.State == EnlistedTransactionState.Open;
-        var databases = string.Join(", ", found.Unfinished.Select(d => EnlistedTransactionReader.Plain(d.Name)));
-        var what = $"this decides {arguments.Decision} manually for {databases}. " + (isRunning
-            ? "Its program can then no longer commit"
-            : callerId is not null
-            ? $"It is a branch of {callerId}: see 'gk tx show {callerId}'. Commit only if that transaction has "
-                + "committed in any database, or had committed and is prepared in all. Commit only one attempt of a "
-                + "repeated call. Otherwise abort, or the databases stay inconsistent permanently"
-            : "Commit only if a database has its changes, or if it had committed and is prepared in all its databases. "
-                + "Otherwise abort, or they stay inconsistent permanently");
-        if (!await Confirmation.AskAsync(context.Terminal, arguments.IsSure, what, token))
-        {
-            return ExitCode.Failed;
-        }
-
-        if (!isRunning)
-        {
-            var decision = commits ? EnlistedTransactionRecord.Commit : EnlistedTransactionRecord.Abort;
-            await store.WriteAsync(id, found.Record with { Decision = decision }, found.Version, token);
-        }
-        else if (await store.EndAsync(id, token) != EnlistedTransactionState.Aborted)
-        {
-            await context.Terminal.Error.WriteLineAsync($"gk: nothing was decided: {id} has ended: see 'gk tx show'");
-            return ExitCode.Failed;
-        }
-
-        var result = commits ? "committed by hand" : "aborted by hand";
-        context.Terminal.Line(json
-            ? ResultJson.Write(new { id, result }, System.Text.Json.JsonSerializerOptions.Default)
-            : $"{id}: {result}. A program with AddGrainKeeperTransactions finishes it in {databases}");
-        await (isRunning ? Task.CompletedTask : ReportRelatedAsync(context, store, callerId ?? id, token));
-        return ExitCode.Ok;
-    }
-
-    /// <summary>Names the caller and the branches of a transaction that are still in doubt.</summary>
-    private static async Task ReportRelatedAsync(
-        CommandContext context, EnlistedTransactionStore store, string caller, CancellationToken token)
-    {
-        try
-        {
-            await foreach (var other in store.ListAsync(cancellationToken: token))
-            {
-                if (other.State == EnlistedTransactionState.InDoubt && (other.Record.Caller ?? other.Id) == caller)
-                {
-                    await context.Terminal.Error.WriteLineAsync(
-                        $"gk: {other.Id} of {EnlistedTransactionReader.NameOf(other.Record)} belongs to the same "
-                        + "transaction, and keeps its locks until you resolve it too");
-                }
-            }
-        }
-        catch (GrainKeeperException e)
-        {
-            await context.Terminal.Error.WriteLineAsync($"gk: branches of {caller} may still be in doubt: {e.Message}");
-        }
-    }
+        { Branches: null } => null,
+        { Decision: Decision.Abort } => throw new UsageException("an abort includes all branches: omit --branches"),
+        { Branches: "none" } => [],
+        _ => Array.ConvertAll(arguments.Branches.Split(',', StringSplitOptions.TrimEntries), each =>
+            Guid.TryParseExact(each, "D", out var id) ? id.ToString() : throw new UsageException(
+                $"'{each}' is not the ID of a branch: --branches takes IDs with commas between them, or none")),
+    };
 
     /// <returns>The reason why no manual decision is needed or allowed; null when it is.</returns>
     private static async Task<string?> ObjectionAsync(TransactionClient client, TransactionInfo known, ResolveArguments resolveArguments, CancellationToken token)
@@ -248,5 +195,10 @@ internal static class TxResolveCommand
         return code;
     }
 
-    private sealed record ResolveArguments(string Id, Decision Decision, string? Participant, bool IsSure);
+    private sealed record ResolveArguments(string Id, Decision Decision, string? Participant, bool IsSure)
+    {
+        public string? Branches { get; init; }
+
+        public bool IgnoresStandby { get; init; }
+    }
 }

@@ -115,6 +115,9 @@ internal sealed record CallRequest(
 {
     public const int MaxFailed = 32;
 
+    /// <summary>In a service: a random number for each arrival of the request, which all its branches share.</summary>
+    public int Run { get; init; }
+
     /// <summary>The keys of earlier calls whose branches this request cannot continue.</summary>
     public IReadOnlyList<string> Separate { get; init; } = [];
 

@@ -13,7 +13,10 @@ internal sealed partial record EnlistedTransactionRecord
     /// <inheritdoc cref="CallRequest.Number"/>
     public int Request { get; init; }
 
-    /// <summary>The sender's last requests that will never count, or null.</summary>
+    /// <inheritdoc cref="CallRequest.Run"/>
+    public int Run { get; init; }
+
+    /// <summary>The sender's last requests that had failed before this one, or null.</summary>
     public IReadOnlyList<int>? Failed { get; init; }
 
     /// <summary>Returns the <see cref="CallRequest.Sender"/> of the requests of a transaction or branch.</summary>
@@ -25,6 +28,18 @@ internal sealed partial record EnlistedTransactionRecord
     {
         Sender = request?.Sender,
         Request = request?.Number ?? 0,
+        Run = request?.Run ?? 0,
         Failed = request?.Failed is [_, ..] failed ? failed : null,
     };
+
+    /// <summary>
+    /// Whether two branches are a call and its retry: two runs of one request, or a request and a later one to the same
+    /// endpoint that reports its failure. An open branch names only its first request, whose failure does not end it.
+    /// </summary>
+    public bool IsOtherAttemptOf(EnlistedTransactionRecord other) =>
+        Sender is not null && Sender == other.Sender && !Continues && !other.Continues
+        && (Request == other.Request
+            ? Run != other.Run
+            : (Program, Route) == (other.Program, other.Route)
+                && (Failed?.Contains(other.Request) == true || other.Failed?.Contains(Request) == true));
 }

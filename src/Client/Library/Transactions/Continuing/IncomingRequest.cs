@@ -9,7 +9,8 @@ namespace GrainKeeper.Client.Transactions.Continuing;
 /// <param name="header">The text of <see cref="CallHeader"/>; null if the caller has sent none.</param>
 /// <param name="service">The name of the program, alike in all its instances.</param>
 /// <param name="identity">Is the same object for each join of one request.</param>
-internal sealed class IncomingRequest(string? header, string service, object identity)
+/// <param name="run">See <see cref="CallRequest.Run"/>.</param>
+internal sealed class IncomingRequest(string? header, string service, object identity, int run = 0)
 {
     private readonly ConcurrentDictionary<string, bool> _used = new(StringComparer.Ordinal);
     private IReadOnlyList<string> _below = [];
@@ -17,7 +18,7 @@ internal sealed class IncomingRequest(string? header, string service, object ide
     private long _earlierActions;
 
     /// <summary>Null if the caller does not number its requests.</summary>
-    public CallRequest? Call { get; } = CallHeader.TryParse(header);
+    public CallRequest? Call { get; } = CallHeader.TryParse(header) is { } call ? call with { Run = run } : null;
 
     public string Service => service;
 

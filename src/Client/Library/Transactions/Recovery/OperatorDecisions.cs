@@ -1,0 +1,120 @@
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Core.Jute;
+
+namespace GrainKeeper.Client.Transactions.Recovery;
+
+/// <summary>Hosts an <see cref="OperatorDecision"/>. Workers carry out what it writes.</summary>
+/// <param name="client">A session in the tree with the records.</param>
+/// <param name="decision">The decision.</param>
+internal sealed class OperatorDecisions(IGrainKeeperClient client, OperatorDecision decision)
+{
+    private const int MaxWrites = 20;
+    private static readonly TimeSpan StandbyInterval = TimeSpan.FromMilliseconds(100);
+
+    private readonly EnlistedTransactionStore _store = new(client);
+    private readonly Dictionary<string, string?> _copied = [];
+
+    /// <summary>What the tree's log shows about the caller and its branches; empty unless that is complete.</summary>
+    public IReadOnlyList<KnownRecord> History { get; init; } = [];
+
+    /// <summary>
+    /// With <see cref="OperatorDecision.HasStandby"/>: reads the data of a record in the standby; empty if it has none.
+    /// </summary>
+    public Func<string, CancellationToken, Task<ReadOnlyMemory<byte>>>? ReadCopyAsync { get; init; }
+
+    /// <summary>Returns the first step, and changes nothing.</summary>
+    public async Task<OperatorStep> PlanAsync(CancellationToken token) =>
+        decision.Step(await ReadAsync(token).OnPool());
+
+    /// <summary>Carries out the decision, and returns its final step.</summary>
+    /// <param name="token">Limits the wait for the standby too.</param>
+    /// <exception cref="GrainKeeperException">The records cannot be read or written.</exception>
+    public async Task<OperatorStep> RunAsync(CancellationToken token)
+    {
+        for (var writes = 0; writes < MaxWrites; writes++)
+        {
+            switch (await PlanAsync(token).OnPool())
+            {
+                case OperatorStep.Refuse refusal:
+                    return refusal;
+                case OperatorStep.DeleteOwner end when await _store.DeleteOwnerAsync(decision.Id, token).OnPool():
+                    return end;
+                case OperatorStep.Decide last when await WriteAsync(last.Verdicts, v => v.Decided, token).OnPool():
+                    return last;
+                case OperatorStep.Note note:
+                    await WriteAsync(note.Verdicts, v => v.Noted, token).OnPool();
+                    break;
+                case OperatorStep.AwaitStandby wait:
+                    await ReadCopiesAsync(wait.Verdicts, token).OnPool();
+                    break;
+            }
+        }
+
+        throw new GrainKeeperException(
+            ErrorCode.BadVersion,
+            $"the records of {decision.Id} have changed during {MaxWrites} attempts to decide it: try again",
+            EnlistedTransactionStore.PathOf(decision.Id));
+    }
+
+    private async Task<List<KnownRecord>> ReadAsync(CancellationToken token)
+    {
+        // This read also makes the session's list include all branches that existed before it.
+        await _store.ReadAsync(decision.Id, token).OnPool();
+        var ids = await _store.ListAsync(cancellationToken: token).Where(t => t.Record.Caller == decision.Id)
+            .Select(t => t.Id).ToListAsync(token).OnPool();
+        string[] all = [.. History.Select(r => r.Id).Prepend(decision.Id).Union(ids)];
+        var current = await _store.ReadAsync(all, ReadConsistency.Linearizable, token).OnPool();
+        var past = History.ToDictionary(r => r.Id);
+        return [.. all.Select(Describe).OfType<KnownRecord>()];
+
+        KnownRecord? Describe(string id) => current.GetValueOrDefault(id) is { } found
+            ? (past.GetValueOrDefault(id) ?? new(id, null, found.Record)) with
+            {
+                State = found.State,
+                Record = found.Record,
+                Version = found.Version,
+                Copied = _copied.GetValueOrDefault(id),
+            }
+            : past.GetValueOrDefault(id);
+    }
+
+    /// <summary>Returns false if a worker has changed or deleted a record since it was read.</summary>
+    private async Task<bool> WriteAsync(
+        IReadOnlyList<OperatorVerdict> verdicts,
+        Func<OperatorVerdict, EnlistedTransactionRecord> content,
+        CancellationToken token)
+    {
+        var writes = verdicts.Select(v => new TreeOperation.SetData(
+            EnlistedTransactionStore.PathOf(v.Found.Id), content(v).Encode(), v.Found.Version));
+        var result = await client.MultiAsync([.. writes], token).OnPool();
+        var error = result.Succeeded ? ErrorCode.Ok : result.Results[result.FailedAt].Error;
+        return error is ErrorCode.Ok or ErrorCode.BadVersion or ErrorCode.NoNode
+            ? result.Succeeded
+            : throw EnlistedTransactionStore.Failure(error, "write a record in");
+    }
+
+    /// <summary>Waits until the standby has a note, or until that may never happen.</summary>
+    private async Task ReadCopiesAsync(IReadOnlyList<OperatorVerdict> verdicts, CancellationToken token)
+    {
+        foreach (var (found, choice) in verdicts)
+        {
+            while (await ReadChoiceAsync(found.Id, token).OnPool() != choice)
+            {
+                if ((await _store.ReadAsync(found.Id, token).OnPool())?.Record.Chosen != choice)
+                {
+                    return;
+                }
+
+                await Task.Delay(StandbyInterval, ProgramContext.Time, token).OnPool();
+            }
+        }
+    }
+
+    private async Task<string?> ReadChoiceAsync(string id, CancellationToken token)
+    {
+        var data = await ReadCopyAsync!(EnlistedTransactionStore.PathOf(id), token).OnPool();
+        return _copied[id] = EnlistedTransactionRecord.Decode(data.Span)?.Chosen;
+    }
+}

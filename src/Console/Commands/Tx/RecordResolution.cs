@@ -1,0 +1,206 @@
+using System.CommandLine;
+using GrainKeeper.Client;
+using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Transactions;
+using GrainKeeper.Client.Transactions.Recovery;
+using GrainKeeper.Console.Standby;
+using GrainKeeper.Contracts.Standby;
+using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Programs;
+using static GrainKeeper.Console.Commands.Tx.EnlistedTransactionReader;
+
+namespace GrainKeeper.Console.Commands.Tx;
+
+/// <summary><c>gk tx resolve</c> for a program's transaction with its branches.</summary>
+/// <param name="context">The command.</param>
+/// <param name="parsed">Its command line.</param>
+/// <param name="decision">The decision. Its <see cref="OperatorDecision.HasStandby"/> is not known yet.</param>
+internal sealed class RecordResolution(CommandContext context, ParseResult parsed, OperatorDecision decision)
+{
+    private const string WithoutStandby =
+        "add --without-standby, and then do not promote the standby before it has caught up";
+
+    internal bool IsSure { get; init; }
+
+    internal bool IsJson { get; init; }
+
+    internal bool IgnoresStandby { get; init; }
+
+    private string Word => decision.Decision == Decision.Commit ? "commit" : "abort";
+
+    internal async Task<int> RunAsync(CancellationToken token)
+    {
+        var location = await RecordLocations.SelectAsync(context, parsed, Guid.Parse(decision.Id), token);
+        return await context.WithClientAsync(
+            parsed, session => RunAsync(session, location ?? (options => options), token), token, location);
+    }
+
+    private static string DatabasesOf(IEnumerable<OperatorVerdict> verdicts) =>
+        string.Join(", ", verdicts.SelectMany(v => v.Found.Record.Unfinished).Select(d => Plain(d.Name)).Distinct());
+
+    private static async Task<ReadOnlyMemory<byte>> ReadCopyAsync(
+        GrainKeeperClient standby, string path, CancellationToken token)
+    {
+        try
+        {
+            return (await standby.GetDataAsync(path, cancellationToken: token)).Data;
+        }
+        catch (Exception e) when (e is NoNodeException or ConnectionLossException or OperationTimeoutException)
+        {
+            return default;
+        }
+    }
+
+    private async Task<int> RunAsync(
+        GrainKeeperClient session,
+        Func<GrainKeeperClientOptions, GrainKeeperClientOptions> locate,
+        CancellationToken token)
+    {
+        var history = await ReadHistoryAsync(session, token);
+        var plan = await new OperatorDecisions(session, decision) { History = history }.PlanAsync(token);
+        if (plan is OperatorStep.Refuse)
+        {
+            return await ReportAsync(session, plan, token);
+        }
+
+        var pair = IgnoresStandby || plan is OperatorStep.DeleteOwner ? null : await FindPairAsync(token);
+        if (pair is { IsStandbyConnected: false })
+        {
+            return await FailAsync($"nothing was decided: the standby {Plain(pair.RemoteName)} is not copying, so its "
+                + $"promotion could undo the decision. Start it, or {WithoutStandby}");
+        }
+
+        if (!await Confirmation.AskAsync(context.Terminal, IsSure, Describe(plan), token))
+        {
+            return ExitCode.Failed;
+        }
+
+        if (plan is OperatorStep.DeleteOwner)
+        {
+            // The operator has confirmed no decision of a doubt, so this does not begin again.
+            return await session.EnlistedTransactions.DeleteOwnerAsync(decision.Id, token)
+                ? await ReportAsync(session, plan, token)
+                : await FailAsync($"nothing was decided: {decision.Id} has ended: see 'gk tx show'");
+        }
+
+        await using var standby = pair is null ? null : GrainKeeperClient.Start(OptionsOf(pair, locate));
+        var host = new OperatorDecisions(session, decision with { HasStandby = pair is not null })
+        {
+            History = history,
+            ReadCopyAsync = (path, limited) => ReadCopyAsync(standby!, path, limited),
+        };
+        try
+        {
+            await context.LimitAsync(parsed, async limited => plan = await host.RunAsync(limited), token);
+        }
+        catch (Exception e) when (pair is not null && e is TimeoutException or NoAuthException or AuthFailedException)
+        {
+            return await FailAsync($"{decision.Id} may still be in doubt, because the standby {Plain(pair.RemoteName)} "
+                + $"has not shown the decision: {e.Message}. Repeat the same command when this machine can read the "
+                + $"record there, or {WithoutStandby}");
+        }
+
+        return await ReportAsync(session, plan, token);
+    }
+
+    /// <summary>After the restore of a database, only the log still shows which records belong together.</summary>
+    private async Task<KnownRecord[]> ReadHistoryAsync(GrainKeeperClient session, CancellationToken token)
+    {
+        try
+        {
+            if (await session.EnlistedTransactions.ReadAsync(decision.Id, token)
+                    is { State: EnlistedTransactionState.Open }
+                || await FindAsync(context.Terminal, session, decision.Id, null, isInHistory: true, token)
+                    is not { } own)
+            {
+                return [];
+            }
+
+            // A part of the log could show the caller's commit, but not that of a branch.
+            EnlistedTransactionHistory[] all =
+                [own, .. await TransactionBranches.FindAsync(context.Terminal, session, decision.Id, own, token)];
+            return all.All(each => each.IsComplete) ? [.. all.Select(each => each.Known).OfType<KnownRecord>()] : [];
+        }
+        catch (NoAuthException e)
+        {
+            await context.Terminal.Error.WriteLineAsync($"gk: the history of {decision.Id} is missing: {e.Message}");
+            return [];
+        }
+    }
+
+    /// <summary>Returns the report of the active ensemble; null if it has no standby.</summary>
+    private async Task<StandbyReport?> FindPairAsync(CancellationToken token)
+    {
+        await using var own = await StandbyConnection.OpenAsync(context, parsed, token);
+        return (own.Leader ?? throw own.NoLeader()) is { Pair: not 0 } leader ? leader : null;
+    }
+
+    private GrainKeeperClientOptions OptionsOf(
+        StandbyReport pair, Func<GrainKeeperClientOptions, GrainKeeperClientOptions> locate)
+    {
+        var own = locate(context.ClientOptions(parsed));
+        return own with
+        {
+            Servers = ConnectString.Parse(string.Join(',', pair.RemoteServers)) with { Chroot = own.Servers.Chroot },
+            ClusterId = pair.RemoteClusterId,
+            Credentials = StandbyConnection.RemoteCredentials(context, parsed),
+            ReadConsistency = ReadConsistency.Eventual,
+        };
+    }
+
+    private string Describe(OperatorStep plan)
+    {
+        if (plan is not OperatorStep.Plan { Verdicts: var verdicts })
+        {
+            return $"this decides Abort manually for {decision.Id}. Its program can then no longer commit";
+        }
+
+        var omitted = verdicts.ToLookup(v => v.Choice == EnlistedTransactionRecord.Omit);
+        var parts = omitted.OrderBy(some => some.Key).Select(some => some.Key
+            ? $"Abort for {string.Join(", ", some.Select(v => v.Found.Id))}, whose calls do not count"
+            : $"{decision.Decision} manually for {DatabasesOf(some)}");
+        return $"this decides {string.Join(", and ", parts)}. Commit only if a database has its changes, or if it had "
+            + "committed and is prepared in all its databases. Otherwise abort, or they stay inconsistent permanently";
+    }
+
+    private async Task<int> ReportAsync(GrainKeeperClient session, OperatorStep last, CancellationToken token)
+    {
+        switch (last)
+        {
+            case OperatorStep.Refuse refusal:
+                return await FailAsync($"nothing was decided: {OperatorRefusals.Explain(refusal, decision.Id, Word)}");
+            case OperatorStep.Plan plan:
+                foreach (var verdict in plan.Verdicts)
+                {
+                    Print(verdict.Found.Id, verdict.Commits, DatabasesOf([verdict]));
+                }
+
+                return ExitCode.Ok;
+            default:
+                if (await session.EnlistedTransactions.ReadAsync(decision.Id, token)
+                    is { State: EnlistedTransactionState.InDoubt })
+                {
+                    return await FailAsync($"{decision.Id} no longer runs, but a promotion or restore may have lost "
+                        + "its commit: compare the participants' data, and decide it again");
+                }
+
+                Print(decision.Id, commits: false, "its databases");
+                return ExitCode.Ok;
+        }
+    }
+
+    private void Print(string id, bool commits, string databases)
+    {
+        var result = commits ? "committed by hand" : "aborted by hand";
+        context.Terminal.Line(IsJson
+            ? ResultJson.Write(new { id, result }, System.Text.Json.JsonSerializerOptions.Default)
+            : $"{id}: {result}. A program with AddGrainKeeperTransactions finishes it"
+                + (databases.Length > 0 ? $" in {databases}" : null));
+    }
+
+    private async Task<int> FailAsync(string message)
+    {
+        await context.Terminal.Error.WriteLineAsync($"gk: {message}");
+        return ExitCode.Failed;
+    }
+}
