@@ -188,6 +188,7 @@ long_seeds() {
 long_explore() {
   built tests/Simulation
   step simulate --explore Founding --deviations 2
+  step simulate --explore Restored --deviations 2
   for world in TwoPhase ThreePhase PaxosCommit Program Service Cart Election Failover; do
     step simulate --explore $world --deviations 3
   done

@@ -132,7 +132,10 @@ internal sealed class ProgramChecker(ProgramWorld world)
         foreach (var caller in world.Transactions.Where(t => t is { Caller: null, IsDecided: true }))
         {
             rows.ForEach(row => Require(caller.CountedRows.Contains(row), Counted, row, "is kept"));
-            caller.CountedRows.ForEach(row => Require(rows.Contains(row), Counted, row, "is dropped"));
+
+            // Atomicity has already checked that an operator's abort is whole.
+            caller.CountedRows.ForEach(
+                row => Require(rows.Contains(row) || row.Branch.IsAbortedByOperator, Counted, row, "is dropped"));
             Require(!caller.HasMissedRow && rows.DistinctBy(r => r.Branch).Count() <= 1, Seen, caller.Id, "misses one");
         }
     }

@@ -4,10 +4,9 @@ using GrainKeeper.Client.Transactions.Recovery;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Programs;
 
-namespace GrainKeeper.Console.Tests;
+namespace GrainKeeper.Cluster.Tests.Transactions;
 
 /// <summary>An operator decides a program's transaction in the active ensemble of a pair.</summary>
-[Collection(StandbyTests.SourceCredentials)]
 [Trait("Tier", "Full")]
 public sealed class ResolveWithStandbyTests : IAsyncLifetime
 {
