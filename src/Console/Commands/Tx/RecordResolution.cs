@@ -159,8 +159,8 @@ internal sealed class RecordResolution(CommandContext context, ParseResult parse
         var parts = omitted.OrderBy(some => some.Key).Select(some => some.Key
             ? $"Abort for {string.Join(", ", some.Select(v => v.Found.Id))}, whose calls do not count"
             : $"{decision.Decision} manually for {DatabasesOf(some)}");
-        return $"this decides {string.Join(", and ", parts)}. Commit only if a database has its changes, or if it had "
-            + "committed and is prepared in all its databases. Otherwise abort, or they stay inconsistent permanently";
+        return $"this decides {string.Join(", and ", parts)}. Commit only if a database or grain has its changes. "
+            + "Otherwise abort, or they may stay inconsistent permanently";
     }
 
     private async Task<int> ReportAsync(GrainKeeperClient session, OperatorStep last, CancellationToken token)

@@ -143,7 +143,7 @@ internal sealed class PreparedFinisher(EnlistedTransactionStore store, IRecovera
             logger.LogError(
                 "Transaction {Id} stays prepared in {Database}, because a promotion or restore, of the ensemble or of "
                     + "this database, may have lost its decision. Commit it with 'gk tx resolve' if another database "
-                    + "has its changes, or if it had committed and is prepared in all its databases. Else abort it",
+                    + "or a grain has its changes. Otherwise abort it",
                 id,
                 locked.Name);
         }
