@@ -38,6 +38,22 @@ public sealed class PairTests(ITestOutputHelper output)
 
     [Fact]
     [Trait("Tier", "Full")]
+    public void Carts_with_retries_are_whole_after_a_promotion_and_the_decisions_of_the_operator()
+    {
+        // Every fifth seed has carts, and in these the active ensemble is cut off.
+        var resolved = 0;
+        for (var i = 0; i < 40 && (resolved == 0 || i < TestDepth.Of(gate: 1, whole: 40)); i++)
+        {
+            var (run, failure) = PairSimulation.Run(1 + (40 * i), Features.Pair | Features.Programs);
+            Assert.True(failure is null, $"seed {1 + (40 * i)}: {failure}");
+            resolved += run.ResolvedCarts;
+        }
+
+        Assert.True(resolved > 0, "the operator has committed a cart");
+    }
+
+    [Fact]
+    [Trait("Tier", "Full")]
     public void Transactions_across_services_stay_atomic_despite_faults_and_a_promotion()
     {
         var runs = new List<(PairSimulation Run, Exception? Failure)>();

@@ -28,8 +28,13 @@ internal sealed class Cart(string name, EventLoop loop)
     /// <summary>The number of the caller's calls and own changes that count.</summary>
     public int Calls => _replies.Count;
 
-    /// <summary>Whether a failure outside of the guarantees has exempted it from the checks.</summary>
-    public bool IsExcused { get; set; }
+    public long BeganAt { get; } = loop.Now;
+
+    /// <summary>Whether a failure outside of the guarantees exempts it from the checks.</summary>
+    public required Func<Cart, bool> IsExcused { get; init; }
+
+    /// <summary>Whether a row belongs to a call that has returned to the outermost caller.</summary>
+    public bool Counts(string row) => _counted.Contains(row);
 
     /// <summary>Names a row. Each run of a request writes its own.</summary>
     public string NextRow(string database) => $"{database}{++_rows}";
@@ -43,7 +48,7 @@ internal sealed class Cart(string name, EventLoop loop)
 
     public void Commit(string row)
     {
-        Require(_counted.Contains(row), "a call that has failed has no effect", row);
+        Require(Counts(row), "a call that has failed has no effect", row);
         _committed.Add(row);
     }
 
@@ -55,22 +60,30 @@ internal sealed class Cart(string name, EventLoop loop)
     public void CheckEnd()
     {
         var lacking = string.Join(' ', _counted.Except(_committed));
-        Require(!HasRows || lacking is "", "all calls that count commit, or none", $"without {lacking}");
-        Require(Outcome != !HasRows || _counted.Count == 0, "the caller learns the outcome", $"commit: {Outcome}");
+        Check(!HasRows || lacking is "", "all calls that count commit, or none", $"without {lacking}");
+        Check(Outcome != !HasRows || _counted.Count == 0, "the caller learns the outcome", $"commit: {Outcome}");
         foreach (var reply in HasRows ? _replies : [])
         {
             var (missed, dirty) = (string.Join(' ', reply.Missed), string.Join(' ', reply.Seen.Except(_counted)));
-            Require(missed is "", "a call sees the earlier ones", $"{reply.Rows[0]} has missed {missed}");
-            Require(dirty is "", "a call sees no failed one", $"{reply.Rows[0]} has seen {dirty}");
+            Check(missed is "", "a call sees the earlier ones", $"{reply.Rows[0]} has missed {missed}");
+            Check(dirty is "", "a call sees no failed one", $"{reply.Rows[0]} has seen {dirty}");
         }
     }
 
     // The library would catch an exception that is thrown here.
     public void Require(bool holds, string property, string details)
     {
-        if (!holds && !IsExcused)
+        if (!holds)
         {
-            loop.After(0, () => throw new PropertyViolatedException(property, $"{name}: {details}"));
+            loop.After(0, () => Check(false, property, details));
+        }
+    }
+
+    private void Check(bool holds, string property, string details)
+    {
+        if (!holds && !IsExcused(this))
+        {
+            throw new PropertyViolatedException(property, $"{name}: {details}");
         }
     }
 }

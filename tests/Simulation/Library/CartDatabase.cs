@@ -11,18 +11,33 @@ internal sealed class CartDatabase(string name, EventLoop loop) : IRecoverableDa
     private readonly SortedDictionary<string, (CartSession Session, long Since)> _prepared =
         new(StringComparer.Ordinal);
 
+    private readonly List<(string Name, CartSession Session)> _history = [];
+
     public string Name => name;
 
     /// <summary>The prepared transactions, by their names.</summary>
     public IEnumerable<(string Name, CartSession Session)> Prepared => _prepared.Select(p => (p.Key, p.Value.Session));
 
-    /// <summary>Whether workers reach it.</summary>
+    /// <summary>Whether the next commit or rollback reaches it.</summary>
     public Func<bool> IsReachable { get; init; } = () => true;
 
-    public void Prepare(string branch, CartSession session) => _prepared.Add(branch, (session, loop.Now));
+    /// <summary>Returns the transactions that a record's program has ever prepared.</summary>
+    public IEnumerable<CartSession> SessionsOf(string record) =>
+        _history.Where(each => each.Name.StartsWith(record, StringComparison.Ordinal)).Select(each => each.Session);
+
+    public void Prepare(string branch, CartSession session)
+    {
+        _prepared.Add(branch, (session, loop.Now));
+        _history.Add((branch, session));
+    }
 
     public void Finish(string branch, bool commit)
     {
+        if (!IsReachable())
+        {
+            throw new IOException("the database is unreachable");
+        }
+
         if (_prepared.Remove(branch, out var found) && commit)
         {
             found.Session.Rows.ForEach(found.Session.Cart.Commit);
@@ -47,7 +62,7 @@ internal sealed class CartDatabase(string name, EventLoop loop) : IRecoverableDa
 
     private Task FinishAsync(string branch, bool commit)
     {
-        Finish(IsReachable() ? branch : throw new IOException("the database is unreachable"), commit);
+        Finish(branch, commit);
         return Task.CompletedTask;
     }
 }

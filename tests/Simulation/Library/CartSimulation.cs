@@ -76,7 +76,6 @@ public sealed class CartSimulation
         _runner.Await("all carts end", () => _carts.Running > dead ? [$"{_carts.Running - dead} carts"] : []);
         AwaitEnd();
         _carts.All.ForEach(cart => cart.CheckEnd());
-        _runner.Run(Millisecond);
     }
 
     private void StartCart(bool isMild)

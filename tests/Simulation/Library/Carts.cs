@@ -32,6 +32,9 @@ internal sealed class Carts
     /// <summary>Whether processes may die.</summary>
     public required Func<bool> IsFaulty { get; init; }
 
+    /// <inheritdoc cref="Cart.IsExcused"/>
+    public Func<Cart, bool> IsExcused { get; init; } = _ => false;
+
     /// <summary>Precedes each commit.</summary>
     public Func<Task> Committing { get; init; } = () => Task.CompletedTask;
 
@@ -50,7 +53,10 @@ internal sealed class Carts
     /// <param name="isMild">See <see cref="Cart.IsMild"/>. Servers and processes must have no faults then.</param>
     public async Task RunAsync(ICartProcess process, bool isMild)
     {
-        var cart = new Cart($"cart {All.Count + 1}", _loop) { IsMild = isMild, AuditContinues = _random.Chance(0.5) };
+        var cart = new Cart($"cart {All.Count + 1}", _loop)
+        {
+            IsMild = isMild, AuditContinues = _random.Chance(0.5), IsExcused = IsExcused,
+        };
         All.Add(cart);
         Running++;
         await TryAsync(cart, () => FillAsync(cart, process));
@@ -77,7 +83,9 @@ internal sealed class Carts
     private async Task FillAsync(Cart cart, ICartProcess process)
     {
         var settings = new TransactionSettings { Timeout = TimeSpan.FromSeconds(3) };
-        await using var transaction = await process.Client.Transactions.BeginAsync(settings);
+        var ticket = new TransactionTicket($"root:1:{All.Count}", [], 0, []);
+        await using var transaction =
+            new TransactionBuilder((TransactionClient)process.Client.Transactions, settings, ticket);
         _trace.Write(cart.Name, $"begins as {transaction.Id}");
         if (_random.Chance(0.7))
         {

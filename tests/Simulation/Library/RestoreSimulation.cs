@@ -1,5 +1,8 @@
+using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Client.Transactions.Recovery;
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Simulation.Library;
@@ -114,11 +117,10 @@ public sealed class RestoreSimulation
         var decisions = new List<string>();
         foreach (var found in doubtful)
         {
-            var decision = Array.Exists(_databases, d => d.Read(orders[found.Id]).Value > 0)
-                ? EnlistedTransactionRecord.Commit
-                : EnlistedTransactionRecord.Abort;
-            decisions.Add(decision);
-            Operate(store => store.WriteAsync(found.Id, found.Record with { Decision = decision }));
+            var commits = Array.Exists(_databases, d => d.Read(orders[found.Id]).Value > 0);
+            var decision = new OperatorDecision(found.Id, commits ? Decision.Commit : Decision.Abort);
+            decisions.Add(commits ? EnlistedTransactionRecord.Commit : EnlistedTransactionRecord.Abort);
+            Operate(client => new OperatorDecisions(client, decision).RunAsync(default));
         }
 
         Await("decisions are carried out", all => all.Where(t => !t.IsFinished).Select(t => t.Id).Concat(Prepared));
@@ -208,14 +210,15 @@ public sealed class RestoreSimulation
         _runner.Await(property, () =>
         {
             KeepWorker();
-            Operate(async store => all = await store.ListAsync(Client.ReadConsistency.Linearizable).ToListAsync());
+            Operate(async client =>
+                all = await client.EnlistedTransactions.ListAsync(ReadConsistency.Linearizable).ToListAsync());
             return [.. outstanding(all)];
         });
         return all;
     }
 
     /// <summary>Runs a command of the operator, in new processes until it succeeds.</summary>
-    private void Operate(Func<EnlistedTransactionStore, Task> command)
+    private void Operate(Func<GrainKeeperClient, Task> command)
     {
         var (name, last) = ($"command {_programs.Count}", default(LibraryProgram));
         _runner.Await("the operator's command succeeds", () =>
@@ -223,7 +226,7 @@ public sealed class RestoreSimulation
             if (!_checker.Successes.ContainsKey(name) && last?.Pending(CallKind.Requests).Any() != true)
             {
                 var console = last = StartProgram();
-                console.Start(name, CallKind.Requests, _ => command(console.Client.EnlistedTransactions), false);
+                console.Start(name, CallKind.Requests, _ => command(console.Client), false);
             }
 
             return _checker.Successes.ContainsKey(name) ? [] : [name];

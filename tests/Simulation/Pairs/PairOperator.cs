@@ -28,6 +28,10 @@ public sealed class PairOperator(PairSimulation world, SimRandom random, int lea
     /// <summary>Whether the disaster is due. It then begins as soon as both ensembles are healthy, and no other fault is injected while it waits.</summary>
     public bool IsDisasterDue => disaster != PairDisaster.None && Disasters == 0 && Loop.Now >= _disasterAt;
 
+    /// <summary>Whether the disaster is due, or will be within two seconds.</summary>
+    public bool IsDisasterNear =>
+        disaster != PairDisaster.None && Disasters == 0 && Loop.Now >= _disasterAt - (2 * Second);
+
     /// <summary>Whether the operator still starts new commands.</summary>
     public bool IsWorking { get; set; } = true;
 

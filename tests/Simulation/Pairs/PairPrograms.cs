@@ -237,17 +237,8 @@ public sealed class PairPrograms : IDisposable
                 _world.Used |= Features.LostDecision;
                 var commit = transaction.Outcome == Decision.Commit;
                 transaction.CheckedUntil = commit ? transaction.CheckedUntil : 0;
-                if (_grains is not null)
-                {
-                    var decision = commit ? EnlistedTransactionRecord.Commit : EnlistedTransactionRecord.Abort;
-                    await Records.WriteAsync(listed.Id, listed.Record with { Decision = decision }, listed.Version);
-                    continue;
-                }
-
-                foreach (var database in listed.Unfinished)
-                {
-                    transaction.Finish(int.Parse(database.Id, CultureInfo.InvariantCulture), commit, "the operator");
-                }
+                await new PairDecisions(_world, _tree, _operator)
+                    .DecideAsync(new(listed.Id, commit ? Decision.Commit : Decision.Abort), _ => false);
             }
         }
     }

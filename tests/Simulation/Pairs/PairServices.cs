@@ -27,8 +27,8 @@ public sealed class PairServices : IDisposable
     private readonly Dictionary<string, Row> _prepared = new(StringComparer.Ordinal);
     private readonly BranchGrains _grains;
 
-    // The rows of the branches with grains, by their records.
-    private readonly Dictionary<string, Row> _rowsOfGrains = new(StringComparer.Ordinal);
+    // The rows that have prepared, and those of the branches with grains, by their records.
+    private readonly Dictionary<string, Row> _rowsOfRecords = new(StringComparer.Ordinal);
     private EnlistedTransactionIds? _ids;
     private int _orders;
 
@@ -249,7 +249,7 @@ public sealed class PairServices : IDisposable
             GrainCommits += commit ? 1 : 0;
             update.Finish(commit, "its grain");
         });
-        _rowsOfGrains[record] = own;
+        _rowsOfRecords[record] = own;
         return own.Grain.Access == GrainAccess.Update ? [update] : [];
     }
 
@@ -261,7 +261,7 @@ public sealed class PairServices : IDisposable
         }
     }
 
-    /// <summary>The operator finishes the rows in doubt as their orders have ended elsewhere.</summary>
+    /// <summary>The operator decides the callers in doubt as their orders have ended elsewhere.</summary>
     private async Task DecideByHandAsync()
     {
         if (!_prepared.Values.Any(row => _world.Loop.Now - row.PreparedAt > 5 * Second)
@@ -274,19 +274,16 @@ public sealed class PairServices : IDisposable
         await foreach (var listed in _operator.Client.EnlistedTransactions.ListAsync())
         {
             if (listed is { State: EnlistedTransactionState.InDoubt, Record.Decision: EnlistedTransactionRecord.Lost }
-                && MayHaveLost
-                && (_prepared.GetValueOrDefault($"{listed.Id}/1") ?? _rowsOfGrains.GetValueOrDefault(listed.Id))
-                    is { } row)
+                && MayHaveLost && _rowsOfRecords.GetValueOrDefault(listed.Id) is { } row)
             {
                 row.Order.CheckedUntil = row.Order.Outcome is null ? 0 : row.Order.CheckedUntil;
-                var commit = row.IsCounted && row.Order.Outcome == Decision.Commit;
-                row.Finish(commit, "the operator");
-                if (row.Grain is not null)
-                {
-                    var decision = commit ? EnlistedTransactionRecord.Commit : EnlistedTransactionRecord.Abort;
-                    await _operator.Client.EnlistedTransactions
-                        .WriteAsync(listed.Id, listed.Record with { Decision = decision }, listed.Version);
-                }
+
+                // A record that a worker has created again names no caller, so only its own row decides it.
+                var commit = row.Order.Outcome == Decision.Commit
+                    && (listed.Record.Caller is not null || row.IsCounted);
+                await new PairDecisions(_world, _tree, _operator).DecideAsync(
+                    new(listed.Record.Caller ?? listed.Id, commit ? Decision.Commit : Decision.Abort),
+                    branch => _rowsOfRecords.GetValueOrDefault(branch)?.IsCounted == true);
             }
         }
     }
@@ -345,6 +342,7 @@ public sealed class PairServices : IDisposable
             await ReachAsync(cancellationToken);
             (_branch, PreparedAt) = Outcome is null ? (branch, services._world.Loop.Now) : throw new IOException();
             services._prepared.Add(branch, this);
+            services._rowsOfRecords[branch[..36]] = this;
             return null;
         }
 

@@ -49,6 +49,7 @@ public sealed class PairSimulation
     private IReadOnlyDictionary<string, byte[]> _migrated = new Dictionary<string, byte[]>();
     private PairPrograms? _programs;
     private PairServices? _services;
+    private PairCarts? _carts;
     private long _tickets;
     private long _connections;
 
@@ -195,6 +196,9 @@ public sealed class PairSimulation
     /// <inheritdoc cref="PairServices.GrainCommits"/>
     public int BranchGrainCommits => _services?.GrainCommits ?? 0;
 
+    /// <inheritdoc cref="PairCarts.Resolved"/>
+    public int ResolvedCarts => _carts?.Resolved ?? 0;
+
     /// <summary>How often clients have had a lock.</summary>
     public int Locks => _lockers.Sum(l => l.Acquired);
 
@@ -215,6 +219,7 @@ public sealed class PairSimulation
             run.Run();
             run._programs?.Check();
             run._services?.Check();
+            run._carts?.Check();
             return (run, null);
         }
         catch (Exception e)
@@ -230,6 +235,7 @@ public sealed class PairSimulation
         {
             run._programs?.Dispose();
             run._services?.Dispose();
+            run._carts?.Dispose();
         }
     }
 
@@ -459,12 +465,16 @@ public sealed class PairSimulation
 
         _programs = Has(Features.Programs) ? new PairPrograms(this, Random.Fork(), _seed % 4 == 3) : null;
         _services = Has(Features.Programs) && _seed % 5 == 2 ? new PairServices(this, Random.Fork()) : null;
+        _carts = Has(Features.Programs) && Has(Features.Pair) && _seed % 5 == 1
+            ? new PairCarts(this, Random.Fork())
+            : null;
         _sessions.AddRange([.. _clients, .. _watchers, .. _lockers]);
         _sessions.AddRange(Has(Features.Reconfiguration) ? [_reconfigurer] : []);
         _sessions.AddRange(Has(Features.Reconfiguration | Features.Pair) ? [] : [TreeAdministrator]);
         _sessions.ForEach(s => s.Start());
         _programs?.Start();
         _services?.Start();
+        _carts?.Start();
         Transfers.Work();
         CalmUntil = Loop.Now + EventLoop.Second;
     }
@@ -666,6 +676,7 @@ public sealed class PairSimulation
         _sessions.ForEach(c => c.IsWorking = false);
         _programs?.IsWorking = false;
         _services?.IsWorking = false;
+        _carts?.IsWorking = false;
         Transfers.IsWorking = false;
         RunUntil(Loop.Now + (7 * EventLoop.Second));
         while (WhatIsMissing() is { } missing)
@@ -700,6 +711,7 @@ public sealed class PairSimulation
         }
 
         return Transfers.FindUnfinished() ?? _programs?.FindUnfinished() ?? _services?.FindUnfinished()
+            ?? _carts?.FindUnfinished()
             ?? (_modelled.Exists(m => m.HasSession()) ? "an abandoned session has not expired" : null);
     }
 

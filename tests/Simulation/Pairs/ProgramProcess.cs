@@ -5,7 +5,7 @@ using GrainKeeper.Simulation.Library;
 namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>One process of a program, with a real client. Its threads, clock and network are virtual.</summary>
-internal sealed class ProgramProcess
+internal sealed class ProgramProcess : ICartProcess
 {
     private readonly EventLoop _loop;
     private readonly VirtualScheduler _threads;
@@ -37,6 +37,8 @@ internal sealed class ProgramProcess
 
     public GrainKeeperClient Client { get; }
 
+    public bool IsDead { get; private set; }
+
     /// <summary>Called after its death.</summary>
     public Action? Died { get; init; }
 
@@ -53,6 +55,7 @@ internal sealed class ProgramProcess
     /// <summary>Stops all threads forever, and closes the connections, but not the sessions.</summary>
     public void Die()
     {
+        IsDead = true;
         Suspend(long.MaxValue / 2);
         _network.CloseAll();
         _loop.After(0, () => Died?.Invoke());
