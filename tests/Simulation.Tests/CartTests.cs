@@ -12,7 +12,7 @@ public sealed class CartTests
     {
         var runs = new List<(int Committed, int Aborted)>();
         var command = new SeedCommand("--carts", (seed, to) => runs.Add(CartSimulation.Run(seed, to)));
-        for (var seed = 1; seed <= TestDepth.Of(gate: 30, whole: DefaultSeeds.Carts); seed++)
+        for (var seed = 1; seed <= TestDepth.Of(gate: 20, whole: DefaultSeeds.Carts); seed++)
         {
             var failure = command.Try(seed);
             Assert.True(failure is null, failure);

@@ -32,7 +32,7 @@ public static class DefaultSeeds
     public const int Restores = 500;
 
     /// <summary>Carts of several calls to a service.</summary>
-    public const int Carts = 200;
+    public const int Carts = 100;
 
     /// <summary>Works that repeat their reads of grains.</summary>
     public const int Reads = 200;

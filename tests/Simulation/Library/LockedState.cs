@@ -86,7 +86,8 @@ internal sealed class LockedState(int key, EventLoop loop, SimRandom random)
         string state, Guid id, DateTime time, AccessCounter access, string record, string service, bool isNamed) =>
         CallAsync(() =>
         {
-            if (Find(id) is not { } holder || (holder.Count.Reads, holder.Count.Writes) != (access.Reads, access.Writes))
+            if (Find(id) is not { } holder
+                || (holder.Count.Reads, holder.Count.Writes) != (access.Reads, access.Writes))
             {
                 throw new OrleansBrokenTransactionLockException($"{id}", "when it prepares");
             }

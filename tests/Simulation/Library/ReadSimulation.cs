@@ -148,8 +148,9 @@ public sealed class ReadSimulation
         var stale = work.Reads.Where(read => read.State.Committed != read.Base).Select(read => read.Name).ToList();
         var outcome = transaction.IsEmpty ? null : await transaction.CommitAsync();
         _trace.Write(transaction.Id, $"ends with {outcome?.GetType().Name}");
-        Require(!isAlone || outcome is TransactionOutcome.Committed, "a work commits without conflicts", [$"{outcome}"]);
-        if (outcome is TransactionOutcome.Committed)
+        var hasCommitted = outcome is TransactionOutcome.Committed;
+        Require(!isAlone || hasCommitted, "a work commits without conflicts", [$"{outcome}"]);
+        if (hasCommitted)
         {
             _committed.UnionWith(work.Changes);
             _repeated += work.HasRepeated && work.Changes is not [] ? 1 : 0;
