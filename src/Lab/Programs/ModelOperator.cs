@@ -34,18 +34,13 @@ internal static class ModelOperator
 
     private static List<string> Resolve(ProgramWorld world, string id)
     {
-        // It commits only if it must. A branch whose record was lost has its own ID, and the services' logs show
-        // whether its call counts.
+        // It commits only if it must. A branch whose record was lost has its own ID, and gets the same decision as
+        // its caller. The services' logs show whether its call counts.
         var transaction = world[id];
-        var all = world.Transactions.FindAll(t => t.Root == transaction.Root);
-        var commits = transaction.Counts && all.Exists(t => t.Parts.Exists(p => p.State == PartState.Committed));
+        var commits = transaction.Counts && world.Transactions.Exists(t => t.Root == transaction.Root
+            && (t.Parts.Exists(p => p.State == PartState.Committed) || t.IsCommittedByOperator));
         var decision = new OperatorDecision(id, commits ? Decision.Commit : Decision.Abort) { HasStandby = true };
         var last = Run(world, decision);
-        if (last is OperatorStep.Refuse { Reason: OperatorRefusal.Noted })
-        {
-            last = Run(world, decision = decision with { Decision = commits ? Decision.Abort : Decision.Commit });
-        }
-
         if (last is OperatorStep.Refuse { Reason: OperatorRefusal.Ambiguous, Records: var choices })
         {
             // It first tries to commit a call together with its retry.
@@ -78,6 +73,7 @@ internal static class ModelOperator
                     foreach (var verdict in last.Verdicts)
                     {
                         world[verdict.Found.Id].IsAbortedByOperator |= !verdict.Commits;
+                        world[verdict.Found.Id].IsCommittedByOperator |= verdict.Commits;
                     }
 
                     world.Tree.WriteAll(last.Verdicts.Select(v => (v.Found.Id, v.Decided)));

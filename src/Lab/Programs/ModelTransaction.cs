@@ -53,6 +53,8 @@ internal sealed class ModelTransaction(string id, ModelTransaction? caller)
 
     public bool IsAbortedByOperator { get; set; }
 
+    public bool IsCommittedByOperator { get; set; }
+
     /// <summary>In a branch: the request that has begun it.</summary>
     public CallRequest? Request { get; init; }
 
