@@ -8,6 +8,7 @@ namespace GrainKeeper.Orleans.Tests.Enlistment;
 internal sealed class PurseStorage
 {
     private readonly ConcurrentDictionary<(GrainId, string), Row> _rows = new();
+    private readonly ConcurrentDictionary<(GrainId, string), Row> _sent = new();
     private readonly ConcurrentDictionary<GrainId, Func<int, Task>> _hooks = new();
     private readonly ConcurrentDictionary<GrainId, (int Reads, int Writes)> _accesses = new();
 
@@ -30,6 +31,20 @@ internal sealed class PurseStorage
         BeforeWrite(purse, pending => pending > 0 ? Task.CompletedTask : throw new IOException("the storage is down"));
 
     public void Repair(IPurse purse) => _hooks.TryRemove(purse.GetGrainId(), out _);
+
+    /// <summary>Lets the next write time out. Returns the action by which it still reaches the storage.</summary>
+    public Action TimeOutOnce(IPurse purse)
+    {
+        var key = (purse.GetGrainId(), PurseGrain.State);
+        (Row Sent, Row Replaced)? late = null;
+        BeforeWrite(purse, _ =>
+        {
+            Repair(purse);
+            late = (_sent[key], _rows[key]);
+            throw new TimeoutException("the storage has not answered");
+        });
+        return () => _rows.TryUpdate(key, late!.Value.Sent, late.Value.Replaced);
+    }
 
     /// <summary>Returns the action that restores the present content.</summary>
     public Action BackUp(IPurse purse)
@@ -79,6 +94,7 @@ internal sealed class PurseStorage
                 : default;
             var commits = (grainState.State as TransactionalStateRecord<Coins>)?.Metadata.CommitRecords.Count ?? 0;
             var row = new Row(Guid.NewGuid().ToString(), serializer.Serialize(grainState.State), summary, commits);
+            storage._sent[(grainId, stateName)] = row;
             await Task.Yield();
             await (storage._hooks.GetValueOrDefault(grainId)?.Invoke(row.Summary.Pending) ?? Task.CompletedTask);
             storage._accesses.AddOrUpdate(grainId, (0, 1), (_, n) => (n.Reads, n.Writes + 1));

@@ -110,6 +110,27 @@ public sealed class RestoredGrainTests : IAsyncLifetime
     }
 
     [Fact]
+    public async Task Prepared_version_whose_write_has_timed_out_cannot_arrive_after_the_end_of_its_record()
+    {
+        await using var bank = await StartAsync();
+        var purse = bank.NewPurse();
+        await purse.Add(1);
+        await bank.SettlesAsync(purse, 1);
+        var arrive = _storage.TimeOutOnce(purse);
+        await using (var transaction = await bank.AddAsync(30, [purse]))
+        {
+            Assert.IsType<Client.Transactions.TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        }
+
+        await Eventually.Is(async () => await GkAsync("tx", "list") is var list
+            && !list.Contains("Unfinished", StringComparison.Ordinal), "the end of the abort");
+        arrive();
+
+        Assert.Equal((1, 0), _storage.Of(purse));
+        Assert.Equal(2, await purse.Add(1));
+    }
+
+    [Fact]
     public async Task Outdated_activation_does_not_finish_an_abort_although_Orleans_acknowledges_it()
     {
         await using var first = await StartAsync();

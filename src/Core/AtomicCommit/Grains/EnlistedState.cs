@@ -72,6 +72,9 @@ internal sealed class EnlistedState
     /// <summary>Whether this activation knows a stored version of a transaction, or may be storing one.</summary>
     public bool MayHaveVersion(Guid id) => _pending.Concat(Storing ?? []).Any(p => p.Id == id);
 
+    /// <summary>Whether a transaction still holds the lock, so that no write of its version can have begun.</summary>
+    public bool IsLocked(Guid id) => _branches.GetValueOrDefault(id)?.Stage == GrainBranchStage.Locked;
+
     /// <summary>Notes that a transaction holds the lock.</summary>
     /// <param name="id">Orleans' id of the transaction.</param>
     /// <param name="record">Names its record.</param>

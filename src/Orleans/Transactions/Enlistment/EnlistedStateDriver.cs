@@ -42,6 +42,9 @@ internal sealed class EnlistedStateDriver(
 
     public SharedLock Readers => field ??= new(grain, name, silo);
 
+    /// <inheritdoc cref="FencedStorage{TState}.TryFenceAsync"/>
+    public Func<Task<bool>> TryFenceAsync { private get; set; } = null!;
+
     private static long Now => Environment.TickCount64;
 
     private ITransactionalResourceExtension Resource => grain.GetGrainExtension<ITransactionalResourceExtension>();
@@ -172,13 +175,14 @@ internal sealed class EnlistedStateDriver(
     {
         // This waits for a load. It also stops a version that has not left the lock, which Orleans cannot cancel.
         await Resource.Abort(name, id).WaitAsync(Timeout);
+        var needsFence = !_core.IsLocked(id);
         await OnAbortedAsync(id);
         for (var until = Now + AbortWait; _core.MayHaveVersion(id) && Now < until; await AbortAsync(id))
         {
             await WaitForChangeAsync(Tick);
         }
 
-        if (_core.MayHaveVersion(id) && _core.Storing is not null)
+        if ((_core.MayHaveVersion(id) && _core.Storing is not null) || (needsFence && !await FenceAsync(id)))
         {
             throw No(id, $"has not written its storage within {AbortWait} ms: see the log of its silo");
         }
@@ -278,6 +282,27 @@ internal sealed class EnlistedStateDriver(
         e.InnerException is { } inner ? new OrleansException($"{e.GetType().Name}: {e.Message}", ToPortable(inner))
         : e.GetType().Assembly == typeof(Exception).Assembly && e.Data.Count == 0 ? e
         : new OrleansException($"{e.GetType().Name}: {e.Message}");
+
+    private async Task<bool> FenceAsync(Guid id)
+    {
+        try
+        {
+            for (var until = Now + AbortWait; Now < until; await WaitForChangeAsync(Tick))
+            {
+                if (await TryFenceAsync().WaitAsync(Timeout))
+                {
+                    return true;
+                }
+            }
+
+            return false;
+        }
+        catch (Exception e) when (e is not OutOfMemoryException)
+        {
+            Deactivate();
+            throw No(id, $"could not write its storage: {e.Message}", e);
+        }
+    }
 
     private void Wake() => Interlocked.Exchange(ref _changed, null)?.SetResult();
 

@@ -24,7 +24,14 @@ internal sealed class ObservedStorageFactory(
 
         // A read through Orleans' own instance would give an outdated activation the current ETag.
         var driver = new EnlistedStateDriver(context, stateName, silo, async () => Describe(await Open().Load()));
-        return states.TryAdd(stateName, driver) ? new Observed<TState>(Open(), driver) : Open();
+        if (!states.TryAdd(stateName, driver))
+        {
+            return Open();
+        }
+
+        var fenced = new FencedStorage<TState>(Open());
+        driver.TryFenceAsync = fenced.TryFenceAsync;
+        return new Observed<TState>(fenced, driver);
 
         ITransactionalStateStorage<TState> Open() => inner.Create<TState>(storageName, stateName);
     }
