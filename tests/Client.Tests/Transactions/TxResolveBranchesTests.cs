@@ -110,6 +110,64 @@ public sealed class TxResolveBranchesTests : IAsyncLifetime
         Assert.Equal("Aborted Aborted", await StatesAsync(_caller, branch));
     }
 
+    [Fact]
+    public async Task Refusal_of_a_branch_names_the_chroot_of_a_caller_without_a_record()
+    {
+        await _client.CreateAsync("/shop");
+        await using var shop = await GrainKeeperClient.ConnectAsync(
+            new GrainKeeperClientOptions { Servers = ConnectString.Parse(_server.ConnectString + "/shop") });
+        var (store, caller) = (shop.EnlistedTransactions, Guid.NewGuid().ToString());
+        var branch = await store.CreateAsync(Order with { Caller = caller, Decision = EnlistedTransactionRecord.Lost });
+        await store.EndAsync(branch, default);
+
+        var words = (await RefusalAsync(branch, "abort")).Split(": gk ")[1].Trim().Split(' ');
+
+        Assert.Equal(0, (await Gk.RunAsync([.. words[..^1], "abort", "--yes"])).Code);
+        Assert.Equal(EnlistedTransactionState.Aborted, (await store.ReadAsync(branch, default))!.State);
+    }
+
+    [Fact]
+    public async Task Branch_that_the_log_does_not_show_below_its_caller_is_decided_by_its_own_id()
+    {
+        var branch = await Store.CreateAsync(Order with { Caller = Guid.NewGuid().ToString() });
+        await Store.RemoveAsync(branch);
+        await Store.MarkInDoubtAsync(branch, null, Items, default);
+
+        var (code, _, error) = await ResolveAsync(branch, "commit", "--yes");
+
+        Assert.Equal((0, "Committed"), (code, await StatesAsync(branch)));
+        Assert.Contains("commit at most one attempt of each call", error);
+    }
+
+    [Fact]
+    public async Task Decision_reports_the_records_that_it_cannot_read()
+    {
+        var hidden = await Store.CreateAsync(Order);
+        await _client.SetDataAsync(EnlistedTransactionStore.PathOf(hidden), "a later form");
+        await DoubtAsync(_caller);
+
+        var (code, _, error) = await ResolveAsync(_caller, "abort", "--yes");
+
+        Assert.Equal((0, "Aborted Unknown"), (code, await StatesAsync(_caller, hidden)));
+        Assert.Contains("cannot read 1 of the records", error);
+    }
+
+    [Fact]
+    public async Task Transaction_in_doubt_is_shown_with_the_grains_that_it_changes()
+    {
+        var grains = new EnlistedDatabase("orleans:bank", "orleans:bank");
+        var named = grains with { Xids = ["0f 0 purse,a%20b,coins,0 purse,c%1b,coins,0"] };
+        await Store.WriteAsync(_caller, Order with { Databases = [named] });
+        await Store.RemoveAsync(_caller);
+        await Store.MarkInDoubtAsync(_caller, null, grains, default);
+
+        var (_, output, _) = await Gk.RunAsync(["--server", _server.ConnectString, "tx", "show", _caller]);
+
+        Assert.Equal(
+            ["  it changes the grain purse/a b", "  it changes the grain purse/c "],
+            output.Split('\n').Where(line => line.Contains("the grain", StringComparison.Ordinal)));
+    }
+
     [Theory]
     [InlineData("an abort includes all branches", "abort", "none")]
     [InlineData("'1' is not the ID of a branch", "commit", "1")]

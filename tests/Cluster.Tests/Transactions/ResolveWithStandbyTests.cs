@@ -48,7 +48,7 @@ public sealed class ResolveWithStandbyTests : IAsyncLifetime
         await using var reader = await GrainKeeperClient.ConnectAsync(
             InChroot(_standby) with { ReadConsistency = ReadConsistency.Eventual });
         Assert.Matches("\"(chosen|decision)\":\"abort\"", await reader.GetTextAsync(Path));
-        Assert.Equal(2, (await _client.ExistsAsync(Path))!.Value.Version);
+        Assert.Matches("(?s)notes abort.*decides abort", (await GkAsync(_active, "tx", "show", _id)).Output);
     }
 
     [Fact]

@@ -250,6 +250,9 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     /// <summary>The databases as its program has committed them; empty without such a commit in the log.</summary>
     internal IReadOnlyList<EnlistedDatabase> Committed { get; private set; } = [];
 
+    /// <summary>The databases of the last content with xids. A worker drops these when it reports a doubt.</summary>
+    internal IReadOnlyList<EnlistedDatabase> Named { get; private set; } = current?.Record.Databases ?? [];
+
     /// <summary>What the log shows for an operator's decision; null if it has no content of the record.</summary>
     internal KnownRecord? Known => _last is null
         ? null
@@ -340,6 +343,8 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     private void Add(NodeChange change, EnlistedTransactionRecord record)
     {
         _first ??= record;
+        var isOfProgram = record.Decision is null or EnlistedTransactionRecord.Commit && !record.IsOfWorker;
+        Named = isOfProgram && record.Databases.Any(d => d.Xids.Count > 0) ? record.Databases : Named;
         _wasCommitted |= _ownerDeleted is not null && record.Decision == EnlistedTransactionRecord.Commit;
         Caller ??= record.Caller;
         Trace ??= record.Trace;
@@ -367,6 +372,11 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
         else if (change.Type == NodeChangeType.Created)
         {
             Add(change, program, "begins");
+        }
+
+        if (record.Chosen is { } chosen && _last?.Chosen is null)
+        {
+            Add(change, "operator", $"notes {EnlistedTransactionReader.Plain(chosen)}, and waits for the standby");
         }
 
         if ((_last?.Decision, record.Decision) is (EnlistedTransactionRecord.Lost, EnlistedTransactionRecord.Commit)

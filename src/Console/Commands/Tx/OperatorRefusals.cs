@@ -1,3 +1,5 @@
+using GrainKeeper.Contracts;
+using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Programs;
 using static GrainKeeper.Console.Commands.Tx.EnlistedTransactionReader;
 
@@ -9,10 +11,11 @@ internal static class OperatorRefusals
     private const string Finishes = "a program with AddGrainKeeperTransactions finishes it";
 
     /// <param name="refusal">The refusal.</param>
-    /// <param name="id">The record on the command line.</param>
     /// <param name="decision">The decision on the command line.</param>
-    internal static string Explain(OperatorStep.Refuse refusal, string id, string decision)
+    /// <param name="command">The command, with the tree and chroot of the records, but without its arguments.</param>
+    internal static string Explain(OperatorStep.Refuse refusal, OperatorDecision decision, string command)
     {
+        var (id, opposite) = (decision.Id, decision.Decision == Decision.Commit ? "abort" : "commit");
         if (refusal.Records is not [var first, ..] || (refusal.Reason, first.State) is (OperatorRefusal.NoDoubt, null))
         {
             return $"{id} has no record in this tree and chroot: check 'gk tx list'";
@@ -25,11 +28,11 @@ internal static class OperatorRefusals
             OperatorRefusal.Unreadable => $"{name} has a record that this user or version cannot read",
             OperatorRefusal.Running when first.Id == id => $"{id} is still running, so only its program can commit it",
             OperatorRefusal.Running => $"{name} is still running: repeat the command when its session has ended",
-            OperatorRefusal.Branch => $"{id} is a branch of {Plain(first.Origin.Caller!)}. Pass that ID instead, which "
-                + "decides all its branches, even if it has no record any longer",
+            OperatorRefusal.Branch => $"{id} is a branch of {Plain(first.Origin.Caller!)}. Decide that transaction "
+                + $"with all its branches: {command} {ShellWord.Quote(Plain(first.Origin.Caller!))} DECISION",
             OperatorRefusal.NoDoubt or OperatorRefusal.Contradicted => $"{name} is {state}: {Finishes}",
             OperatorRefusal.Noted => $"an operator has chosen the opposite for {name}, which workers may have begun to "
-                + $"carry out: run 'gk tx resolve {id} {(decision == "commit" ? "abort" : "commit")}' again",
+                + $"carry out: run 'gk tx resolve {id} {opposite}' again",
             OperatorRefusal.Repeated => $"{first.Id} and {refusal.Records[1].Id} are attempts of the same call, "
                 + "which would take effect twice: name only the one whose response the caller has received",
             OperatorRefusal.Failed => $"the call of {first.Id} does not count: remove it from --branches",

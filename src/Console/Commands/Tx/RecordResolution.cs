@@ -4,6 +4,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Client.Transactions.Recovery;
 using GrainKeeper.Console.Standby;
+using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Standby;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Programs;
@@ -20,19 +21,20 @@ internal sealed class RecordResolution(CommandContext context, ParseResult parse
     private const string WithoutStandby =
         "add --without-standby, and then do not promote the standby before it has caught up";
 
+    // Has the tree and chroot of the records.
+    private GrainKeeperClientOptions _options = null!;
+
     internal bool IsSure { get; init; }
 
     internal bool IsJson { get; init; }
 
     internal bool IgnoresStandby { get; init; }
 
-    private string Word => decision.Decision == Decision.Commit ? "commit" : "abort";
-
     internal async Task<int> RunAsync(CancellationToken token)
     {
         var location = await RecordLocations.SelectAsync(context, parsed, Guid.Parse(decision.Id), token);
-        return await context.WithClientAsync(
-            parsed, session => RunAsync(session, location ?? (options => options), token), token, location);
+        _options = (location ?? (own => own))(context.ClientOptions(parsed));
+        return await context.WithClientAsync(parsed, session => RunAsync(session, token), token, location);
     }
 
     private static string DatabasesOf(IEnumerable<OperatorVerdict> verdicts) =>
@@ -51,16 +53,33 @@ internal sealed class RecordResolution(CommandContext context, ParseResult parse
         }
     }
 
-    private async Task<int> RunAsync(
-        GrainKeeperClient session,
-        Func<GrainKeeperClientOptions, GrainKeeperClientOptions> locate,
-        CancellationToken token)
+    private async Task<int> RunAsync(GrainKeeperClient session, CancellationToken token)
     {
-        var history = await ReadHistoryAsync(session, token);
-        var plan = await new OperatorDecisions(session, decision) { History = history }.PlanAsync(token);
+        var history = await ReadHistoryAsync(session, decision.Id, token);
+        if (Array.Find(history, r => r.Id == decision.Id)?.Origin.Caller is { } caller
+            && !Array.Exists(await ReadHistoryAsync(session, caller, token), r => r.Id == decision.Id))
+        {
+            // The log is too short to lead from the caller to this branch, so it is decided as one without a record.
+            history = [];
+        }
+
+        var planner = new OperatorDecisions(session, decision) { History = history };
+        var plan = await planner.PlanAsync(token);
         if (plan is OperatorStep.Refuse)
         {
             return await ReportAsync(session, plan, token);
+        }
+
+        if (planner.Unreadable > 0 && plan is OperatorStep.Plan)
+        {
+            await context.Terminal.Error.WriteLineAsync($"gk: this user or version cannot read {planner.Unreadable} of "
+                + "the records. If one is a branch, it stays in doubt: repeat the command as a user who can read it");
+        }
+
+        if (plan is OperatorStep.Plan { Verdicts: [{ Commits: true, Found.Origin.IsOfWorker: true }] })
+        {
+            await context.Terminal.Error.WriteLineAsync("gk: the part of the log that this user can read does not "
+                + $"show a caller of {decision.Id}. If it is a branch, commit at most one attempt of each call");
         }
 
         var pair = IgnoresStandby || plan is OperatorStep.DeleteOwner ? null : await FindPairAsync(token);
@@ -83,7 +102,7 @@ internal sealed class RecordResolution(CommandContext context, ParseResult parse
                 : await FailAsync($"nothing was decided: {decision.Id} has ended: see 'gk tx show'");
         }
 
-        await using var standby = pair is null ? null : GrainKeeperClient.Start(OptionsOf(pair, locate));
+        await using var standby = pair is null ? null : GrainKeeperClient.Start(OptionsOf(pair));
         var host = new OperatorDecisions(session, decision with { HasStandby = pair is not null })
         {
             History = history,
@@ -96,34 +115,34 @@ internal sealed class RecordResolution(CommandContext context, ParseResult parse
         catch (Exception e) when (pair is not null && e is TimeoutException or NoAuthException or AuthFailedException)
         {
             return await FailAsync($"{decision.Id} may still be in doubt, because the standby {Plain(pair.RemoteName)} "
-                + $"has not shown the decision: {e.Message}. Repeat the same command when this machine can read the "
-                + $"record there, or {WithoutStandby}");
+                + $"has not shown the decision ({Plain(standby!.ConnectFailures ?? e.Message)}). Repeat the same "
+                + $"command when this machine can read the record at {Plain(string.Join(',', pair.RemoteServers))}"
+                + $"{(pair.RemoteUsesTls ? " with --tls" : null)}, or {WithoutStandby}");
         }
 
         return await ReportAsync(session, plan, token);
     }
 
     /// <summary>After the restore of a database, only the log still shows which records belong together.</summary>
-    private async Task<KnownRecord[]> ReadHistoryAsync(GrainKeeperClient session, CancellationToken token)
+    private async Task<KnownRecord[]> ReadHistoryAsync(GrainKeeperClient session, string id, CancellationToken token)
     {
         try
         {
-            if (await session.EnlistedTransactions.ReadAsync(decision.Id, token)
-                    is { State: EnlistedTransactionState.Open }
-                || await FindAsync(context.Terminal, session, decision.Id, null, isInHistory: true, token)
-                    is not { } own)
+            if (!Guid.TryParseExact(id, "D", out _)
+                || await session.EnlistedTransactions.ReadAsync(id, token) is { State: EnlistedTransactionState.Open }
+                || await FindAsync(context.Terminal, session, id, null, isInHistory: true, token) is not { } own)
             {
                 return [];
             }
 
             // A part of the log could show the caller's commit, but not that of a branch.
             EnlistedTransactionHistory[] all =
-                [own, .. await TransactionBranches.FindAsync(context.Terminal, session, decision.Id, own, token)];
+                [own, .. await TransactionBranches.FindAsync(context.Terminal, session, id, own, token)];
             return all.All(each => each.IsComplete) ? [.. all.Select(each => each.Known).OfType<KnownRecord>()] : [];
         }
         catch (NoAuthException e)
         {
-            await context.Terminal.Error.WriteLineAsync($"gk: the history of {decision.Id} is missing: {e.Message}");
+            await context.Terminal.Error.WriteLineAsync($"gk: the history of {id} is missing: {e.Message}");
             return [];
         }
     }
@@ -135,18 +154,13 @@ internal sealed class RecordResolution(CommandContext context, ParseResult parse
         return (own.Leader ?? throw own.NoLeader()) is { Pair: not 0 } leader ? leader : null;
     }
 
-    private GrainKeeperClientOptions OptionsOf(
-        StandbyReport pair, Func<GrainKeeperClientOptions, GrainKeeperClientOptions> locate)
+    private GrainKeeperClientOptions OptionsOf(StandbyReport pair) => _options with
     {
-        var own = locate(context.ClientOptions(parsed));
-        return own with
-        {
-            Servers = ConnectString.Parse(string.Join(',', pair.RemoteServers)) with { Chroot = own.Servers.Chroot },
-            ClusterId = pair.RemoteClusterId,
-            Credentials = StandbyConnection.RemoteCredentials(context, parsed),
-            ReadConsistency = ReadConsistency.Eventual,
-        };
-    }
+        Servers = ConnectString.Parse(string.Join(',', pair.RemoteServers)) with { Chroot = _options.Servers.Chroot },
+        ClusterId = pair.RemoteClusterId,
+        Credentials = StandbyConnection.RemoteCredentials(context, parsed),
+        ReadConsistency = ReadConsistency.Eventual,
+    };
 
     private string Describe(OperatorStep plan)
     {
@@ -168,7 +182,8 @@ internal sealed class RecordResolution(CommandContext context, ParseResult parse
         switch (last)
         {
             case OperatorStep.Refuse refusal:
-                return await FailAsync($"nothing was decided: {OperatorRefusals.Explain(refusal, decision.Id, Word)}");
+                var command = $"gk --server {ShellWord.Quote($"{_options.Servers}")} --tree {_options.Tree} tx resolve";
+                return await FailAsync($"nothing was decided: {OperatorRefusals.Explain(refusal, decision, command)}");
             case OperatorStep.Plan plan:
                 foreach (var verdict in plan.Verdicts)
                 {

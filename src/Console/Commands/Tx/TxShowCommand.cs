@@ -67,12 +67,14 @@ internal static class TxShowCommand
             ? [$"it is {kind} of {EnlistedTransactionReader.Plain(id)}"]
             : [];
         var branches = found.Branches.SelectMany((branch, i) => Request(branch)
-            .Concat(Locks(branch, branch.Outcome)).Concat(Xids(branch)).Select(line => "  " + line)
+            .Concat(Locks(branch, branch.Outcome)).Concat(Xids(branch)).Concat(Grains(branch))
+            .Select(line => "  " + line)
             .Prepend($"branch {i + 1}: {branch.Id} {StateOf(branch)}, in {TransactionBranches.ProgramOf(branch)}"));
         var waiting = found.Branches.Prepend(found.History).OfType<EnlistedTransactionHistory>()
             .Where(each => Locks(each, each.Outcome).Any());
         return caller.Concat(Request(found.History)).Concat(Locks(found.History, found.Outcome))
-            .Concat(Xids(found.History)).Concat(branches).Concat(Remedies([.. waiting])).Select(line => "  " + line);
+            .Concat(Xids(found.History)).Concat(Grains(found.History)).Concat(branches).Concat(Remedies([.. waiting]))
+            .Select(line => "  " + line);
 
         static IEnumerable<string> Request(EnlistedTransactionHistory? history) =>
             from part in new[] { (Name: "endpoint", Text: history?.Route), (Name: "trace", Text: history?.Trace) }
@@ -85,6 +87,14 @@ internal static class TxShowCommand
             from xid in database.Xids
             where ulong.TryParse(xid, NumberStyles.None, CultureInfo.InvariantCulture, out _)
             select $"its xid in {EnlistedTransactionReader.Plain(database.Name)} is {xid}";
+
+        // No storage lists its prepared grains, so an operator must know which ones to look at.
+        static IEnumerable<string> Grains(EnlistedTransactionHistory? history) =>
+            from database in history is { Outcome: TransactionOutcome.InDoubt } ? history.Named : []
+            where database.IsOfGrains
+            from state in database.Xids.SelectMany(xid => xid.Split(' ').Skip(2))
+            let name = string.Join('/', state.Split(',').Take(2).Select(Uri.UnescapeDataString))
+            select $"it changes the grain {EnlistedTransactionReader.Plain(name)}";
 
         static string StateOf(EnlistedTransactionHistory branch) =>
             branch.IsOpenBranch ? "open for further calls"

@@ -1,7 +1,6 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Transactions.Recovery;
 
@@ -23,6 +22,9 @@ internal sealed class OperatorDecisions(IGrainKeeperClient client, OperatorDecis
     /// With <see cref="OperatorDecision.HasStandby"/>: reads the data of a record in the standby; empty if it has none.
     /// </summary>
     public Func<string, CancellationToken, Task<ReadOnlyMemory<byte>>>? ReadCopyAsync { get; init; }
+
+    /// <summary>The number of records of the last step that cannot be read. Any of them may be a branch.</summary>
+    public int Unreadable { get; private set; }
 
     /// <summary>Returns the first step, and changes nothing.</summary>
     public async Task<OperatorStep> PlanAsync(CancellationToken token) =>
@@ -62,8 +64,11 @@ internal sealed class OperatorDecisions(IGrainKeeperClient client, OperatorDecis
     {
         // This read also makes the session's list include all branches that existed before it.
         await _store.ReadAsync(decision.Id, token).OnPool();
-        var ids = await _store.ListAsync(cancellationToken: token).Where(t => t.Record.Caller == decision.Id)
-            .Select(t => t.Id).ToListAsync(token).OnPool();
+        var listed = await _store.ListAsync(cancellationToken: token)
+            .Where(t => t.Record.Caller == decision.Id || t.State == EnlistedTransactionState.Unknown)
+            .ToListAsync(token).OnPool();
+        Unreadable = listed.Count(t => t.Record.Caller is null);
+        var ids = listed.Where(t => t.Record.Caller == decision.Id).Select(t => t.Id);
         string[] all = [.. History.Select(r => r.Id).Prepend(decision.Id).Union(ids)];
         var current = await _store.ReadAsync(all, ReadConsistency.Linearizable, token).OnPool();
         var past = History.ToDictionary(r => r.Id);
