@@ -178,6 +178,16 @@ public sealed class CommandLineTests(SharedSilo silo) : IClassFixture<SharedSilo
     }
 
     [Fact]
+    public async Task Command_that_creates_a_chroot_quotes_it()
+    {
+        var whole = _servers[.._servers.IndexOf('/', StringComparison.Ordinal)];
+
+        var (_, _, error) = await SharedSilo.RunAsync(whole + "/Sales Team", ["ls", "/"]);
+
+        Assert.EndsWith($"'gk --server {whole} create --parents '/Sales Team''\n", error, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Missing_chroot_is_named_with_the_command_that_creates_it()
     {
         var (whole, chroot) = (_servers[.._servers.IndexOf('/', StringComparison.Ordinal)], "/not/there");

@@ -207,17 +207,10 @@ internal sealed partial class ClientSession : IAsyncDisposable
     private void CheckSize(PendingRequest request)
     {
         request.IsRestore = request.Body.Length > RestoresAbove && request.IsWrite;
-        if (request.Body.Length + 8 > MaxFrame
-            && !(request.IsRestore && RestoreFrames.IsPermitted(request.Type, request.Body.Span, MaxFrame)))
+        const string Remedy = "raise jute.maxbuffer on the servers and MaxFrame here (gk: --max-frame)";
+        if (ServerFrameLimit.Check(request, MaxFrame, Remedy) is { } refusal)
         {
-            var remedy = request.Type == OpCode.MultiRead ? "read fewer nodes at once" : "store less in one node";
-            throw GrainKeeperException.WithMessage(
-                ErrorCode.BadArguments,
-                $"the request of {request.Body.Length + 8} bytes"
-                    + (request.Path is null ? string.Empty : " for " + request.Path)
-                    + $" exceeds the limit of {MaxFrame}: {remedy}, "
-                    + "or raise jute.maxbuffer on the servers and MaxFrame here (gk: --max-frame)",
-                request.Path);
+            throw refusal;
         }
     }
 
@@ -273,8 +266,8 @@ internal sealed partial class ClientSession : IAsyncDisposable
         var (servers, tree) = (_options.Servers, _options.Tree == TreeName.Root ? string.Empty : $" --tree {_options.Tree}");
         return new NoNodeException(
             $"the client's root {servers.Chroot} does not exist: the connect string names it after the servers. "
-                + $"Create it with 'gk --server {servers with { Chroot = string.Empty }}{tree} "
-                + $"create --parents {servers.Chroot}'",
+                + $"Create it with 'gk --server {ShellWord.Quote($"{servers with { Chroot = string.Empty }}")}{tree} "
+                + $"create --parents {ShellWord.Quote(servers.Chroot)}'",
             path)
         {
             IsChrootMissing = true,

@@ -14,6 +14,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
 {
     /// <summary>The size in bytes at which a batch is complete. Later requests go into the next one.</summary>
     private const int BatchBytes = 1024 * 1024;
+    private const string RaiseLimit = "raise jute.maxbuffer on all servers";
 
     private readonly Lock _lock = new();
     private readonly LinkedList<PendingRequest> _waiting = [];
@@ -21,6 +22,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
     private readonly Channel<bool> _signal = Channel.CreateBounded<bool>(new BoundedChannelOptions(1) { FullMode = BoundedChannelFullMode.DropWrite });
     private readonly WriteWindow _window = new();
     private readonly ReadsInFlight _reads = new();
+    private ServerFrameLimit? _limit;
     private bool _waitsForRead;
     private Exception? _closed;
     private int _xid;
@@ -120,6 +122,14 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
     /// <summary>Writes waiting requests to the frames, and moves them to those in flight.</summary>
     internal void Collect(FrameWriter frames, FreshReads? fresh = null)
     {
+        while (CollectUntilRefusal(frames, fresh) is var (request, refusal))
+        {
+            request.Fail(refusal);
+        }
+    }
+
+    private (PendingRequest Request, Exception Refusal)? CollectUntilRefusal(FrameWriter frames, FreshReads? fresh)
+    {
         lock (_lock)
         {
             var now = time.GetTimestamp();
@@ -132,13 +142,23 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                 }
 
                 _waitsForRead = _reads.Blocks(request);
-                if (_waitsForRead || !_window.CanSend(request))
+                var isLarge = ServerFrameLimit.AppliesTo(request);
+                if (_waitsForRead || !_window.CanSend(request) || (isLarge && _limit is { IsCompleted: false }))
                 {
                     // The next answer wakes the sender.
-                    return;
+                    return null;
                 }
 
-                if (_window.TakeReceiptBefore(request))
+                if (isLarge && _limit is null)
+                {
+                    request = _limit = new ServerFrameLimit(Wake) { IsInternal = true, QueuedAt = now };
+                }
+                else if (isLarge && ServerFrameLimit.Check(request, _limit!.Bytes, RaiseLimit) is { } refusal)
+                {
+                    _waiting.RemoveFirst();
+                    return (request, refusal);
+                }
+                else if (_window.TakeReceiptBefore(request))
                 {
                     request = new PendingRequest<bool>(OpCode.Multi, RequestBodies.Receipt, null, ReplyBodies.Nothing)
                     {
@@ -173,6 +193,8 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
             {
                 Wake();
             }
+
+            return null;
         }
     }
 
@@ -227,7 +249,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                 throw new FormatException($"an answer to request {xid} arrived, but {(request is null ? "none" : $"request {request.Xid}")} was the next to be answered");
             }
 
-            if (request.Type != OpCode.ResumeWatches)
+            if (request.Type != OpCode.ResumeWatches && request != _limit)
             {
                 Interlocked.Increment(ref _answers);
             }
@@ -268,7 +290,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
 
             _answersBeforeOutage = _answers;
             _servedSince = null;
-            foreach (var request in _sent.Reverse())
+            foreach (var request in _sent.Reverse().Where(sent => sent != _limit))
             {
                 if (!request.IsConditional
                     && (request.IsRead || (_window.HasReplyCache && request.Type != OpCode.CloseSession)))
@@ -281,6 +303,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                 }
             }
 
+            _limit = null;
             _sent.Clear();
             _window.Clear();
             _reads.Clear();
@@ -361,7 +384,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
         List<PendingRequest> all;
         lock (_lock)
         {
-            all = [.. _sent, .. _waiting];
+            (all, _limit) = ([.. _sent, .. _waiting], null);
             _sent.Clear();
             _waiting.Clear();
         }
