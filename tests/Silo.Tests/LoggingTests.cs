@@ -78,4 +78,25 @@ public sealed class LoggingTests
         Assert.DoesNotContain("\n2026", text, StringComparison.Ordinal);
         Assert.Contains("no such node: /a", text, StringComparison.Ordinal);
     }
+
+    [Theory]
+    [InlineData("line")]
+    [InlineData("systemd")]
+    [InlineData("simple")]
+    public void Only_audit_entries_keep_the_tabs_between_their_fields(string name)
+    {
+        using var provider = new ServiceCollection().AddLogging(l => l.AddServerConsole()).BuildServiceProvider();
+        var format = provider.GetServices<ConsoleFormatter>().Single(f => f.Name == name);
+
+        Assert.EndsWith("/a result=failure \tresult=success", Write("GrainKeeper.Audit"), StringComparison.Ordinal);
+        Assert.EndsWith("/a result=failure  result=success", Write("GrainKeeper.Server"), StringComparison.Ordinal);
+
+        string Write(string category)
+        {
+            using var output = new StringWriter();
+            const string Entry = "znode=/a result=failure\u202e\tresult=success";
+            format.Write(new LogEntry<string>(LogLevel.Warning, category, 0, Entry, null, (s, _) => s), null, output);
+            return output.ToString().TrimEnd();
+        }
+    }
 }

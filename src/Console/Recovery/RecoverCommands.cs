@@ -3,6 +3,7 @@ using System.Text;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Console.Backups;
 using GrainKeeper.Console.Commands;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 
@@ -84,21 +85,11 @@ internal static class RecoverCommands
         CommandContext context, ParseResult parsed, string? secretFile, CancellationToken token)
     {
         var secret = (secretFile ?? Environment.GetEnvironmentVariable(SecretVariable)) is { Length: > 0 } path
-            ? await ReadSecretAsync(path, token)
+            ? ReadSecret(path)
             : null;
         await context.SelectActiveAsync(parsed, token);
         return new(context.ClientOptions(parsed), context.Credentials(parsed).Select(c => (c.Scheme, c.Auth)), secret);
     }
 
-    /// <summary>Reads the file as the servers do: without a byte order mark and final white space.</summary>
-    private static async Task<byte[]> ReadSecretAsync(string path, CancellationToken token)
-    {
-        await using var file = File.OpenRead(path);
-        var buffer = new byte[MaxSecretBytes + 1];
-        var length = await file.ReadAtLeastAsync(buffer, buffer.Length, throwOnEndOfStream: false, token);
-        var secret = buffer.AsSpan(0, length).TrimEnd("\r\n \t"u8);
-        return length > MaxSecretBytes
-            ? throw new UsageException($"{path} has more than {MaxSecretBytes} bytes: name the servers' secretFile")
-            : secret[(secret.StartsWith(Encoding.UTF8.Preamble) ? Encoding.UTF8.Preamble.Length : 0)..].ToArray();
-    }
+    private static byte[] ReadSecret(string path) => SecretFile.SecretOf(LimitedFile.ReadBytes(path, MaxSecretBytes));
 }

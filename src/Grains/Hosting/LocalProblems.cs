@@ -11,6 +11,9 @@ namespace GrainKeeper.Grains.Hosting;
 /// <summary>The one list of this server's problems, for <c>/readyz</c>, <c>gk status</c> and the dashboard.</summary>
 internal static class LocalProblems
 {
+    // A slower write is only logged, because a busy disk can need seconds.
+    private const int HungWriteSeconds = 5;
+
     private static readonly ServerProblem Overload = new(
         nameof(ProblemKind.Overload),
         "clients send more requests than the server can process",
@@ -27,7 +30,8 @@ internal static class LocalProblems
                 options?.FindServerListWarning?.Invoke(),
                 services.GetService<TreeHosts>()?.SetAsideWarning))
             .Concat(services.GetService<TreeHosts>() is { } trees
-                ? OfTrees(trees).Concat(OfUse(trees, options))
+                ? OfDisk(trees.Names.Select(trees.GetUnfinishedWriteTime)).Concat(OfTrees(trees))
+                    .Concat(OfUse(trees, options))
                 : []);
     }
 
@@ -38,6 +42,13 @@ internal static class LocalProblems
     /// <summary>Returns the problems of a machine.</summary>
     public static IEnumerable<ServerProblem> Of(ServerTrees report) =>
         report.ReadProblems().Select(p => new ServerProblem(p.Kind.ToString(), p.Text, p.Remedy));
+
+    /// <summary>Returns the problem of a hung disk, from the milliseconds that each tree's write has taken.</summary>
+    public static IEnumerable<ServerProblem> OfDisk(IEnumerable<long> unfinishedWrites) =>
+        unfinishedWrites.Where(time => time >= HungWriteSeconds * 1_000).Take(1).Select(_ => new ServerProblem(
+            "HungDisk",
+            $"a write to its disk has not finished within {HungWriteSeconds} s, so it confirms no further write",
+            "Check the disk. The server's log names the directory"));
 
     /// <summary>Names no path, because the status needs no authentication.</summary>
     private static IEnumerable<ServerProblem> OfUse(TreeHosts trees, GrainKeeperServerOptions? options)

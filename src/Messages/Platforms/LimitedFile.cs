@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Security.Cryptography;
+using System.Text;
 
 namespace GrainKeeper.Contracts.Platforms;
 
@@ -20,12 +21,15 @@ internal static class LimitedFile
     public static string ReadText(string path, int maxBytes = DefaultMaxBytes) => Decode(ReadBytes(path, maxBytes));
 
     /// <summary>Decodes UTF-8, or the encoding that a byte order mark names, without intermediate copies.</summary>
-    public static string Decode(byte[] content)
+    public static string Decode(byte[] content) => EncodingOf(content, out var mark).GetString(content.AsSpan(mark));
+
+    /// <summary>Returns the encoding that the first bytes name, or else UTF-8, and the length of that mark.</summary>
+    public static Encoding EncodingOf(byte[] start, out int mark)
     {
-        using var reader = new StreamReader(new MemoryStream(content, writable: false));
+        using var reader = new StreamReader(new MemoryStream(start, writable: false));
         reader.Peek();
-        var mark = reader.CurrentEncoding.Preamble;
-        return reader.CurrentEncoding.GetString(content.AsSpan(content.AsSpan().StartsWith(mark) ? mark.Length : 0));
+        mark = start.AsSpan().StartsWith(reader.CurrentEncoding.Preamble) ? reader.CurrentEncoding.Preamble.Length : 0;
+        return reader.CurrentEncoding;
     }
 
     /// <summary>Returns the SHA-256 of a file, without holding its content in memory.</summary>

@@ -1,4 +1,6 @@
 using System.Globalization;
+using System.Text;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Silo.Configuration;
@@ -96,9 +98,24 @@ internal static class AdminKeys
             {
                 Tls = tls,
                 MetricsPort = ReadMetricsPort(values),
-                Token = values.Text(TokenFile) is { } path ? EnsembleSecret.ReadFile(values, values.Find(TokenFile)!, path) : default,
+                Token = values.Text(TokenFile) is { } path
+                    ? EnsembleSecret.ReadFile(values, values.Find(TokenFile)!, path, ParseToken)
+                    : default,
             },
         };
+    }
+
+    /// <summary>The token is text, because it arrives in a header.</summary>
+    private static byte[] ParseToken(ValueReader values, Setting setting, byte[] content)
+    {
+        var token = TextFileReader.Trim(LimitedFile.Decode(content));
+        if (token.Any(c => char.IsControl(c) || c == TextFileReader.Damaged))
+        {
+            values.Error(
+                setting, "the file is not one line of text, so no request can send it", "use: openssl rand -hex 32");
+        }
+
+        return Encoding.UTF8.GetBytes(token);
     }
 
     /// <summary>Disables an admin or metrics port that conflicts with another port of the ensemble.</summary>

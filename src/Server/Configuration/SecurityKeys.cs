@@ -103,8 +103,6 @@ internal static class EnsembleSecret
     /// <summary>The file in the data directory that a single server creates for itself.</summary>
     public const string FileName = "secret";
 
-    private static ReadOnlySpan<byte> ByteOrderMark => [0xEF, 0xBB, 0xBF];
-
     public static ReadOnlyMemory<byte> Read(ValueReader values, ServerConfiguration configuration)
     {
         if (values.Text(SecurityKeys.Secret) is { } text)
@@ -166,7 +164,8 @@ internal static class EnsembleSecret
     }
 
     /// <summary>Reads the secret from a file. After an error the result is shorter than <see cref="MinBytes"/>.</summary>
-    public static byte[] ReadFile(ValueReader values, Setting setting, string path)
+    public static byte[] ReadFile(
+        ValueReader values, Setting setting, string path, Func<ValueReader, Setting, byte[], byte[]>? parse = null)
     {
         try
         {
@@ -176,15 +175,7 @@ internal static class EnsembleSecret
                 return [];
             }
 
-            // Editors and shells can add a final line break or a byte order mark, possibly on some servers only.
-            var read = LimitedFile.ReadBytes(path, MaxBytes).AsSpan().TrimEnd("\r\n \t"u8);
-            if (read.StartsWith(ByteOrderMark))
-            {
-                read = read[ByteOrderMark.Length..];
-                values.Warn(setting, "starts with a byte order mark, which is ignored", "save the file without it");
-            }
-
-            var bytes = read.ToArray();
+            var bytes = (parse ?? ParseSecret)(values, setting, LimitedFile.ReadBytes(path, MaxBytes));
             if (bytes.Length < MinBytes)
             {
                 values.Error(setting, $"the file has {bytes.Length} bytes; at least {MinBytes} are needed", "create one with: openssl rand -hex 32");
@@ -198,5 +189,19 @@ internal static class EnsembleSecret
             values.Error(setting, $"the file cannot be read: {e.Message}", "set the path of a readable file with at least 16 bytes");
             return [];
         }
+    }
+
+    private static byte[] ParseSecret(ValueReader values, Setting setting, byte[] content)
+    {
+        if (content.AsSpan().StartsWith(Encoding.UTF8.Preamble))
+        {
+            values.Warn(setting, "starts with a byte order mark, which is ignored", "save the file without it");
+        }
+        else if (content.AsSpan().StartsWith(Encoding.Unicode.Preamble))
+        {
+            values.Warn(setting, "is in UTF-16, so the same text in UTF-8 is another secret", "copy it unchanged");
+        }
+
+        return SecretFile.SecretOf(content);
     }
 }

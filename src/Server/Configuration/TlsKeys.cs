@@ -1,5 +1,6 @@
 using System.Security.Cryptography;
 using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.KeyStores;
 using GrainKeeper.Silo.Endpoint;
@@ -235,21 +236,28 @@ internal sealed class CertificateKeys(string store, bool isOwn, string meaning)
 
         try
         {
-            using var reader = new StreamReader(path);
+            var text = LimitedFile.ReadText(path, maxBytes: 16 * MaxPasswordLength);
             values.Settings.SecretFiles.Add(path);
-            var text = new char[MaxPasswordLength + 1];
-            var length = reader.ReadBlock(text);
-            if (Array.IndexOf(text, TextFileReader.Damaged, 0, Math.Min(length, MaxPasswordLength)) >= 0)
+            if (text.Contains(TextFileReader.Damaged, StringComparison.Ordinal))
             {
                 values.Error(PasswordPath, "the file is not UTF-8", "save it as UTF-8");
             }
-            else if (length > MaxPasswordLength)
+            else if (text.Length > MaxPasswordLength)
             {
                 values.Error(PasswordPath, $"the file has more than {MaxPasswordLength} characters", "set the path of a file that contains only the password");
             }
             else
             {
-                return new string(text, 0, length).TrimEnd('\r', '\n');
+                var read = text.TrimEnd('\r', '\n');
+                if (read.EndsWith(' '))
+                {
+                    values.Warn(
+                        values.Find(PasswordPath)!,
+                        "the password ends with a blank",
+                        "remove it unless it belongs to the password");
+                }
+
+                return read;
             }
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)

@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Globalization;
+using GrainKeeper.Grains.Replicas;
 using Microsoft.Extensions.Logging.Abstractions;
 using Microsoft.Extensions.Logging.Console;
 
@@ -48,9 +49,10 @@ internal sealed class SanitizingConsoleFormatter(ConsoleFormatter format) : Cons
 {
     public override void Write<TState>(in LogEntry<TState> logEntry, IExternalScopeProvider? scopeProvider, TextWriter textWriter)
     {
-        var (write, error) = (logEntry.Formatter, logEntry.Exception);
+        var (write, error, category) = (logEntry.Formatter, logEntry.Exception, logEntry.Category);
         format.Write(
-            new LogEntry<TState>(logEntry.LogLevel, logEntry.Category, logEntry.EventId, logEntry.State, error is null ? null : new SanitizedException(error), (state, _) => LogSanitizer.Sanitize(write(state, error))),
+            new LogEntry<TState>(logEntry.LogLevel, logEntry.Category, logEntry.EventId, logEntry.State, error is null ? null : new SanitizedException(error),
+                (state, _) => LogSanitizer.SanitizeMessage(category, write(state, error))),
             scopeProvider,
             textWriter);
     }
@@ -84,7 +86,7 @@ internal sealed class LineFormatter() : ConsoleFormatter(FormatterName)
         textWriter.Write(Level(logEntry.LogLevel));
         textWriter.Write(Source(logEntry.Category));
         textWriter.Write(": ");
-        WriteSanitized(textWriter, message);
+        textWriter.Write(LogSanitizer.SanitizeMessage(logEntry.Category, message));
         if (logEntry.Exception is { } error)
         {
             textWriter.Write(" | ");
@@ -131,6 +133,11 @@ internal static class LogSanitizer
             line[i] = Sanitize(source[i]);
         }
     });
+
+    /// <summary>Returns a message as a single line. An audit entry has tabs only between its fields.</summary>
+    public static string SanitizeMessage(string category, string text) => category == ReplicaHost.AuditCategory
+        ? string.Join('\t', text.Split('\t').Select(Sanitize))
+        : Sanitize(text);
 
     /// <summary>Formats an exception. Only its own line structure is kept: each message in it becomes a single line.</summary>
     public static string SanitizeException(Exception exception)

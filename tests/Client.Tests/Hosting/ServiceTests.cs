@@ -149,6 +149,26 @@ public sealed class ServiceTests : RecipeTest
     }
 
     [Fact]
+    public async Task Running_schedule_reports_once_that_a_wrong_clock_has_moved_it_ahead()
+    {
+        using var log = new RecordingLoggerProvider();
+        var clock = new SetClock();
+        using var host = await StartAsync(s => s.AddSingleton<ILoggerProvider>(log).AddSingleton<TimeProvider>(clock)
+            .AddScheduledService<Work>("a", "0 * * * *"));
+        await StatusAsync(":\"Created");
+        clock.Minutes = 60;
+        (await ExpectAsync(hour: 1, completed: null)).End.SetResult();
+        await StatusAsync(":\"Completed");
+
+        clock.Minutes = 10;
+        await Eventually.Is(() => log.Contains("check the clocks"), "the warning");
+        clock.Minutes = 120;
+
+        await ExpectAsync(hour: 2, completed: 1);
+        Assert.Contains("nothing runs before 2030-01-01 01:00", Assert.Single(log.Problems), StringComparison.Ordinal);
+    }
+
+    [Fact]
     [Trait("Tier", "Full")]
     public async Task Result_that_was_refused_is_stored_in_the_next_leadership()
     {

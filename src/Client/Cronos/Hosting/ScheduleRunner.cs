@@ -43,9 +43,16 @@ internal sealed partial class ScheduleRunner(
             .Register(() => BeginStop());
         var store = new ScheduleStore(services.GetClient(), path, leadership, _logger);
         var state = await LoadAsync(store, end).ConfigureAwait(false);
-        while (true)
+        for (var wasAhead = false; ;)
         {
             var (first, now) = (schedule.After(state.SettledUntil), _clock.GetUtcNow());
+            var isAhead = state.Last - now > MaxSkew;
+            if (isAhead && !wasAhead)
+            {
+                LogAhead(path, state.Last);
+            }
+
+            wasAhead = isAhead;
             if (first > now || TryBeginOccurrence() is not { } occurrence)
             {
                 var wait = TimeSpan.FromMilliseconds(Math.Ceiling((first - now).TotalMilliseconds));
@@ -140,11 +147,6 @@ internal sealed partial class ScheduleRunner(
         {
             state = state with { ValidAfter = start };
             LogChanged(path, schedule.Definition, schedule.After(state.SettledUntil));
-        }
-
-        if (state.Last - _clock.GetUtcNow() > MaxSkew)
-        {
-            LogAhead(path, state.Last);
         }
 
         await StoreAsync(store, state, end, end).ConfigureAwait(false);

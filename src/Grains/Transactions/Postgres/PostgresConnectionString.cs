@@ -1,3 +1,4 @@
+using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Transactions.Participants;
 
@@ -23,15 +24,13 @@ public static class PostgresConnectionString
     /// <exception cref="ArgumentException">It cannot be parsed.</exception>
     public static string Normalize(string text) => IPostgresPackage.Find()?.Normalize(text) ?? text;
 
-    /// <summary>Reads a file with a connection string. It reads enough for <see cref="Check"/> to refuse it.</summary>
+    /// <summary>Reads a file with a connection string.</summary>
     /// <exception cref="IOException">The file cannot be read.</exception>
     /// <exception cref="UnauthorizedAccessException">The file may not be read.</exception>
-    internal static string ReadFile(string path)
-    {
-        using var reader = new StreamReader(path);
-        var read = new char[MaxLength + 1];
-        return new string(read, 0, reader.ReadBlock(read)).Trim();
-    }
+    internal static string ReadFile(string path) =>
+        LimitedFile.ReadText(path, maxBytes: 16 * MaxLength).Trim() is var text && !text.Contains('\uFFFD')
+            ? text
+            : throw new IOException($"{path} is not UTF-8: save it as UTF-8");
 }
 
 /// <summary>The functions that need Npgsql. They are implemented in a separate package, which brings the dependency on Npgsql.</summary>
