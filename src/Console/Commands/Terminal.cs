@@ -183,7 +183,8 @@ internal static class TextTranscoder
         var start = buffer.Slice(0, Math.Min(3, buffer.Length)).ToArray();
         var encoding = LimitedFile.EncodingOf(start, out var mark);
         pipe.AdvanceTo(buffer.GetPosition(mark));
-        return encoding is UTF8Encoding ? pipe.AsStream() : Encoding.CreateTranscodingStream(pipe.AsStream(), encoding, new UTF8Encoding(encoderShouldEmitUTF8Identifier: false));
+        return encoding is UTF8Encoding ? pipe.AsStream()
+            : Encoding.CreateTranscodingStream(pipe.AsStream(), encoding, Encoding.UTF8);
     }
 }
 

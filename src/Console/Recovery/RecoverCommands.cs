@@ -1,5 +1,4 @@
 using System.CommandLine;
-using System.Text;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Console.Backups;
 using GrainKeeper.Console.Commands;

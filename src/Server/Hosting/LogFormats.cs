@@ -51,7 +51,12 @@ internal sealed class SanitizingConsoleFormatter(ConsoleFormatter format) : Cons
     {
         var (write, error, category) = (logEntry.Formatter, logEntry.Exception, logEntry.Category);
         format.Write(
-            new LogEntry<TState>(logEntry.LogLevel, logEntry.Category, logEntry.EventId, logEntry.State, error is null ? null : new SanitizedException(error),
+            new LogEntry<TState>(
+                logEntry.LogLevel,
+                category,
+                logEntry.EventId,
+                logEntry.State,
+                error is null ? null : new SanitizedException(error),
                 (state, _) => LogSanitizer.SanitizeMessage(category, write(state, error))),
             scopeProvider,
             textWriter);

@@ -1,12 +1,10 @@
 using System.CommandLine;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Client.Transactions;
 using GrainKeeper.Client.Transactions.Recovery;
 using GrainKeeper.Console.Standby;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Standby;
-using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Programs;
 using static GrainKeeper.Console.Commands.Tx.EnlistedTransactionReader;
 

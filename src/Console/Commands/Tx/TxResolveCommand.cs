@@ -37,7 +37,11 @@ internal static class TxResolveCommand
         command.SetAction((parsed, token) => ResolveAsync(
             context,
             parsed,
-            new ResolveArguments(parsed.GetValue(id)!, parsed.GetValue(decision) == "commit" ? Decision.Commit : Decision.Abort, parsed.GetValue(participant), parsed.GetValue(yes))
+            new ResolveArguments(
+                parsed.GetValue(id)!,
+                parsed.GetValue(decision) == "commit" ? Decision.Commit : Decision.Abort,
+                parsed.GetValue(participant),
+                parsed.GetValue(yes))
             {
                 Branches = parsed.GetValue(branches),
                 IgnoresStandby = parsed.GetValue(withoutStandby),

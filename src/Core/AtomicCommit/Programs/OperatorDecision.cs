@@ -107,7 +107,7 @@ internal sealed record OperatorVerdict(KnownRecord Found, string Choice)
         Found.Record with { Decision = Commits ? Choice : EnlistedTransactionRecord.Abort, Chosen = null };
 }
 
-/// <summary>The effects of an <see cref="OperatorDecision"/>. A write checks the versions, and is all or none.</summary>
+/// <summary>The effects of an <see cref="OperatorDecision"/>. A write checks versions, and is all or none.</summary>
 internal abstract record OperatorStep
 {
     /// <summary>Final: nothing is decided.</summary>
