@@ -184,7 +184,7 @@ long_seeds() {
   done
 }
 
-# Every run of the small worlds, with one more deviation than in the gate. It takes about five processor hours.
+# Every run of the small worlds, with one more deviation than in the gate. It takes about six processor hours.
 long_explore() {
   built tests/Simulation
   step simulate --explore Founding --deviations 2

@@ -51,7 +51,7 @@ public sealed class DatabaseTests
         Assert.Equal("both the connection string and a file with it are configured", Assert.Single(temporaryConfiguration.Errors([.. settings, "transactions.postgres.orders=" + Connection])).What);
         Assert.StartsWith("the file cannot be read", Assert.Single(temporaryConfiguration.Errors(["transactions.postgres.orders.file=/no/such"])).What, StringComparison.Ordinal);
         File.WriteAllText(path, new string('x', 5_000));
-        Assert.Equal("the connection string has 4097 characters, 1 to 4096 are allowed", Assert.Single(temporaryConfiguration.Errors(settings)).What);
+        Assert.Equal("the connection string has 5000 characters, 1 to 4096 are allowed", Assert.Single(temporaryConfiguration.Errors(settings)).What);
     }
 
     [Theory]
