@@ -1,6 +1,7 @@
 using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Administration;
@@ -12,6 +13,10 @@ internal sealed class QuotaStore(GrainKeeperClient client)
     private const string Root = "/zookeeper/quota";
     private const string Limits = "/zookeeper_limits";
     private const string Stats = "/zookeeper_stats";
+    private const int MaxQuotasInRead = 1_000;
+
+    // The bytes of a read besides the subtree's path.
+    private const int ReadOverhead = 64;
 
     /// <summary>Changes the limits of a subtree, or creates them if it has no quota yet.</summary>
     internal async Task<QuotaLimits> ChangeAsync(string top, Func<QuotaLimits, QuotaLimits> change, CancellationToken token)
@@ -60,26 +65,52 @@ internal sealed class QuotaStore(GrainKeeperClient client)
     }
 
     /// <summary>Returns the quota of a subtree; null when it has none.</summary>
-    internal async Task<Quota?> FindAsync(string top, CancellationToken token)
+    internal async Task<Quota?> FindAsync(string top, CancellationToken token) =>
+        (await FindAsync([top], token)).SingleOrDefault();
+
+    /// <summary>Returns the quotas of those subtrees that have one.</summary>
+    internal async Task<List<Quota>> FindAsync(IEnumerable<string> tops, CancellationToken token)
     {
-        var (limits, version) = await ReadAsync(top, token);
-        return version is null ? null : new Quota(top, limits, await UsedAsync(top, token));
+        var found = new List<Quota>();
+        var batches = new RestoreBatches<string>(MaxQuotasInRead, client.MaxMultiBytes);
+        foreach (var part in batches.Of(tops, top => 2 * (ReadOverhead + Encoding.UTF8.GetByteCount(top))))
+        {
+            string[] paths = [.. part.SelectMany(top => new[] { Root + top + Limits, Root + top + Stats })];
+            var read = await client.ReadManyAsync([.. paths.Select(path => new TreeRead.Data(path))], null, token);
+            if (read.Zip(paths).FirstOrDefault(r => r.First.Error is not (ErrorCode.Ok or ErrorCode.NoNode))
+                is ({ } failed, var unreadable))
+            {
+                throw GrainKeeperException.Of(failed.Error, "getData", unreadable);
+            }
+
+            // The usage has the same format as the soft limits.
+            found.AddRange(
+                from each in part.Zip(read.Select(r => r.Node).Chunk(2))
+                where each.Second[0] is not null
+                let used = each.Second[1] is { } stats ? QuotaLimits.Parse(stats.Data.Span) : (QuotaLimits?)null
+                select new Quota(
+                    each.First,
+                    QuotaLimits.Parse(each.Second[0]!.Data.Span),
+                    used is { } usage ? new QuotaUsage(usage.Count, usage.Bytes) : null));
+        }
+
+        return found;
     }
 
     /// <summary>Returns all quotas at or below a node, ordered by path.</summary>
     internal async Task<IReadOnlyList<Quota>> ListAsync(string below, CancellationToken token)
     {
-        var found = new List<Quota>();
+        var tops = new List<string>();
         await foreach (var path in client.GetSubtreeAsync(Root, cancellationToken: token))
         {
-            if (path.EndsWith(Limits, StringComparison.Ordinal) && path[Root.Length..^Limits.Length] is { Length: > 0 } top
-                && (below.Length <= 1 || top == below || top.StartsWith(below + "/", StringComparison.Ordinal)) && await FindAsync(top, token) is { } quota)
+            if (path.EndsWith(Limits, StringComparison.Ordinal) && path[Root.Length..^Limits.Length] is [_, ..] top
+                && (below.Length <= 1 || top == below || top.StartsWith(below + "/", StringComparison.Ordinal)))
             {
-                found.Add(quota);
+                tops.Add(top);
             }
         }
 
-        return found;
+        return await FindAsync(tops, token);
     }
 
     private async Task<(QuotaLimits Limits, int? Version)> ReadAsync(string top, CancellationToken token)
@@ -92,20 +123,6 @@ internal sealed class QuotaStore(GrainKeeperClient client)
         catch (NoNodeException)
         {
             return (new QuotaLimits(-1, -1, -1, -1), null);
-        }
-    }
-
-    private async Task<QuotaUsage?> UsedAsync(string top, CancellationToken token)
-    {
-        try
-        {
-            // The usage has the same format as the soft limits.
-            var used = QuotaLimits.Parse((await client.GetDataAsync(Root + top + Stats, cancellationToken: token)).Data.Span);
-            return new QuotaUsage(used.Count, used.Bytes);
-        }
-        catch (NoNodeException)
-        {
-            return null;
         }
     }
 

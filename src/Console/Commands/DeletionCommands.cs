@@ -93,6 +93,7 @@ internal static class DeletionCommands
             }
             else
             {
+                await context.AdoptFrameLimitAsync(parsed, client, token);
                 await ConsoleProgressBar.ShowAsync(context.Terminal, $"deletion of {deleteArguments.Node}", async progress =>
                 {
                     var deletion = new SubtreeDeletion(client, deleteArguments.Node, deleteArguments.Batch, done => progress.Report(done, below + 1));

@@ -1,5 +1,6 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Contracts.Restore;
 
 namespace GrainKeeper.Console.Commands;
 
@@ -56,14 +57,15 @@ internal sealed class SubtreeDeletion(GrainKeeperClient client, string top, int 
 
     private async Task DeleteAsync(List<string> paths, CancellationToken token)
     {
-        foreach (var part in paths.Chunk(batch))
+        var batches = new RestoreBatches<string>(batch, client.MaxMultiBytes);
+        foreach (var part in batches.Of(paths, path => client.SizeOf(new TreeOperation.Delete(path))))
         {
             if (_inFlight.Count == MaxInFlight)
             {
                 await CompleteOldestAsync(token);
             }
 
-            _inFlight.Enqueue((part, client.MultiAsync([.. part.Select(p => new TreeOperation.Delete(p))], token)));
+            _inFlight.Enqueue((part, client.ApplyAsync([.. part.Select(p => new TreeOperation.Delete(p))], token)));
         }
 
         while (_inFlight.Count > 0)

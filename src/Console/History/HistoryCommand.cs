@@ -196,6 +196,9 @@ internal sealed class HistoryPageReader(GrainKeeperClient client, string path, b
     /// <summary>Changes up to and including this zxid are unknown.</summary>
     internal long Since { get; private set; }
 
+    /// <summary>The zxid up to which it reads, once it has begun.</summary>
+    internal long End { get; private set; }
+
     /// <summary>The zxid of the last change that ACLs have hidden; 0 without one.</summary>
     internal long LastWithheld { get; private set; }
 
@@ -218,6 +221,7 @@ internal sealed class HistoryPageReader(GrainKeeperClient client, string path, b
             if (!_hasBegun)
             {
                 (_hasBegun, Since, end) = (true, page.Since, end == 0 ? page.LastZxid : end);
+                End = end;
             }
             else if (page.Since > Since && page.Since > position)
             {

@@ -78,9 +78,9 @@ internal static class RestoreCommand
                 async client =>
                 {
                     await context.AdoptFrameLimitAsync(parsed, client, token);
-                    var pages = new HistoryPageReader(client, node, parsed.GetValue(recursive));
                     var sequences = new SequenceNumbers();
-                    var plan = await PlanAsync(context.Terminal, client, pages, sequences, node, moment, token);
+                    var plan = await PlanAsync(
+                        context.Terminal, client, parsed.GetValue(recursive), sequences, node, moment, token);
                     if (!parsed.GetValue(recursive) && plan.Created > 0)
                     {
                         // Only the history of the children shows the sequence numbers that they have used.
@@ -136,12 +136,10 @@ internal static class RestoreCommand
         var options = context.ClientOptions(parsed);
         await using var whole =
             await context.ConnectAsync(parsed, BackupCommand.WithoutChroot(options, options.Tree), token);
-        if (await QuotaForecast.ReadAsync(whole, token) is not { } forecast)
-        {
-            return;
-        }
+        var chroot = options.Servers.Chroot;
+        await QuotaForecast.CheckAsync(whole, [.. plan.Operations.Select(Describe)], token);
 
-        foreach (var operation in plan.Operations)
+        (string Path, int? Length) Describe(TreeOperation operation)
         {
             var (path, length) = operation switch
             {
@@ -149,8 +147,7 @@ internal static class RestoreCommand
                 TreeOperation.SetData s => (s.Path, s.Data.Length),
                 _ => (((TreeOperation.Delete)operation).Path, (int?)null),
             };
-            var chroot = options.Servers.Chroot;
-            await forecast.AddAsync(path == "/" && chroot.Length > 0 ? chroot : chroot + path, length, token);
+            return (path == "/" && chroot.Length > 0 ? chroot : chroot + path, length);
         }
     }
 
@@ -186,12 +183,15 @@ internal static class RestoreCommand
     private static async Task<RestorePlan> PlanAsync(
         Terminal terminal,
         GrainKeeperClient client,
-        HistoryPageReader pages,
+        bool isRecursive,
         SequenceNumbers sequences,
         string node,
         long at,
         CancellationToken token)
     {
+        var later = new HistoryPageReader(client, node, isRecursive, after: at);
+        var needed = await FindNeededAsync(terminal, later, node, token);
+        var pages = new HistoryPageReader(client, node, isRecursive, upTo: later.End);
         var nodes = new Dictionary<string, HistoricalNode>(StringComparer.Ordinal);
         var ancestors = new HashSet<string>(StringComparer.Ordinal);
         var records = new SortedSet<string>(StringComparer.Ordinal);
@@ -199,7 +199,12 @@ internal static class RestoreCommand
         {
             await foreach (var change in pages.ReadAsync(progress.Report, token))
             {
-                sequences.Apply(change);
+                var parent = SequenceNumbers.ParentOf(change.Path);
+                if (needed.Contains(parent))
+                {
+                    sequences.Apply(change);
+                }
+
                 if (EnlistedTransactionRecord.IsOmitted(node, change.Path))
                 {
                     if (change.Zxid > at)
@@ -212,15 +217,16 @@ internal static class RestoreCommand
                     continue;
                 }
 
-                if (!nodes.TryGetValue(change.Path, out var past))
+                if (!nodes.TryGetValue(change.Path, out var past)
+                    && (change.Zxid > at || needed.Contains(change.Path)))
                 {
                     nodes.Add(change.Path, past = new HistoricalNode(change.Path, at));
                 }
 
-                past.Apply(change);
+                past?.Apply(change);
                 if (change.Zxid <= at)
                 {
-                    nodes.GetValueOrDefault(SequenceNumbers.ParentOf(change.Path))?.ApplyToChild(change);
+                    nodes.GetValueOrDefault(parent)?.ApplyToChild(change);
                 }
             }
 
@@ -274,6 +280,23 @@ internal static class RestoreCommand
                 $"the log reaches back to 0x{pages.Since:x} and does not contain the earlier data of {string.Join(", ", plan.Unknown.Take(5))}{(plan.Unknown.Count > 5 ? $" and {plan.Unknown.Count - 5} more" : string.Empty)}: nothing was changed. Restore a backup, or single nodes");
     }
 
+    /// <summary>Returns the changed nodes and their parents. Only their earlier states are kept in memory.</summary>
+    private static async Task<HashSet<string>> FindNeededAsync(
+        Terminal terminal, HistoryPageReader later, string node, CancellationToken token)
+    {
+        var needed = new HashSet<string>(StringComparer.Ordinal);
+        await ConsoleProgressBar.ShowAsync(terminal, $"later changes of {node}", async progress =>
+        {
+            await foreach (var change in later.ReadAsync(progress.Report, token))
+            {
+                needed.UnionWith([change.Path, SequenceNumbers.ParentOf(change.Path)]);
+            }
+
+            return 0;
+        });
+        return needed;
+    }
+
     private static void AddAncestors(HashSet<string> ancestors, string path)
     {
         for (var above = path[..path.LastIndexOf('/')]; above.Length > 0 && ancestors.Add(above); above = above[..above.LastIndexOf('/')])
@@ -304,9 +327,9 @@ internal static class RestoreCommand
             await SendAsync(client, batch, token);
         }
 
-        foreach (var (path, acl) in plan.Acls)
+        foreach (var part in plan.Acls.Chunk(Width))
         {
-            await client.SetAclAsync(path, acl, cancellationToken: token);
+            await Task.WhenAll(part.Select(each => client.SetAclAsync(each.Path, each.Acl, cancellationToken: token)));
         }
     }
 

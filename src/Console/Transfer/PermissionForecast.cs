@@ -13,6 +13,7 @@ namespace GrainKeeper.Console.Transfer;
 internal sealed class PermissionForecast(GrainKeeperClient client)
 {
     private const int WrongVersion = int.MinValue;
+    private const int Width = 200;
 
     // The nodes of a backup that exist already. The children of all others are certainly missing.
     private readonly HashSet<string> _existing = new(["/"], StringComparer.Ordinal);
@@ -65,20 +66,23 @@ internal sealed class PermissionForecast(GrainKeeperClient client)
     internal async Task AddAsync(
         IEnumerable<TreeOperation> operations, IEnumerable<string> withOtherAcl, CancellationToken token)
     {
-        foreach (var operation in operations)
+        // A create may depend on earlier ones, so only the others are tried at once.
+        foreach (var part in operations.Chunk(Width))
         {
-            await (operation switch
+            await Task.WhenAll(part.OfType<TreeOperation.Delete>()
+                .Select(d => RequireAsync(SequenceNumbers.ParentOf(d.Path), 'd', d, token)));
+            foreach (var create in part.OfType<TreeOperation.Create>())
             {
-                TreeOperation.Create c => CreateAsync(c.Path, c.Acl ?? AclList.Open, token),
-                TreeOperation.SetData s => RequireAsync(s.Path, 'w', s with { Data = default }, token),
-                TreeOperation.Delete d => RequireAsync(SequenceNumbers.ParentOf(d.Path), 'd', d, token),
-                _ => Task.CompletedTask,
-            });
+                await CreateAsync(create.Path, create.Acl ?? AclList.Open, token);
+            }
+
+            await Task.WhenAll(part.OfType<TreeOperation.SetData>()
+                .Select(s => RequireAsync(s.Path, 'w', s with { Data = default }, token)));
         }
 
-        foreach (var path in withOtherAcl)
+        foreach (var part in withOtherAcl.Chunk(Width))
         {
-            await ChangeAclAsync(path, token);
+            await Task.WhenAll(part.Select(path => ChangeAclAsync(path, token)));
         }
     }
 

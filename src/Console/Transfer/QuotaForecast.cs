@@ -12,6 +12,8 @@ namespace GrainKeeper.Console.Transfer;
 /// </summary>
 internal sealed class QuotaForecast
 {
+    private const int Width = 200;
+
     private readonly GrainKeeperClient _client;
     private readonly Dictionary<string, (QuotaLimits Limits, QuotaUsage Usage)> _quotas = new(StringComparer.Ordinal);
     private readonly HashSet<string> _deleted = new(StringComparer.Ordinal);
@@ -21,18 +23,48 @@ internal sealed class QuotaForecast
     /// <summary>Reads the quotas that apply to a restore; null if there are none, or if they cannot be read.</summary>
     /// <param name="client">A client without a chroot.</param>
     /// <param name="token">Cancels the requests.</param>
-    internal static async Task<QuotaForecast?> ReadAsync(GrainKeeperClient client, CancellationToken token)
+    internal static Task<QuotaForecast?> ReadAsync(GrainKeeperClient client, CancellationToken token) =>
+        ReadAsync(client, tops: null, token);
+
+    /// <summary>Checks all changes of a restore, and reads only the quotas above them.</summary>
+    /// <exception cref="IOException">The servers would reject a change.</exception>
+    internal static async Task CheckAsync(
+        GrainKeeperClient client, IReadOnlyList<(string Path, int? Length)> changes, CancellationToken token)
     {
-        var forecast = new QuotaForecast(client);
+        if (await ReadAsync(client, changes.SelectMany(c => TopsOf(c.Path)).Distinct(), token) is { } forecast)
+        {
+            foreach (var (path, length) in changes)
+            {
+                await forecast.AddAsync(path, length, token);
+            }
+        }
+    }
+
+    private static IEnumerable<string> TopsOf(string path)
+    {
+        for (var top = path; top != "/"; top = SequenceNumbers.ParentOf(top))
+        {
+            yield return top;
+        }
+    }
+
+    private static async Task<QuotaForecast?> ReadAsync(
+        GrainKeeperClient client, IEnumerable<string>? tops, CancellationToken token)
+    {
+        var (forecast, store) = (new QuotaForecast(client), new QuotaStore(client));
         try
         {
             var isEnforced = (await client.ReadSettingsAsync(token)).GetValueOrDefault("enforceQuota") == "true";
-            foreach (var quota in isEnforced ? await new QuotaStore(client).ListAsync("/", token) : [])
+            var quotas = !isEnforced ? []
+                : tops is null ? await store.ListAsync("/", token)
+                : await store.FindAsync(tops, token);
+            var hard = quotas.Where(q => q is { Used: not null, Limits: { CountHard: >= 0 } or { BytesHard: >= 0 } });
+            foreach (var part in hard.Chunk(Width))
             {
-                if (quota is { Used: { } used, Limits: { CountHard: >= 0 } or { BytesHard: >= 0 } }
-                    && !await MayChangeAsync(client, quota, token))
+                var mayChange = await Task.WhenAll(part.Select(quota => MayChangeAsync(client, quota, token)));
+                foreach (var quota in part.Where((_, index) => !mayChange[index]))
                 {
-                    forecast._quotas.Add(quota.Path, (quota.Limits, used));
+                    forecast._quotas.Add(quota.Path, (quota.Limits, quota.Used!.Value));
                 }
             }
         }
@@ -52,12 +84,7 @@ internal sealed class QuotaForecast
     /// <exception cref="IOException">The servers would reject the change.</exception>
     internal async Task AddAsync(string path, int? length, CancellationToken token)
     {
-        var tops = new List<string>();
-        for (var top = path; top != "/"; top = SequenceNumbers.ParentOf(top))
-        {
-            tops.AddRange(_quotas.ContainsKey(top) ? [top] : []);
-        }
-
+        var tops = TopsOf(path).Where(_quotas.ContainsKey).ToList();
         if (tops.Count == 0)
         {
             return;
