@@ -100,7 +100,7 @@ public sealed class PostgresPasswordTests(PostgresServer server)
     [Theory]
     [InlineData(null, 0, "it cannot be read")]
     [InlineData("", 0, "has 0 characters")]
-    [InlineData("Host=a;Password=second-secret", 5_000, "has 4097 characters")]
+    [InlineData("Host=a;Password=second-secret", 5_000, "has 5000 characters")]
     [InlineData("Host=a;Password='second-secret", 0, "cannot be parsed")]
     [InlineData("Host=a;Username=gk;Password=second-secret", 0, "another Username")]
     public async Task Unusable_file_is_reported_once_without_secrets_and_changes_nothing(
