@@ -8,6 +8,9 @@ internal sealed class LateDialer(LoopbackReplica replica) : IServerDialer
     /// <summary>Returns the task for which the next answers from a port wait.</summary>
     internal Func<int, Task> Delay { get; set; } = _ => Task.CompletedTask;
 
+    /// <summary>The bytes of all answers.</summary>
+    internal int Received { get; set; }
+
     public async Task<IServerConnection> DialAsync(ServerEndpoint endpoint, CancellationToken cancellationToken) =>
         new Connection(this, await replica.DialAsync(endpoint, cancellationToken));
 
@@ -24,6 +27,7 @@ internal sealed class LateDialer(LoopbackReplica replica) : IServerDialer
         public async ValueTask<ReadOnlyMemory<byte>> ReceiveAsync(CancellationToken cancellationToken)
         {
             var frames = await inner.ReceiveAsync(cancellationToken);
+            link.Received += frames.Length;
             await link.Delay(Server).WaitAsync(cancellationToken);
             return frames;
         }

@@ -12,8 +12,8 @@ namespace GrainKeeper.Client.Recipes;
 /// queues. Names have the form of Apache Curator's, so clients of both can share a queue.
 /// </summary>
 /// <remarks>
-/// Sequential reads suffice. A listing that contains the entry contains all earlier entries that still exist, and no
-/// entry can overtake. That the entry itself has not expired follows from the <see cref="SessionLease"/>.
+/// Sequential reads suffice. A listing that contains the entry contains or counts all earlier entries that still exist,
+/// and no entry can overtake. That the entry itself has not expired follows from the <see cref="SessionLease"/>.
 /// An event that names the entry as the first one stands for such a listing.
 /// </remarks>
 /// <param name="call">The call.</param>
@@ -147,7 +147,7 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
         }
 
         var creating = entry.CreateAsync(call, Data, isConditional ? (limit, Rivals) : null);
-        var listing = QueueListing.ReadAsync(call, parent);
+        var listing = QueueListing.ReadAsync(call, (parent, Rivals), CzxidOf(entry));
         var code = await creating;
         switch (code)
         {
@@ -155,10 +155,10 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
                 recipes.HasEarlierServers = true;
                 return null;
             case ErrorCode.NotEmpty:
-                var queue = await ListAsync(listing);
+                var queue = await ListAsync(entry, listing);
                 _distrustsRefusal = queue.HasOtherNumbers && queue.Names.Count(Conflicts) < Permits;
                 return _distrustsRefusal || (queue.Barriers is [var barrier, ..]
-                    && queue.Names.Count - queue.Barriers.Count < Permits
+                    && queue.Omitted + queue.Names.Count - queue.Barriers.Count < Permits
                     && await TryClearAsync(Chroot.Child(parent, barrier))) ? null : false;
         }
 
@@ -181,16 +181,27 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
         {
             var watchesAll = listing is null && Permits > 1;
             var queue = watchesAll
-                ? await call.EntriesAsync(parent, await call.ListAsync(parent, watch: true))
-                : await ListAsync(listing);
+                ? await call.EntriesAsync(parent, CzxidOf(entry), Rivals, watch: true)
+                : await ListAsync(entry, listing);
             if (!entry.IsCurrent)
             {
                 break;
             }
 
-            var own = queue.PlaceOf(name) is >= 0 and var place ? place
-                : throw new LockLostException($"{entry.Created!.Path} was deleted by another client while it waited");
-            var blocker = own < Permits ? -1 : queue.Names.FindLastIndex(own - 1, Conflicts);
+            var own = queue.PlaceOf(name);
+            if (own < 0)
+            {
+                // The first listing was requested before the czxid was known, perhaps in a history that is now lost.
+                if (listing is not null)
+                {
+                    continue;
+                }
+
+                throw new LockLostException($"{entry.Created!.Path} was deleted by another client while it waited");
+            }
+
+            var earlier = queue.Omitted + own;
+            var blocker = own == 0 || earlier < Permits ? -1 : queue.Names.FindLastIndex(own - 1, Conflicts);
             var barriers = queue.Barriers.Count == 0 ? queue.Barriers : queue.BarriersBefore(own);
             if (blocker < 0)
             {
@@ -206,7 +217,7 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
                 // The first entry must take the lock. Otherwise entries that are leaving could keep it from everyone.
                 // The holder is the most likely to stay; but if holders change quickly, the predecessor is.
                 var ahead = queue.Names[leaves++ == 0 && Permits == 1 ? queue.Names.FindIndex(Conflicts) : blocker];
-                if (barriers.Count < own
+                if (barriers.Count < earlier
                     ? QueueListing.IsBarrier(ahead)
                         || await entry.TryLeaveBehindAsync(call, Chroot.Child(parent, ahead))
                     : !await TryClearAsync(Chroot.Child(parent, barriers[0])))
@@ -229,13 +240,13 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
         return null;
     }
 
-    private async ValueTask<QueueListing> ListAsync(Task<QueueListing>? listing)
+    private async ValueTask<QueueListing> ListAsync(OwnedNode entry, Task<QueueListing>? listing)
     {
         for (; ; listing = null)
         {
             try
             {
-                await call.WaitAsync(listing ??= QueueListing.ReadAsync(call, parent));
+                await call.WaitAsync(listing ??= QueueListing.ReadAsync(call, (parent, Rivals), CzxidOf(entry)));
                 return await listing;
             }
             catch (GrainKeeperException e) when (call.MayRetry(e))
@@ -244,6 +255,10 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
             }
         }
     }
+
+    // A create without an answer follows everything that the client has seen.
+    private ZxidRange CzxidOf(OwnedNode entry) =>
+        entry.Created?.Stat.Czxid is { } czxid ? new(czxid, czxid) : new(call.Session.LastZxid + 1, long.MaxValue);
 
     // Servers up to 0.5.0 do not delete the barriers of a crashed holder.
     private async Task ClearDuringAsync(Task wait, List<string> barriers)

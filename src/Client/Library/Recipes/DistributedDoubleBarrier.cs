@@ -95,13 +95,18 @@ public sealed class DistributedDoubleBarrier
         var later = new HashSet<string>(StringComparer.Ordinal);
 
         // All clients wait for the same node, the last one by name. When it is deleted, they wait for the next.
-        while ((await call.ListAsync(Members) ?? []).Except(later).Max(StringComparer.Ordinal) is { } name)
+        var (listed, upTo) = (default(SelectedChildren), long.MaxValue);
+        while ((listed = await call.RetryAsync(() => call.List(Members, ChildSelection.Last(upTo)))) is not null
+            && (listed.IsSelection ? listed.Names : listed.Names.Except(later)).Max(StringComparer.Ordinal) is { } name)
         {
+            upTo = long.MaxValue;
             var member = await call.GetAsync($"{Members}/{name}", watch: true);
-            if (member is not null && member.Stat.Czxid > (await ReadRoundAsync(call, watch: false)).Admitted)
+            if (member is not null && (await ReadRoundAsync(call, watch: false)).Admitted is var admitted
+                && member.Stat.Czxid > admitted)
             {
-                // It waits for the next round, perhaps for this client.
+                // It waits for the next round, perhaps for this client. The next listing may omit all such members.
                 later.Add(name);
+                upTo = admitted;
             }
             else if (member is not null)
             {
@@ -109,7 +114,7 @@ public sealed class DistributedDoubleBarrier
             }
         }
 
-        if (later.Count < _members)
+        if ((listed?.Count ?? 0) < _members)
         {
             await call.RetryAsync(() => call.Delete(Ready));
         }

@@ -241,7 +241,15 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
     /// <returns>The first item without a claim; null if the queue has changed.</returns>
     private async Task<Item?> FindOrWaitAsync(RecipeCall call)
     {
-        if (await FindAtHeadAsync(call) is { } head)
+        // Overflowed numbers have a sign, and sort before all digits. Other clients' names sort before or after them.
+        var foreign = call.Session.Enqueue(Page(call, ItemPrefix + ":", 1));
+        var listed = await ListClaimsAsync(call, watch: false);
+        if (listed is { IsSelection: true })
+        {
+            return await (listed.Names is [var unclaimed] ? ReadAsync(call, unclaimed) : WaitBesideClaimsAsync(call));
+        }
+
+        if (await FindAtHeadAsync(call, foreign, listed?.Names ?? []) is { } head)
         {
             return await ReadAsync(call, head);
         }
@@ -262,13 +270,33 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
         return null;
     }
 
+    /// <summary>Like <see cref="FindOrWaitAsync"/>, after the server has found all items claimed.</summary>
+    private async Task<Item?> WaitBesideClaimsAsync(RecipeCall call)
+    {
+        if (await call.RetryAsync(() => call.List(Items, ChildSelection.Last(to: 0), watch: true)) is null
+            || await ListClaimsAsync(call, watch: true) is not { IsSelection: true } listed)
+        {
+            return null;
+        }
+
+        if (listed.Names is [var unclaimed])
+        {
+            return await ReadAsync(call, unclaimed);
+        }
+
+        await call.ChangedAsync();
+        return null;
+    }
+
+    /// <returns>All claims, or a selection with the first item without a claim, if one exists.</returns>
+    private Task<SelectedChildren?> ListClaimsAsync(RecipeCall call, bool watch) => call.RetryAsync(
+        () => call.List(Claims, ChildSelection.UnclaimedItem(call.Session.Chroot.ToServer(Items)), watch));
+
     /// <summary>Finds the first item without a claim, and reads only the lowest names for that.</summary>
     /// <returns>Null if no such item exists, or if the order of the names may not be that of the items.</returns>
-    private async Task<string?> FindAtHeadAsync(RecipeCall call)
+    private async Task<string?> FindAtHeadAsync(
+        RecipeCall call, Task<ChildrenPage?> foreign, IReadOnlyList<string> claims)
     {
-        // Overflowed numbers have a sign, and sort before all digits. Other clients' names sort before or after them.
-        var foreign = call.Session.Enqueue(Page(call, ItemPrefix + ":", 1));
-        var claims = await call.ListAsync(Claims) ?? [];
         var page = await call.RetryAsync(() => Page(call, null, claims.Count + 1));
         return page?.Names is [var lowest, ..] names && string.CompareOrdinal(lowest, ItemPrefix + "0") > 0
             && foreign.IsCompletedSuccessfully && await foreign is { Names: [] }

@@ -122,15 +122,16 @@ public sealed class LeaderElection(GrainKeeperClient client, string path)
         call.OutlastsOutages = true;
         var names = snapshot.ChildrenOf(_path).Select(node => node.Path)
             .Concat(snapshot.Unreadable.Where(node => Chroot.Parent(node) == _path))
-            .Select(node => node[(node.LastIndexOf('/') + 1)..]);
-        var first = snapshot.Unreadable.Contains(_path) ? _path : FirstOf(await call.EntriesAsync(_path, [.. names]));
+            .Select(node => node[(node.LastIndexOf('/') + 1)..]).ToList();
+        var first = snapshot.Unreadable.Contains(_path) ? _path
+            : FirstOf(await call.EntriesAsync(_path, new SelectedChildren(names, names.Count, null)));
         return first is null ? null
             : snapshot.Find(first) ?? throw GrainKeeperException.Of(ErrorCode.NoAuth, "getData", first);
     }
 
     private async Task<ReadOnlyMemory<byte>?> ReadLeaderAsync(RecipeCall call)
     {
-        while (FirstOf(await call.EntriesAsync(_path, await call.ListAsync(_path))) is { } first)
+        while (FirstOf(await call.EntriesAsync(_path, ZxidRange.Empty)) is { } first)
         {
             if (await call.GetAsync(first) is { } leader)
             {

@@ -3,11 +3,14 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Recipes;
 
-/// <summary>The entries of a lock, in the order of their numbers.</summary>
+/// <summary>
+/// The entries of a lock, in the order of their numbers: all of them, or the <see cref="ChildSelectionKind.Entries"/>.
+/// </summary>
 internal sealed class QueueListing
 {
     private const int MaxConcurrentReads = 256;
@@ -20,6 +23,9 @@ internal sealed class QueueListing
 
     internal List<string> Names { get; }
 
+    /// <summary>How many entries before the callers' own ones are not among the names. None is a barrier.</summary>
+    internal int Omitted { get; private init; }
+
     /// <summary>The entries that stand for unfinished commits of holders.</summary>
     internal List<string> Barriers { get; }
 
@@ -27,10 +33,13 @@ internal sealed class QueueListing
     internal bool HasOtherNumbers { get; private init; }
 
     /// <summary>Selects the entries among a lock's children. It reads those whose names do not suffice.</summary>
-    internal static ValueTask<QueueListing> OfAsync(RecipeCall call, string parent, IReadOnlyList<string>? names) =>
-        names is [var only] && Number(only, isEphemeral: false) is not null
-            ? new(new QueueListing([only]))
-            : SelectAsync(call, parent, names);
+    internal static ValueTask<QueueListing> OfAsync(RecipeCall call, string parent, SelectedChildren? children) =>
+        children switch
+        {
+            { Omitted: { } omitted } => new(new QueueListing(Sort(children.Names)) { Omitted = omitted }),
+            { Names: [var only] } when Number(only, isEphemeral: false) is not null => new(new QueueListing([only])),
+            _ => SelectAsync(call, parent, children?.Names),
+        };
 
     private static async ValueTask<QueueListing> SelectAsync(
         RecipeCall call, string parent, IReadOnlyList<string>? names)
@@ -70,12 +79,16 @@ internal sealed class QueueListing
     /// Lists a queue after the client's earlier requests. Callers that arrive during a listing share the next one.
     /// Otherwise the answers would grow with the square of the callers, and delay the pings.
     /// </summary>
-    internal static Task<QueueListing> ReadAsync(RecipeCall call, string parent)
+    /// <param name="call">The call.</param>
+    /// <param name="queue">The queue's node, and the text in the names of the entries that block the caller.</param>
+    /// <param name="own">Contains the czxid of the caller's entry.</param>
+    internal static Task<QueueListing> ReadAsync(RecipeCall call, (string Parent, string Rivals) queue, ZxidRange own)
     {
         var next = call.Client.Recipes.NextListings;
-        var isIdle = next.TryAdd(parent, null);
-        var shared = next[parent] ??= new(TaskCreationOptions.RunContinuationsAsynchronously);
-        _ = isIdle ? ReadWhileWantedAsync(call, parent) : null;
+        var isIdle = next.TryAdd(queue, null);
+        var shared = next[queue] ??= new();
+        shared.Own = shared.Own.Including(own);
+        _ = isIdle ? ReadWhileWantedAsync(call, queue) : null;
         return shared.Task;
     }
 
@@ -90,16 +103,17 @@ internal sealed class QueueListing
 
     internal List<string> BarriersBefore(int place) => Barriers.FindAll(barrier => PlaceOf(barrier) < place);
 
-    private static async Task ReadWhileWantedAsync(RecipeCall first, string parent)
+    private static async Task ReadWhileWantedAsync(RecipeCall first, (string Parent, string Rivals) queue)
     {
         var next = first.Client.Recipes.NextListings;
-        while (next[parent] is { } shared)
+        while (next[queue] is { } shared)
         {
-            next[parent] = null;
+            next[queue] = null;
             try
             {
-                var children = await first.Session.Enqueue(first.List(parent));
-                shared.SetResult(await OfAsync(first, parent, children?.Names));
+                var children = await first.Session.Enqueue(
+                    first.List(queue.Parent, ChildSelection.Entries(shared.Own.From, shared.Own.To, queue.Rivals)));
+                shared.SetResult(await OfAsync(first, queue.Parent, children));
             }
             catch (Exception e) when (e is GrainKeeperException or ObjectDisposedException or ArgumentException)
             {
@@ -109,7 +123,7 @@ internal sealed class QueueListing
             }
         }
 
-        next.Remove(parent);
+        next.Remove(queue);
     }
 
     /// <summary>Returns the sequence number of a child; null if it is no entry.</summary>
@@ -119,4 +133,20 @@ internal sealed class QueueListing
         bytes = Encoding.UTF8.TryGetBytes(name, bytes, out var length) ? bytes[..length] : Encoding.UTF8.GetBytes(name);
         return LockQueue.IsEntry(bytes, isEphemeral, out var number) ? number : null;
     }
+}
+
+/// <summary>A listing that is not sent yet, and for which several callers may wait.</summary>
+internal sealed class SharedListing()
+    : TaskCompletionSource<QueueListing>(TaskCreationOptions.RunContinuationsAsynchronously)
+{
+    /// <summary>Contains the czxids of the entries of all callers.</summary>
+    internal ZxidRange Own { get; set; } = ZxidRange.Empty;
+}
+
+/// <summary>The zxids between two limits, including these.</summary>
+internal readonly record struct ZxidRange(long From, long To)
+{
+    internal static ZxidRange Empty => new(long.MaxValue, 0);
+
+    internal ZxidRange Including(ZxidRange other) => new(Math.Min(From, other.From), Math.Max(To, other.To));
 }

@@ -23,12 +23,20 @@ internal static class RecipeRequests
     internal static async Task<IReadOnlyList<string>?> ListAsync(this RecipeCall call, string path, bool watch = false)
         => (await call.RetryAsync(() => call.List(path, watch)))?.Names;
 
+    /// <summary>Reads a part of a lock's queue; see <see cref="ChildSelectionKind.Entries"/>.</summary>
+    internal static async Task<QueueListing> EntriesAsync(
+        this RecipeCall call, string path, ZxidRange own, string rivals = "", bool watch = false)
+    {
+        var listing = call.RetryAsync(() => call.List(path, ChildSelection.Entries(own.From, own.To, rivals), watch));
+        return await call.EntriesAsync(path, await listing);
+    }
+
     /// <summary>Selects the entries among the children of a lock.</summary>
-    internal static async Task<QueueListing> EntriesAsync(this RecipeCall call, string path, IReadOnlyList<string>? all)
+    internal static async Task<QueueListing> EntriesAsync(this RecipeCall call, string path, SelectedChildren? children)
     {
         while (true)
         {
-            var selection = QueueListing.OfAsync(call, path, all).AsTask();
+            var selection = QueueListing.OfAsync(call, path, children).AsTask();
             try
             {
                 await call.WaitAsync(selection);
@@ -51,18 +59,22 @@ internal static class RecipeRequests
     }
 
     /// <summary>Creates a node if it is missing, and its ancestors with the same mode.</summary>
+    /// <param name="call">The call.</param>
+    /// <param name="path">The node.</param>
+    /// <param name="mode">Its mode.</param>
+    /// <param name="data">Its data.</param>
+    /// <param name="height">For an ancestor: its number of levels above the node that the caller needs.</param>
     internal static async Task EnsureAsync(
         this RecipeCall call, string path, CreateMode mode = CreateMode.Persistent, ReadOnlyMemory<byte> data = default,
-        bool isAncestor = false)
+        int height = 0)
     {
+        var isAncestor = height > 0;
         var sent = isAncestor && mode == Placeholder.Mode ? Placeholder.AncestorMode : mode;
         for (PendingRequest<CreatedNode?>? last = null; ;)
         {
             try
             {
-                await call.RetryAsync(() => last = call.EnsuresConditionally
-                    ? call.Create(path, sent, data).Unless(int.MaxValue, string.Empty)
-                    : call.Create(path, sent, data));
+                await call.RetryAsync(() => last = call.Ensure(path, sent, data));
             }
             catch (BadArgumentsException) when (Placeholder.IsMode(sent))
             {
@@ -89,8 +101,13 @@ internal static class RecipeRequests
             }
 
             var parent = Chroot.Parent(path);
+            if (height == MissingAncestors.MinHeight && (sent == mode || Placeholder.IsMode(sent)))
+            {
+                await MissingAncestors.TryCreateAsync(call, parent, sent);
+            }
+
             await (parent.Length <= 1 ? throw call.Session.DescribeMissingChroot(path)
-                : call.EnsureAsync(parent, mode, isAncestor: true));
+                : call.EnsureAsync(parent, mode, height: height + 1));
         }
     }
 
@@ -162,9 +179,20 @@ internal static class RecipeRequests
     internal static PendingRequest<NodeChildren?> List(this RecipeCall call, string path, bool watch = false) =>
         call.Read<NodeChildren?>(OpCode.GetChildren2, path, watch, ReplyBodies.Children);
 
+    internal static PendingRequest<SelectedChildren?> List(
+        this RecipeCall call, string path, ChildSelection selection, bool watch = false) =>
+        call.Read<SelectedChildren?>(OpCode.GetChildren2, path, watch, SelectedChildren.Read, selection);
+
     internal static PendingRequest<CreatedNode?> Create(
         this RecipeCall call, string path, CreateMode mode, ReadOnlyMemory<byte> data = default) =>
         call.Client.CreateRequest(path, data.Span, mode, isInternal: true);
+
+    /// <summary>Returns the create of a node that may exist, or whose parent may be missing.</summary>
+    internal static PendingRequest<CreatedNode?> Ensure(
+        this RecipeCall call, string path, CreateMode mode, ReadOnlyMemory<byte> data = default) =>
+        call.EnsuresConditionally
+            ? call.Create(path, mode, data).Unless(int.MaxValue, string.Empty)
+            : call.Create(path, mode, data);
 
     internal static PendingRequest<bool> Set(this RecipeCall call, string path, ReadOnlySpan<byte> data, int version) =>
         Write(OpCode.SetData, path, RequestBodies.SetData(call.Session.Chroot.ToServer(path), data, version));
@@ -176,9 +204,10 @@ internal static class RecipeRequests
         new(type, body, path, ReplyBodies.Nothing) { IsInternal = true };
 
     private static PendingRequest<T> Read<T>(
-        this RecipeCall call, OpCode type, string path, bool watch, ReplyDecoder<T> decoder)
+        this RecipeCall call, OpCode type, string path, bool watch, ReplyDecoder<T> decoder,
+        ChildSelection selection = default)
     {
-        var body = RequestBodies.PathWatch(call.Session.Chroot.ToServer(path), watch);
+        var body = RequestBodies.PathWatch(call.Session.Chroot.ToServer(path), watch, selection);
         return new(type, body, path, decoder) { IsInternal = true, Answered = watch ? Register : null };
 
         void Register(ErrorCode code)

@@ -229,7 +229,7 @@ internal static class ReplyBodies
 
     private static TreeOperationResult Created(CreatedNode node) => new(ErrorCode.Ok, node.Path, node.Stat);
 
-    private static List<string> Strings(StringVector vector)
+    internal static List<string> Strings(StringVector vector)
     {
         var strings = new List<string>(vector.Count);
         foreach (var text in vector)

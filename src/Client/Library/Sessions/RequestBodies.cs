@@ -33,10 +33,11 @@ internal static class RequestBodies
         return body.WrittenMemory;
     }
 
-    internal static ReadOnlyMemory<byte> PathWatch(byte[] path, bool watch)
+    internal static ReadOnlyMemory<byte> PathWatch(byte[] path, bool watch, ChildSelection selection = default)
     {
-        var body = new ArrayBufferWriter<byte>(5 + path.Length);
+        var body = new ArrayBufferWriter<byte>(5 + path.Length + selection.Size);
         new PathWatchRequest(path, watch).Write(new JuteWriter(body));
+        selection.Write(new JuteWriter(body));
         return body.WrittenMemory;
     }
 

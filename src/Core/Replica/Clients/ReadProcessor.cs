@@ -24,6 +24,7 @@ internal sealed class ReadProcessor(
     private readonly List<ReadOnlyMemory<byte>> _names = [];
     private readonly NodePrefetcher _prefetcher = new();
     private readonly PagedNodeReader _pages = new(state, options.SkipAcl);
+    private readonly ChildSelector _selector = new(state, options.SkipAcl);
     private readonly KeeperListReader _keeperLists = new(state, connections, options.SkipAcl);
 
     /// <summary>The content of the virtual node <see cref="Lineage.Path"/>.</summary>
@@ -101,7 +102,11 @@ internal sealed class ReadProcessor(
 
             // FilteredList returns only names, so its reply has no size limit, like the reply to getChildren.
             var end = type == OpCode.FilteredList ? int.MaxValue : start + connections.ReplyLimit.GetBytes(client);
-            var error = Read(client, type, ref reader, writer, output, end);
+
+            // Within a multiRead, the next operation follows instead of a selection.
+            var error = type == OpCode.GetChildren2
+                ? GetChildren(client, PathWatchRequest.Read(ref reader), writer, true, ChildSelection.Read(ref reader))
+                : Read(client, type, ref reader, writer, output, end);
             if (type == OpCode.MultiRead && error != ErrorCode.Ok && output.Length > end
                 && client is { UsesKeeperDialect: false, IsNative: false, ReplyCacheSize: 0 })
             {
@@ -255,7 +260,9 @@ internal sealed class ReadProcessor(
         return ErrorCode.Ok;
     }
 
-    private ErrorCode GetChildren(ConnectedClient client, PathWatchRequest request, JuteWriter writer, bool withStat)
+    private ErrorCode GetChildren(
+        ConnectedClient client, PathWatchRequest request, JuteWriter writer, bool withStat,
+        ChildSelection selection = default)
     {
         var error = Find(client, request.Path, Permissions.Read, out var node);
         if (error != ErrorCode.Ok)
@@ -268,7 +275,15 @@ internal sealed class ReadProcessor(
             return ErrorCode.Throttled;
         }
 
-        WriteChildren(node, SystemPaths.HidesChild(request.Path), writer);
+        var hidesChild = SystemPaths.HidesChild(request.Path);
+        if (selection.Kind != ChildSelectionKind.All && !hidesChild
+            && _selector.TryWrite(client, request.Path, selection, writer))
+        {
+            ChargeVisits(client, node.NumChildren);
+            return ErrorCode.Ok;
+        }
+
+        WriteChildren(node, hidesChild, writer);
         if (withStat)
         {
             StatOf(node, request.Path).Write(writer);
