@@ -112,7 +112,7 @@ public sealed class DashboardChangeTests(BrowserEnsemble ensemble)
         await SignInAsync(page);
         await PressAsync(page, "Edit");
         await page.GetByLabel("New data").FillAsync("mine");
-        await client.SetDataAsync("/contested", "theirs"u8.ToArray());
+        await page.BeforeNextAsync("node/set", () => client.SetDataAsync("/contested", "theirs"u8.ToArray()));
         await PressAsync(page, "Save");
         await Expect(page.GetByRole(AriaRole.Alert)).ToContainTextAsync("The node has been changed since you opened it");
         await Expect(page.GetByLabel("New data")).ToHaveValueAsync("mine");
@@ -186,5 +186,5 @@ public sealed class DashboardChangeTests(BrowserEnsemble ensemble)
         await Expect(page.GetByRole(AriaRole.Button, new() { Name = "Sign out" })).ToBeVisibleAsync();
     }
 
-    private static Task PressAsync(IPage page, string button) => page.GetByRole(AriaRole.Button, new() { Name = button, Exact = true }).PressAsync("Enter");
+    internal static Task PressAsync(IPage page, string button) => page.GetByRole(AriaRole.Button, new() { Name = button, Exact = true }).PressAsync("Enter");
 }

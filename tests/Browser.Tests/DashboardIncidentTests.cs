@@ -58,15 +58,7 @@ public sealed partial class DashboardIncidentTests(BrowserEnsemble ensemble)
         async Task ShowsAsync(string name, ILocator part, params string[] texts)
         {
             await Task.WhenAll(texts.Select(text => Expect(part).ToContainTextAsync(text)));
-            foreach (var width in new[] { 390, 1280 })
-            {
-                await page.SetViewportSizeAsync(width, 800);
-                await page.WaitForFunctionAsync("() => document.documentElement.scrollWidth <= innerWidth");
-                if (Environment.GetEnvironmentVariable("GRAINKEEPER_SCREENSHOTS") is { } folder)
-                {
-                    await page.ScreenshotAsync(new() { Path = Path.Combine(folder, $"{name}-{width}.png") });
-                }
-            }
+            await page.FitsAsync(name);
         }
     }
 

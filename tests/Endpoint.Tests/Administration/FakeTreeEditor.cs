@@ -35,6 +35,12 @@ internal sealed class FakeTreeEditor : ITreeEditor
             case OpCode.SetData:
                 var set = SetDataRequest.Read(ref reader);
                 return (Encoding.UTF8.GetString(set.Path), $"'{Encoding.UTF8.GetString(set.Data)}' {set.Version}");
+            case OpCode.Multi:
+                var first = MultiHeader.Read(ref reader).Type;
+                var check = CheckStatRequest.Read(ref reader);
+                var second = MultiHeader.Read(ref reader).Type;
+                var (path, change) = Describe(second, request[reader.Position..]);
+                return (path, $"{first} 0x{check.Stat.Czxid:x} {check.Stat.Ctime}, {second} {change}");
             default:
                 var delete = PathVersionRequest.Read(ref reader);
                 return (Encoding.UTF8.GetString(delete.Path), $"{delete.Version}");

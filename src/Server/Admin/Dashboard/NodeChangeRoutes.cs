@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Globalization;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Grains.Trees;
@@ -17,6 +18,9 @@ internal sealed class NodeChangeRoutes(
 {
     /// <summary>The size of a request without path, data and ACL, in bytes.</summary>
     private const int Overhead = 64;
+
+    /// <summary>The size that a multi with a check of the stat adds to a request, without the path, in bytes.</summary>
+    private const int CheckOverhead = (3 * MultiHeader.Size) + (2 * sizeof(int)) + Stat.Size;
 
     private static readonly TimeSpan _timeout = TimeSpan.FromSeconds(5);
 
@@ -40,17 +44,61 @@ internal sealed class NodeChangeRoutes(
 
     private async Task ChangeAsync(HttpContext context, Credentials caller, OpCode type, Action<JuteWriter, NodeTarget, byte[]> write)
     {
-        if (await NodeTarget.ReadAsync(context) is not { } target || await ReadAsync(context, configuration.Replica.MaxFrame - target.Bytes.Length - Overhead) is not { } data)
+        if (!TryReadIdentity(context, out var identity))
+        {
+            await AdminResponse.TextAsync(
+                context,
+                StatusCodes.Status400BadRequest,
+                "Give 'created' and 'createdAt' together, with their values in the stat of /api/node.");
+            return;
+        }
+
+        if (await NodeTarget.ReadAsync(context) is not { } target
+            || await ReadAsync(context, MaxDataOf(target, isChecked: identity is not null)) is not { } data)
         {
             return;
         }
 
         var request = new ArrayBufferWriter<byte>(data.Length + target.Bytes.Length + Overhead);
-        write(new JuteWriter(request), target, data);
+        var writer = new JuteWriter(request);
+        if (identity is { } required)
+        {
+            MultiHeader.Request(OpCode.CheckStat).Write(writer);
+            new CheckStatRequest(target.Bytes, -1, required).Write(writer);
+            MultiHeader.Request(type).Write(writer);
+            write(writer, target, data);
+            MultiHeader.End.Write(writer);
+            type = OpCode.Multi;
+        }
+        else
+        {
+            write(writer, target, data);
+        }
+
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(context.RequestAborted);
         limit.CancelAfter(_timeout);
         await NodeChangeResponse.SendAsync(context, await editor.ChangeAsync(target.Tree, caller, type, request.WrittenMemory, limit.Token), ReasonOf);
     }
+
+    /// <summary>
+    /// Reads which node the caller has seen. A node that is created again repeats the versions, and a tree that is
+    /// created again also repeats the zxids.
+    /// </summary>
+    /// <param name="context">The request.</param>
+    /// <param name="identity">The stat that only this node matches; null if the request accepts any node.</param>
+    /// <returns>Whether the parameters are valid.</returns>
+    private static bool TryReadIdentity(HttpContext context, out Stat? identity)
+    {
+        var (created, createdAt) = (NodeTarget.Query(context, "created"), NodeTarget.Query(context, "createdAt"));
+        identity = HexadecimalConverter.Parse(created) is { } zxid
+            && long.TryParse(createdAt, CultureInfo.InvariantCulture, out var time)
+            ? new Stat(zxid, -1, time, -1, -1, -1, -1, -1, -1, -1, -1)
+            : null;
+        return identity is not null || (created.Length == 0 && createdAt.Length == 0);
+    }
+
+    private int MaxDataOf(NodeTarget target, bool isChecked) => configuration.Replica.MaxFrame
+        - target.Bytes.Length - Overhead - (isChecked ? target.Bytes.Length + CheckOverhead : 0);
 
     /// <returns>The data; null when it is too large, and the error has been sent.</returns>
     private static async Task<byte[]?> ReadAsync(HttpContext context, int max)
@@ -80,7 +128,8 @@ internal sealed class NodeChangeRoutes(
     {
         ErrorCode.NodeExists => "The node already exists.",
         ErrorCode.NoNode => "The node or its parent does not exist.",
-        ErrorCode.BadVersion => "The node has been changed since you opened it: reload it.",
+        ErrorCode.BadVersion => "The node has been changed since you opened it, or deleted and created again. "
+            + "Check its present state first.",
         ErrorCode.NotEmpty => "The node has children: delete them first, or delete all with gk delete -r.",
         ErrorCode.NoChildrenForEphemerals => "An ephemeral node cannot have children.",
         ErrorCode.QuotaExceeded => "The change exceeds a quota.",

@@ -3,10 +3,10 @@
 /** Decodes base64. */
 export const bytesOf = text => Uint8Array.from(atob(text), c => c.charCodeAt(0));
 
-/** Whether bytes are readable text. An incomplete character at the end is ignored. */
-export function looksLikeText(bytes) {
+/** Whether bytes are readable text. If they are only a part of the data, the last character may be incomplete. */
+export function looksLikeText(bytes, isPart = false) {
   try {
-    const text = new TextDecoder("utf-8", { fatal: true }).decode(bytes, { stream: true });
+    const text = new TextDecoder("utf-8", { fatal: true }).decode(bytes, { stream: isPart });
     return !/[\u0000-\u0008\u000e-\u001f\u007f]/u.test(text);
   } catch {
     return false;

@@ -138,7 +138,7 @@ function compare(before, after) {
   if (known.length === 0) {
     return [];
   }
-  if (!known.every(v => looksLikeText(v.bytes))) {
+  if (!known.every(v => looksLikeText(v.bytes, v.start + v.bytes.length < v.length))) {
     return [before && ["-", `${brief(before)}\n`], after && ["+", brief(after)]].filter(Boolean);
   }
   const textOf = ({ bytes }) => saidInLines(new TextDecoder().decode(bytes, { stream: true }));

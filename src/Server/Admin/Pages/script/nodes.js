@@ -4,7 +4,7 @@ import { h, said, saidInLines } from "./dom.js";
 import { count, duration, moment, size } from "./format.js";
 import { ask, every, isAdministrator } from "./server.js";
 import { bytesOf, hexOf, looksLikeText, save } from "./bytes.js";
-import { beginChild, beginData, forget, formOf, remove, wholeOf } from "./edit.js";
+import { beginChild, beginData, forget, formOf, isOutdated, remove, wholeOf } from "./edit.js";
 import { link, sessionLink } from "./report.js";
 import * as past from "./history.js";
 
@@ -32,6 +32,7 @@ export function open(parameters, redraw) {
   const isSame = tree === state.tree && path === state.path;
   if (!isSame) {
     forget();
+    state.refusal = null;
   }
   Object.assign(state, { tree, path, prefix: parameters.get("prefix") ?? "", showsPast: parameters.has("past"), below: parameters.get("past") === "below", node: isSame ? state.node : null, problem: null });
   const stops = [every(3000, load), state.showsPast && past.follow(tree, path, state.below, draw)].filter(Boolean);
@@ -76,14 +77,17 @@ async function loadMore() {
 }
 
 export function render() {
-  const { node, problem, tree, path } = state;
+  const { node, problem, refusal, tree, path } = state;
   const parts = path === "/" ? [] : path.slice(1).split("/");
   return [
     h("nav", { class: "path", "aria-label": "Path" },
       h("a", { href: to(tree, "/"), "aria-current": path === "/" && "page" }, said(tree)),
       parts.map((name, i) => ["/", h("a", { key: i, href: to(tree, `/${parts.slice(0, i + 1).join("/")}`), "aria-current": i === parts.length - 1 && "page" }, said(name))])),
-    problem && h("p", { class: "problem" }, problem),
+    h("div", { class: "notices" },
+      problem && h("p", { class: "problem" }, problem),
+      refusal && h("p", { class: "problem", role: "alert" }, refusal)),
     node && !node.exists && h("p", { class: "problem" }, "The node does not exist or was deleted. ", !state.showsPast && h("a", { href: to(tree, path, { past: "" }) }, "Show its history")),
+    node && !node.exists && ["data", "child"].map(kind => formOf(kind, node, draw, changed)),
     node?.exists && h("div", { class: "node" }, listOf(node), h("div", { class: "detail" }, views(node), state.showsPast ? past.history(tree, path, state.below) : [dataOf(node), aclOf(node), statOf(node), noChildrenOf(node)])),
     node && !node.exists && state.showsPast && past.history(tree, path, state.below),
   ];
@@ -92,7 +96,7 @@ export function render() {
 // The views of a node, and the button to delete it.
 function views({ stat }) {
   const { tree, path, showsPast, below } = state;
-  const isFree = isAdministrator() && !path.startsWith("/zookeeper");
+  const isFree = isAdministrator() && !`${path}/`.startsWith("/zookeeper/");
   return h("header", { class: "views" },
     h("nav", { class: "choice", "aria-label": "What to show" },
       h("a", { href: to(tree, path), "aria-current": !showsPast && "true" }, "now"),
@@ -104,13 +108,14 @@ function views({ stat }) {
     isFree && path !== "/" && h("button", { class: "plain grave", onclick: () => remove(tree, path, stat, () => { location.hash = to(tree, parentOf(path)).slice(1); }, tell) }, "Delete"));
 }
 
-function tell(problem) {
-  state.problem = problem;
+function tell(refusal) {
+  state.refusal = refusal;
   draw();
+  load();
 }
 
 function changed(path) {
-  state.list = { ...state.list, of: "" };
+  state.refusal = null;
   if (path === state.path) {
     load();
   } else {
@@ -124,11 +129,11 @@ function newChild(node) {
 
 // For a node without children the list shows its siblings, so the form for its first child is here.
 function noChildrenOf(node) {
-  const { tree, path, list } = state;
+  const { path, list } = state;
   const button = list.of !== path && newChild(node);
   return button && h("section", { class: "children" },
     h("header", null, h("h2", null, "No children"), button),
-    formOf("child", tree, path, draw, changed));
+    formOf("child", node, draw, changed));
 }
 
 function listOf(node) {
@@ -142,7 +147,7 @@ function listOf(node) {
         onchange: event => { location.hash = to(tree, path, event.target.value && { prefix: event.target.value }).slice(1); },
       }),
       own && newChild(node)),
-    own && formOf("child", tree, path, draw, changed),
+    own && formOf("child", node, draw, changed),
     !node.readable && h("p", { class: "soft" }, "The node's ACL does not allow you to read its children and data. Sign in as a user with permission."),
     h("ul", { onkeydown: move },
       list.children.map(c => h("li", { key: c.name },
@@ -169,18 +174,22 @@ function move(event) {
 }
 
 function dataOf(node) {
-  const { tree, path } = state;
   const bytes = node.readable ? bytesOf(node.data ?? "") : new Uint8Array();
-  const form = formOf("data", tree, path, draw, changed);
+  const isPart = bytes.length < node.stat.length;
+  const form = formOf("data", node, draw, changed);
+  const showsData = !form || isOutdated(node);
   return h("section", null,
     h("header", null,
       h("h2", null, "Data"),
       h("span", { class: "soft" }, node.stat.length === 0 ? "none" : `${count(node.stat.length)} bytes, version ${node.stat.version}`),
       bytes.length > 0 && h("button", { class: "plain", onclick: download }, "Download"),
-      isAdministrator() && !form && h("button", { class: "plain", onclick: () => beginData(tree, path, node.stat, draw) }, "Edit")),
+      isAdministrator() && !form && h("button", { class: "plain", onclick: () => beginData(node, draw) }, "Edit")),
     form,
-    !form && bytes.length > 0 && h("pre", { class: "data", tabindex: 0, "aria-label": "Data" }, looksLikeText(bytes) ? saidInLines(new TextDecoder().decode(bytes)) : hexOf(bytes)),
-    !form && bytes.length > 0 && bytes.length < node.stat.length && h("p", { class: "soft" }, `These are the first ${count(bytes.length)} bytes. Download the data to see all of it.`));
+    form && showsData && h("h2", null, bytes.length > 0 ? "Present data" : "The present data is empty"),
+    showsData && bytes.length > 0 && h("pre", { class: "data", tabindex: 0, "aria-label": "Data" },
+      looksLikeText(bytes, isPart) ? saidInLines(new TextDecoder().decode(bytes)) : hexOf(bytes)),
+    showsData && bytes.length > 0 && isPart && h("p", { class: "soft" },
+      `These are the first ${count(bytes.length)} bytes. Download the data to see all of it.`));
 }
 
 async function download() {

@@ -51,6 +51,13 @@ export async function ask(path, options = {}) {
 export const change = (path, parameters, data = new Uint8Array()) =>
   ask(`${path}?${new URLSearchParams(parameters)}`, { method: "POST", headers: { ...headers(), "Content-Type": "application/octet-stream" }, body: data, timeLimit: 15_000 });
 
+/** Whether a failed change may still have been made. A proxy reports a lost response as 502 or 504. */
+export const isUncertain = problem => !problem.status || problem.status === 502 || problem.status === 504;
+
+/** Why a change has failed, or that its result is unknown. */
+export const reasonOf = (problem, possibly = "The change may have been made") => isUncertain(problem)
+  ? `${possibly}: no response has arrived. Check that before you try again.` : problem.message;
+
 /** Calls a function periodically while the page is visible, and at once when it becomes visible again. Calls do not overlap. Returns a function that stops this. */
 export function every(milliseconds, look) {
   let timer;

@@ -3,7 +3,7 @@
 import { h, said } from "./dom.js";
 import { confirmed } from "./dialog.js";
 import { count, counted, duration } from "./format.js";
-import { change, isAdministrator } from "./server.js";
+import { change, isAdministrator, reasonOf } from "./server.js";
 import { claimed, clientColumns, follow, head, link, more, problems, search, sessionLink, table } from "./report.js";
 import { list as locks } from "./locks.js";
 
@@ -74,8 +74,7 @@ async function end({ id, timeout, ephemerals }) {
   const effect = `Its client is disconnected at once. After about ${duration(timeout)} its locks pass on, `
     + `and the servers delete its ${counted(ephemerals, "ephemeral node")}.`;
   if (await confirmed(`End session ${id}?`, effect, "End session")) {
-    state.refusal = await change("/api/session/end", { tree, id })
-      .then(() => null, problem => problem.status ? problem.message : "The server does not respond.");
+    state.refusal = await change("/api/session/end", { tree, id }).then(() => null, reasonOf);
     draw();
   }
 }

@@ -2,7 +2,7 @@
 
 import { h, said } from "./dom.js";
 import { count, missing } from "./format.js";
-import { ask, change, every, isAdministrator } from "./server.js";
+import { ask, change, every, isAdministrator, reasonOf } from "./server.js";
 import { sign } from "./sign.js";
 import { confirmed } from "./dialog.js";
 import { to } from "./nodes.js";
@@ -111,7 +111,7 @@ async function told(doing) {
     await doing();
     return null;
   } catch (problem) {
-    return problem.status ? problem.message : "The server does not respond.";
+    return reasonOf(problem);
   }
 }
 
