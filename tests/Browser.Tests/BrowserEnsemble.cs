@@ -11,6 +11,9 @@ public sealed class BrowserEnsemble : IAsyncLifetime, IDisposable
     /// <summary>The administrator's token.</summary>
     public const string Token = "the token of the browser tests";
 
+    /// <summary>The administrator's name and password.</summary>
+    public const string Administrator = "super:tea";
+
     private const string Chromium = "/usr/bin/chromium";
     private readonly TemporaryDirectory _directory = new();
     private readonly Ensemble _servers;
@@ -22,6 +25,7 @@ public sealed class BrowserEnsemble : IAsyncLifetime, IDisposable
         "clusterId=shop",
         "admin.enableServer=true",
         "admin.hostNames=ops.example.com",
+        "DigestAuthenticationProvider.superDigest=super:4fVns0y66MYxQDu7T3JaJpSI8qg=",
         "admin.tokenFile=" + _directory.Below("token"))
     {
         SettingsOf = server => [$"admin.serverPort={_servers!.AdminPort(server)}"],

@@ -178,10 +178,10 @@ public sealed class DashboardChangeTests(BrowserEnsemble ensemble)
         await page.CloseAsync();
     }
 
-    internal static async Task SignInAsync(IPage page)
+    internal static async Task SignInAsync(IPage page, string proof = BrowserEnsemble.Token)
     {
         await PressAsync(page, "Sign in");
-        await page.GetByLabel("Token, or user:password").FillAsync(BrowserEnsemble.Token);
+        await page.GetByLabel("Token, or user:password").FillAsync(proof);
         await page.Keyboard.PressAsync("Enter");
         await Expect(page.GetByRole(AriaRole.Button, new() { Name = "Sign out" })).ToBeVisibleAsync();
     }

@@ -84,6 +84,23 @@ internal sealed class DashboardAuthentication(AdminAuthorization gate, ServerCon
         ? handler(context, Credentials.OfAddress(context.Connection.RemoteIpAddress ?? IPAddress.None).With(Credentials.Server.Identities[0]))
         : AdminResponse.TextAsync(context, StatusCodes.Status415UnsupportedMediaType, $"Send the data unencoded, as {ContentType}.")));
 
+    /// <summary>
+    /// Returns why a caller with the administrator's name is not the administrator; otherwise null. Any other name is
+    /// valid with any password, because only ACLs contain their hashes.
+    /// </summary>
+    public string? RefusalOfPassword(Credentials caller)
+    {
+        var superDigest = configuration.Replica.SuperDigest;
+        var name = superDigest?.Split(':')[0] ?? "super";
+        var hasName = caller.Identities.ToArray()
+            .Any(i => i.Scheme == AuthSchemes.Digest && i.Id.Split(':')[0] == name);
+        return caller.IsSuper || !hasName ? null
+            : superDigest is null
+            ? "This server has no password for the administrator: sign in with the token of admin.tokenFile, "
+                + "or set DigestAuthenticationProvider.superDigest."
+            : "The administrator's password is wrong: it does not match DigestAuthenticationProvider.superDigest.";
+    }
+
     private static bool IsAuthorizedByHost(HttpContext context) => context.Features.Get<HostAuthorizedFeature>() is not null;
 
     private bool IsRefusedAsRemote(HttpContext context, Credentials caller) =>

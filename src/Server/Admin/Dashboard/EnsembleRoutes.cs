@@ -1,5 +1,6 @@
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Requests;
 
 namespace GrainKeeper.Silo.Admin.Dashboard;
 
@@ -9,8 +10,14 @@ internal sealed class EnsembleRoutes(EnsembleMonitor monitor, DashboardAuthentic
     public void Map(IEndpointRouteBuilder routes)
     {
         routes.MapMethods("/api/ensemble", [HttpMethods.Get], async context => await DashboardJson.SendAsync(context, await monitor.GetAsync(), DashboardJson.Default.EnsembleView));
-        routes.MapMethods("/api/who", [HttpMethods.Get], dashboardAuthentication.Authenticate((context, caller) => DashboardJson.SendAsync(context, new ViewerView(caller.IsSuper), DashboardJson.Default.ViewerView), isSignIn: true));
+        routes.MapMethods(
+            "/api/who", [HttpMethods.Get], dashboardAuthentication.Authenticate(WhoAsync, isSignIn: true));
     }
+
+    private Task WhoAsync(HttpContext context, Credentials caller) =>
+        dashboardAuthentication.RefusalOfPassword(caller) is { } refusal
+            ? AdminResponse.TextAsync(context, StatusCodes.Status401Unauthorized, refusal)
+            : DashboardJson.SendAsync(context, new ViewerView(caller.IsSuper), DashboardJson.Default.ViewerView);
 }
 
 /// <summary>The state of the ensemble from the view of one of its servers.</summary>

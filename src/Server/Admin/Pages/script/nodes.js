@@ -2,10 +2,11 @@
 
 import { h, said, saidInLines } from "./dom.js";
 import { count, duration, moment, size } from "./format.js";
-import { ask, every, isAdministrator } from "./server.js";
+import { ask, authorization, every, isAdministrator, userName } from "./server.js";
 import { bytesOf, hexOf, looksLikeText, save } from "./bytes.js";
 import { beginChild, beginData, forget, formOf, isOutdated, remove, wholeOf } from "./edit.js";
 import { link, sessionLink } from "./report.js";
+import { hint } from "./signin.js";
 import * as past from "./history.js";
 
 export const title = "Nodes";
@@ -13,6 +14,9 @@ export const title = "Nodes";
 // The list shows the node's children. For a node without children it shows those of the parent, so that the user can move from leaf to leaf.
 const state = { tree: "root", path: "/", prefix: "", showsPast: false, below: false, node: null, problem: null, list: { of: "", children: [], more: false } };
 let draw = () => {};
+
+// Only the last load counts: an earlier one may have asked for another node, or with other credentials.
+let loads = 0;
 
 /** The address of a node's page. */
 export const to = (tree, path, more = {}) => `#/nodes?${new URLSearchParams({ ...(tree !== "root" && { tree }), path, ...more })}`;
@@ -25,11 +29,14 @@ const question = (path, more = {}) => `/api/node?${new URLSearchParams({ tree: s
 export function open(parameters, redraw) {
   draw = redraw;
   const tree = parameters.get("tree") ?? "root";
-  if (tree !== state.tree) {
+  const isSameView = tree === state.tree && authorization() === state.authorization;
+  if (!isSameView) {
     state.list = { of: "", children: [], more: false };
   }
+  state.authorization = authorization();
+  loads++;
   const path = parameters.get("path") ?? "/";
-  const isSame = tree === state.tree && path === state.path;
+  const isSame = isSameView && path === state.path;
   if (!isSame) {
     forget();
     state.refusal = null;
@@ -40,40 +47,36 @@ export function open(parameters, redraw) {
 }
 
 async function load() {
-  const asked = question(state.path);
+  const own = ++loads;
+  const { path, prefix } = state;
   try {
-    const node = await ask(asked);
-    const ofParent = node.exists && node.stat.children === 0 && state.path !== "/" && !state.prefix;
-    const listed = ofParent ? parentOf(state.path) : state.path;
-    const first = ofParent ? state.list.of !== listed && await ask(question(listed)) : node;
-    if (asked !== question(state.path)) {
-      return;
+    const node = await ask(question(path));
+    const ofParent = node.exists && node.stat.children === 0 && path !== "/" && !prefix;
+    const list = await listFrom(ofParent ? await ask(question(parentOf(path))) : node);
+    if (own === loads) {
+      Object.assign(state, { node, list, problem: null });
     }
-    if (first) {
-      take(listed, first);
-    }
-    Object.assign(state, { node, problem: null });
   } catch (problem) {
-    state.problem = problem.status ? problem.message : null;
+    if (own === loads) {
+      state.problem = problem.status ? problem.message : null;
+    }
   }
   draw();
 }
 
-// Updates the first page of the list. Children that were loaded after it are kept.
-function take(of, { children, hasMore }) {
-  const last = children.at(-1)?.name;
-  const at = state.list.of === of && hasMore ? state.list.children.findIndex(c => c.name === last) + 1 : 0;
-  const later = at > 0 ? state.list.children.slice(at) : [];
-  state.list = { of, children: [...children, ...later], more: later.length > 0 ? state.list.more : hasMore };
+// Loads as many pages of a node's children as the user has asked for.
+async function listFrom({ path, children, hasMore }) {
+  const list = { of: path, children, more: hasMore, pages: 1 };
+  while (list.more && state.list.of === path && list.pages < state.list.pages) {
+    const next = await ask(question(path, { after: list.children.at(-1).name }));
+    Object.assign(list, { children: [...list.children, ...next.children], more: next.hasMore, pages: list.pages + 1 });
+  }
+  return list;
 }
 
-async function loadMore() {
-  const { list } = state;
-  const { children, hasMore } = await ask(question(list.of, { after: list.children.at(-1).name }));
-  if (list === state.list) {
-    state.list = { of: list.of, children: [...list.children, ...children], more: hasMore };
-    draw();
-  }
+function loadMore() {
+  state.list.pages++;
+  load();
 }
 
 export function render() {
@@ -88,7 +91,9 @@ export function render() {
       refusal && h("p", { class: "problem", role: "alert" }, refusal)),
     node && !node.exists && h("p", { class: "problem" }, "The node does not exist or was deleted. ", !state.showsPast && h("a", { href: to(tree, path, { past: "" }) }, "Show its history")),
     node && !node.exists && ["data", "child"].map(kind => formOf(kind, node, draw, changed)),
-    node?.exists && h("div", { class: "node" }, listOf(node), h("div", { class: "detail" }, views(node), state.showsPast ? past.history(tree, path, state.below) : [dataOf(node), aclOf(node), statOf(node), noChildrenOf(node)])),
+    node?.exists && h("div", { class: "node" }, listOf(node), h("div", { class: "detail" }, views(node),
+      state.showsPast ? past.history(tree, path, state.below)
+        : [dataOf(node), aclOf(node), statOf(node), noChildrenOf(node), hint("create, edit and delete nodes")])),
     node && !node.exists && state.showsPast && past.history(tree, path, state.below),
   ];
 }
@@ -148,7 +153,7 @@ function listOf(node) {
       }),
       own && newChild(node)),
     own && formOf("child", node, draw, changed),
-    !node.readable && h("p", { class: "soft" }, "The node's ACL does not allow you to read its children and data. Sign in as a user with permission."),
+    !node.readable && unreadable(),
     h("ul", { onkeydown: move },
       list.children.map(c => h("li", { key: c.name },
         h("a", { href: to(tree, below(list.of, c.name)), "aria-current": !own && c.name === nameOf(path) && "true" }, said(c.name)),
@@ -157,6 +162,12 @@ function listOf(node) {
         h("span", { class: "number" }, (c.bytes ?? c.length) > 0 ? size(c.bytes ?? c.length) : "")))),
     list.more && h("button", { onclick: loadMore }, "Show more"));
 }
+
+const unreadable = () => userName() === null
+  ? h("p", { class: "soft" },
+    "The node's ACL does not allow you to read its children and data. Sign in as a user with permission.")
+  : h("p", { role: "alert" }, "The node's ACL does not allow ", said(userName()), " to read its children and data: ",
+    "the password is wrong, or this user has no permission. Sign out, and sign in again.");
 
 // Keyboard navigation: up and down in the list, right into a node, left to its parent.
 function move(event) {

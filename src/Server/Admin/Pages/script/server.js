@@ -10,6 +10,9 @@ export const authorization = () => sessionStorage.getItem(kept);
 /** Whether the credentials are those of the administrator, who may make changes. */
 export const isAdministrator = () => sessionStorage.getItem(keptRights) === "yes";
 
+/** The name of a user who is signed in with a password, and is not the administrator; otherwise null. */
+export const userName = () => authorization() && !isAdministrator() ? authorization().slice(7).split(":")[0] : null;
+
 // Header values consist of bytes, so the text is encoded in UTF-8.
 // Authorization remains free for a proxy.
 const headersOf = text =>

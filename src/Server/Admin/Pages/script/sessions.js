@@ -5,6 +5,7 @@ import { confirmed } from "./dialog.js";
 import { count, counted, duration } from "./format.js";
 import { change, isAdministrator, reasonOf } from "./server.js";
 import { claimed, clientColumns, follow, head, link, more, problems, search, sessionLink, table } from "./report.js";
+import { hint } from "./signin.js";
 import { list as locks } from "./locks.js";
 
 export const title = "Sessions";
@@ -60,6 +61,7 @@ const one = ({ report, tree, query, refusal }, session) => [
     locks(tree, report.locks),
     paths(tree, "ephemeral node", session.nodes, session.ephemerals),
     session.watches !== undefined && paths(tree, "watched path", session.watched, session.watches),
+    hint("end this session"),
   ],
 ];
 

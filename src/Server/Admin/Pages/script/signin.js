@@ -1,10 +1,16 @@
 // Signs the user in with a token, or with a name and password. Only this tab stores the credentials. They are sent in a header of each request, which other pages cannot do.
 
 import { h, said } from "./dom.js";
-import { authorization, isAdministrator, prove } from "./server.js";
+import { authorization, isAdministrator, prove, userName } from "./server.js";
 
 let isOpen = false;
 let problem = "";
+
+/** Explains why the controls for an action are missing; nothing for the administrator. */
+export const hint = action => !isAdministrator() && h("p", { class: "soft more hint" },
+  userName() === null ? `Sign in as the administrator to ${action}.` : [
+    `Only the administrator may ${action}. You are signed in as `, said(userName()),
+    ", whose password the servers can check only against the ACL of each node."]);
 
 /** Renders the control in the header of the page. */
 export function render(changed) {
@@ -14,7 +20,8 @@ export function render(changed) {
     changed();
   };
   if (authorization()) {
-    return h("span", { class: "who" }, h("span", { class: "as" }, isAdministrator() ? "administrator" : said(authorization().slice(7).split(":")[0]), " "),
+    return h("span", { class: "who" },
+       h("span", { class: "as" }, isAdministrator() ? "administrator" : said(userName()), " "),
        h("button", { class: "plain", onclick: () => { prove(null); close(); } }, "Sign out"));
   }
   const submit = async event => {
@@ -33,7 +40,8 @@ export function render(changed) {
   return h("span", { class: "who" },
     h("button", { class: "plain", "aria-expanded": String(isOpen), onclick: () => { isOpen = !isOpen; changed(); document.querySelector(".signin input")?.focus(); } }, "Sign in"),
     isOpen && h("form", { class: "signin", onsubmit: submit, onkeydown: event => { if (event.key === "Escape") { close(); } } },
-      h("label", null, "Token, or user:password", h("input", { name: "proof", type: "password", autocomplete: "off" })),
+      h("label", null, "Token, or user:password",
+        h("input", { name: "proof", type: "password", required: true, autocomplete: "off" })),
       h("button", null, "Sign in"),
       problem && h("p", { role: "alert" }, problem)));
 }

@@ -22,6 +22,7 @@ export function open(parameters, draw) {
       }
     } catch (problem) {
       state.problem = problem.status ? problem.message : null;
+      state.list = problem.status === 401 ? null : state.list;
     }
     draw();
   });

@@ -5,6 +5,7 @@ import { count, missing } from "./format.js";
 import { ask, change, every, isAdministrator, reasonOf } from "./server.js";
 import { sign } from "./sign.js";
 import { confirmed } from "./dialog.js";
+import { hint } from "./signin.js";
 import { to } from "./nodes.js";
 
 export const title = "Trees";
@@ -49,6 +50,7 @@ export function render({ ensemble }) {
         [["epoch", t.epoch], ["nodes", t.nodes], ["sessions", t.sessions], ["watches", t.watches], ["waiting", t.waiting]].map(([name, value]) => h("td", { class: "number", "data-name": name }, count(value))),
         isAdministrator() && h("td", { class: "end" }, t.name !== "root" && h("button", { class: "plain grave", "aria-label": `Delete ${t.name}`, onclick: () => remove(t) }, "Delete")))))),
     trees && h("p", { class: "soft more" }, "Each tree has its own leader. ", h("a", { href: "#/messages?show=election" }, "Show the last elections")),
+    trees && hint("create and delete trees, and move their leaders"),
   ];
 }
 
