@@ -70,6 +70,9 @@ public sealed class BrowserEnsemble : IAsyncLifetime, IDisposable
     /// <summary>Waits until a server serves.</summary>
     public Task ServesAsync(int server) => FourLetterWord.WaitUntilServingAsync(ClientPort(server), TimeSpan.FromSeconds(120), () => _servers[server]!.HasExited);
 
+    /// <summary>Waits until all servers serve, and returns their leader.</summary>
+    public Task<int> AllServeAsync() => _servers.AllServeAsync();
+
     /// <summary>Connects a client.</summary>
     public Task<GrainKeeperClient> ConnectAsync() => GrainKeeperClient.ConnectAsync(new GrainKeeperClientOptions { Servers = ConnectString.Parse(string.Create(CultureInfo.InvariantCulture, $"127.0.0.1:{ClientPort(1)}")), ClusterId = "shop" });
 

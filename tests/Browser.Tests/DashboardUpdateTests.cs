@@ -27,4 +27,28 @@ public sealed class DashboardUpdateTests(BrowserEnsemble ensemble)
         await page.CloseAsync();
         await client.DeleteSubtreeAsync("/siblings");
     }
+
+    [Fact]
+    public async Task Trees_page_shows_the_new_leader_after_each_move()
+    {
+        var page = await ensemble.OpenAsync(3, "trees");
+        await DashboardChangeTests.SignInAsync(page);
+        var choice = page.GetByLabel("Leader of root");
+        for (var move = 0; move < 4; move++)
+        {
+            var other = await choice.InputValueAsync() == "1" ? "2" : "1";
+            await choice.FocusAsync();
+            await choice.SelectOptionAsync(other);
+
+            var response = await page.RunAndWaitForResponseAsync(
+                () => DashboardChangeTests.PressAsync(page, "Transfer"), r => r.Request.Method == "POST");
+
+            Assert.Equal(200, response.Status);
+            await Expect(page.Locator(".head")).ToContainTextAsync($"server {other} leads");
+            await Expect(choice).ToHaveValueAsync(other);
+        }
+
+        await page.CloseAsync();
+        await ensemble.AllServeAsync();
+    }
 }

@@ -13,14 +13,14 @@ internal sealed class FakeServerQueries : IServerQueries
     /// <summary>Whether the status of each server reports an election instead of the leader.</summary>
     public bool IsElecting { get; set; }
 
-    /// <summary>The leader that <see cref="StatusAsync"/> reports.</summary>
-    public int Leader { get; private set; } = 2;
+    /// <summary>The leader of the root tree.</summary>
+    public int Leader { get; set; } = 2;
 
     /// <summary>The servers that the next transfers elect instead of the named ones.</summary>
     public Queue<int> Winners { get; } = new();
 
     public Task<ServerStatus> StatusAsync(ServerId server, string tree) =>
-        Task.FromResult(StatusOf(server.Value, leader: IsElecting ? null : Leader));
+        Task.FromResult(StatusOf(server.Value, leader: IsElecting || tree == "shop" ? null : Leader));
 
     /// <summary>Server 1 has no client. The client of the first session is connected to server 2.</summary>
     public Task<ConnectedSession[]> FindSessionsAsync(ServerId server, Credentials caller, string tree, long[] sessions) =>
@@ -57,7 +57,7 @@ internal sealed class FakeServerQueries : IServerQueries
 
     /// <summary>There are two trees, and the second one has no leader. The disk of server 3 is nearly full.</summary>
     public Task<ServerTrees?> TreesAsync(ServerId server, Credentials caller) => Task.FromResult<ServerTrees?>(new ServerTrees(
-        [StatusOf(server.Value, leader: 2) with { Nodes = 5, Watches = server.Value }, StatusOf(server.Value, leader: null, damage: server.Value == 1 ? "a bad sector" : null) with { Tree = "shop" }],
+        [StatusOf(server.Value, Leader) with { Nodes = 5, Watches = server.Value }, StatusOf(server.Value, leader: null, damage: server.Value == 1 ? "a bad sector" : null) with { Tree = "shop" }],
         server.Value == 3 ? "the disk is nearly full. Free some" : null));
 
     /// <summary>Server 3 cannot become the leader.</summary>

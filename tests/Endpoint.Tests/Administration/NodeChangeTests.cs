@@ -85,6 +85,18 @@ public sealed class NodeChangeTests
     }
 
     [Fact]
+    public async Task Leadership_transfer_starts_at_the_present_leader_and_the_list_of_trees_shows_its_result()
+    {
+        await using var port = await AdminServerHarness.OpenAsync();
+        await port.GetAsync("api/trees");
+        port.Queries.Leader = 1;
+
+        Assert.Equal((200, 2), (await PostAsync(port, "tree/leader?tree=root&server=2"), port.Queries.Leader));
+        Assert.Equal(200, await PostAsync(port, "tree/leader?tree=root&server=1"));
+        Assert.Contains("\"leader\":1", (await port.GetAsync("api/trees")).Text, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Transfer_to_a_server_that_has_failed_reports_the_elected_one()
     {
         var elected = await Contracts.Servers.RepeatedTransfer.CompleteAsync(

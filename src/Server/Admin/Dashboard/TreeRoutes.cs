@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Collections.Concurrent;
+using System.Diagnostics;
 using System.Globalization;
 using System.Text;
 using GrainKeeper.Contracts;
@@ -19,6 +20,7 @@ internal sealed class TreeRoutes(DashboardAuthentication dashboardAuthentication
 {
     private static readonly TimeSpan _timeout = TimeSpan.FromSeconds(3);
     private static readonly TimeSpan _transferLimit = TimeSpan.FromSeconds(8);
+    private static readonly TimeSpan _samplePause = TimeSpan.FromMilliseconds(200);
 
     public void Map(IEndpointRouteBuilder routes)
     {
@@ -35,7 +37,7 @@ internal sealed class TreeRoutes(DashboardAuthentication dashboardAuthentication
             return;
         }
 
-        var leader = (await monitor.GetAsync()).Trees.FirstOrDefault(t => t.Name == tree)?.Leader;
+        var leader = await FindLeaderAsync(tree, successor);
         var refusal = leader is null ? "The tree has no leader at present." : null;
         if (leader is { } present && present != successor)
         {
@@ -49,7 +51,35 @@ internal sealed class TreeRoutes(DashboardAuthentication dashboardAuthentication
             refusal ??= await CompleteAsync(caller, tree, present, successor);
         }
 
+        if (refusal is null)
+        {
+            await AwaitSamplesAsync(tree, successor);
+        }
+
         await (refusal is null ? DashboardJson.DoneAsync(context) : AdminResponse.TextAsync(context, StatusCodes.Status409Conflict, refusal));
+    }
+
+    /// <summary>Asks a server for the present leader, because the monitor may still name the previous one.</summary>
+    private async Task<int?> FindLeaderAsync(string tree, int successor)
+    {
+        if ((await monitor.GetAsync()).Trees.FirstOrDefault(t => t.Name == tree) is not { } known)
+        {
+            return null;
+        }
+
+        var (_, status) = await TryAsync(queries.StatusAsync(new ServerId(known.Leader ?? successor), tree));
+        return status is { Phase: ServerPhase.Broadcast } ? status.Leader : known.Leader;
+    }
+
+    /// <summary>Waits until the list of trees names a leader. The servers sample their status once a second.</summary>
+    private async Task AwaitSamplesAsync(string tree, int leader)
+    {
+        var clock = Stopwatch.StartNew();
+        while (!(await monitor.GetAsync(maxAge: 0)).Trees.Any(t => t.Name == tree && t.Leader == leader)
+            && clock.Elapsed < _timeout)
+        {
+            await Task.Delay(_samplePause);
+        }
     }
 
     private async Task<string?> CompleteAsync(Credentials caller, string tree, int asked, int successor)
@@ -188,12 +218,12 @@ internal sealed class TreeMonitor(ServerFanOut round, IServerQueries queries)
     private Task<TreesView>? _query;
     private long _queriedAt;
 
-    /// <summary>Returns the trees, at most two seconds old.</summary>
-    public Task<TreesView> GetAsync()
+    /// <summary>Returns the trees from a query that is pending, or has begun within the given time in ms.</summary>
+    public Task<TreesView> GetAsync(long maxAge = MaxAge)
     {
         lock (_gate)
         {
-            if (_query is null || (_query.IsCompleted && Environment.TickCount64 - _queriedAt > MaxAge))
+            if (_query is null || (_query.IsCompleted && Environment.TickCount64 - _queriedAt > maxAge))
             {
                 _queriedAt = Environment.TickCount64;
                 _query = QueryAsync();

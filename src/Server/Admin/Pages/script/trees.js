@@ -10,8 +10,9 @@ import { to } from "./nodes.js";
 
 export const title = "Trees";
 
-const state = { trees: null, silent: [], problem: null, coming: null, form: null };
+const state = { trees: null, silent: [], problem: null, coming: null, form: null, moving: null };
 let draw = () => {};
+let loads = 0;
 
 // The number of nodes that every tree has: the root, and the servers' own nodes below /zookeeper.
 const own = 5;
@@ -19,15 +20,22 @@ const own = 5;
 export function open(parameters, redraw) {
   draw = redraw;
   Object.assign(state, { problem: null, coming: null, form: null });
-  return every(2000, async () => {
-    try {
-      Object.assign(state, await ask("/api/trees"));
+  return every(2000, load);
+}
+
+// Only the last load counts, because an earlier one may have begun before a change.
+async function load() {
+  const own = ++loads;
+  try {
+    const answer = await ask("/api/trees");
+    if (own === loads) {
+      Object.assign(state, answer);
       state.coming = state.trees.some(t => t.name === state.coming && t.leader !== undefined) ? null : state.coming;
-    } catch (problem) {
-      state.problem = problem.status ? problem.message : null;
     }
-    draw();
-  });
+  } catch (problem) {
+    state.problem = problem.status ? problem.message : null;
+  }
+  draw();
 }
 
 export function render({ ensemble }) {
@@ -61,14 +69,16 @@ function leaderOf(tree, voters) {
   if (!isAdministrator() || voters.length < 2) {
     return `server ${tree.leader}`;
   }
-  return h("select", { "aria-label": `Leader of ${tree.name}`, "data-leader": tree.leader, onchange: event => move(tree, event.target) },
+  const shown = state.moving?.tree === tree.name ? state.moving.server : tree.leader;
+  return h("select",
+    { "aria-label": `Leader of ${tree.name}`, "data-leader": shown, onchange: e => move(tree, e.target.value) },
     voters.map(s => h("option", { key: s.id, value: s.id, selected: s.id === tree.leader, disabled: !s.serves && s.id !== tree.leader }, `server ${s.id}`)));
 }
 
-/** Called after each update. Sets each leader selection to the tree's present leader, unless it has the focus. */
+/** Called after each update. Sets each leader selection to the tree's leader, or to the one that it is getting. */
 export function drawn() {
   for (const choice of document.querySelectorAll(".trees select")) {
-    if (choice !== document.activeElement) {
+    if (choice.value !== choice.dataset.leader) {
       choice.value = choice.dataset.leader;
     }
   }
@@ -126,11 +136,13 @@ async function remove(tree) {
   }
 }
 
-async function move(tree, choice) {
-  const server = choice.value;
+async function move(tree, server) {
+  const moving = { tree: tree.name, server };
+  state.moving = moving;
   if (await confirmed(["Make server ", server, " the leader of ", said(tree.name), "?"], "Its clients wait for an election, which takes about a second. No data is lost.", "Transfer")) {
-    state.problem = await told(() => change("/api/tree/leader", { tree: tree.name, server }));
+    state.problem = await told(() => change("/api/tree/leader", moving));
+    await load();
   }
-  choice.value = String(tree.leader);
+  state.moving = state.moving === moving ? null : state.moving;
   draw();
 }
