@@ -67,6 +67,9 @@ public sealed class BrowserEnsemble : IAsyncLifetime, IDisposable
     /// <summary>Kills a server like <c>kill -9</c>.</summary>
     public Task KillAsync(int server) => _servers.KillAsync(server);
 
+    /// <summary>Sends a signal to a server.</summary>
+    public void Signal(int server, int signal) => _servers[server].Signal(signal);
+
     /// <summary>Waits until a server serves.</summary>
     public Task ServesAsync(int server) => FourLetterWord.WaitUntilServingAsync(ClientPort(server), TimeSpan.FromSeconds(120), () => _servers[server]!.HasExited);
 

@@ -51,4 +51,38 @@ public sealed class DashboardUpdateTests(BrowserEnsemble ensemble)
         await page.CloseAsync();
         await ensemble.AllServeAsync();
     }
+
+    [Fact]
+    public async Task Suspended_leader_is_never_shown_as_one_of_several()
+    {
+        var leader = await ensemble.AllServeAsync();
+        var page = await ensemble.OpenAsync((leader % 3) + 1);
+        await Expect(page.Locator("h1")).ToContainTextAsync($"Server {leader} leads. 3 of 3 servers serve.");
+        var verdicts = await page.EvaluateHandleAsync(
+            """
+            () => {
+              const [main, seen] = [document.querySelector("main"), new Set()];
+              new MutationObserver(() => seen.add(main.querySelector(".verdict > div").textContent))
+                .observe(main, { subtree: true, childList: true, characterData: true });
+              return seen;
+            }
+            """);
+
+        ensemble.Signal(leader, Signals.Stop);
+        try
+        {
+            await Expect(page.Locator("h1")).ToContainTextAsync("2 of 3 servers serve.");
+            await Expect(page.Locator(".findings")).ToContainTextAsync($"Server {leader} does not respond");
+        }
+        finally
+        {
+            ensemble.Signal(leader, Signals.Continue);
+        }
+
+        await ensemble.AllServeAsync();
+        await Expect(page.Locator(".condition")).ToHaveTextAsync("Healthy");
+        var seen = await verdicts.EvaluateAsync<string[]>("seen => [...seen]");
+        Assert.DoesNotContain(seen, text => text.StartsWith("Down", StringComparison.Ordinal));
+        await page.CloseAsync();
+    }
 }

@@ -156,6 +156,26 @@ public sealed class EnsembleDiagnosticsTests
                 .Select(f => $"{f.Condition} {f.IsFailure} {f.What}"));
     }
 
+    [Theory]
+    [InlineData(2, 4_999, false)]
+    [InlineData(2, 5_000, true)]
+    [InlineData(1, 0, true)]
+    public void Dashboard_reports_two_leaders_unless_one_has_just_been_replaced(int epoch, long time, bool isFailure)
+    {
+        var second = FakeServerQueries.StatusOf(3, leader: 3) with { CurrentEpoch = epoch };
+        ObservedServer[] servers = [Serving(1), Serving(2), Serving(3) with { Status = second }];
+        var filter = new ReplacedLeaderFilter();
+        filter.Apply(servers, 70_000);
+
+        var root = new ObservedTree("root", filter.Apply(servers, 70_000 + time));
+
+        var (condition, what, _) = Assert.Single(EnsembleDiagnostics.Diagnose([root], Voters(1, 3)).Findings);
+        Assert.StartsWith(
+            isFailure ? "Down: Tree root has several leaders" : "Weakened: Server 2 does not respond",
+            $"{condition}: {what}",
+            StringComparison.Ordinal);
+    }
+
     [Fact]
     public void Problems_of_servers_of_all_versions_are_reported_once()
     {

@@ -27,6 +27,7 @@ internal sealed class EnsembleMonitor(ServerConfiguration configuration, Ensembl
     private static readonly string _version = typeof(EnsembleMonitor).Assembly.GetName().Version?.ToString(3) ?? "unknown";
 
     private readonly ConcurrentDictionary<ServerId, ServerStatusPoller> _pollers = new();
+    private readonly ReplacedLeaderFilter _replacedLeaders = new();
     private readonly Lock _gate = new();
     private readonly long _started = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
     private Task<EnsembleView>? _query;
@@ -59,9 +60,10 @@ internal sealed class EnsembleMonitor(ServerConfiguration configuration, Ensembl
         var pair = services.GetService<StandbyService>()?.FindReportAsync() ?? Task.FromResult<StandbyReport?>(null);
         await Task.WhenAny(Task.WhenAll(asked, rest, pair), Task.Delay(_timeout));
         var answers = rest.IsCompletedSuccessfully ? rest.Result.Answers : [];
-        var servers = entries.Select(e => StateOf(e.Id, answers.GetValueOrDefault(e.Id.Value))).ToArray();
-        var leader = servers.Where(s => s.Leads).MaxBy(s => s.Current!.CurrentEpoch);
         var now = Environment.TickCount64;
+        var servers = _replacedLeaders.Apply(
+            [.. entries.Select(e => StateOf(e.Id, answers.GetValueOrDefault(e.Id.Value)))], now);
+        var leader = servers.Where(s => s.Leads).MaxBy(s => s.Current!.CurrentEpoch);
         LedAt = leader is null ? LedAt : now;
         var root = new ObservedTree(HealthProbe.Root, servers, Math.Min(now - LedAt, LeaderlessHereFor()));
         var (summary, findings) = EnsembleDiagnostics.Diagnose(
@@ -110,6 +112,29 @@ internal sealed class EnsembleMonitor(ServerConfiguration configuration, Ensembl
     }
 
     private ServerStatusPoller GetPoller(ServerId server) => _pollers.GetOrAdd(server, id => new ServerStatusPoller(id, questions));
+}
+
+/// <summary>
+/// Omits the status of a leader that a later epoch has replaced, for a limited time. A suspended leader's last status
+/// counts for some seconds, and the server still reports that role for a moment when it resumes. Not thread-safe.
+/// </summary>
+internal sealed class ReplacedLeaderFilter
+{
+    /// <summary>The time in ms after which a replaced leader must have stepped down.</summary>
+    private const long Grace = 5_000;
+
+    private Dictionary<(ServerId Server, int NewestEpoch), long> _since = [];
+
+    /// <param name="servers">The result of a query.</param>
+    /// <param name="now">The time in ms.</param>
+    public ObservedServer[] Apply(ObservedServer[] servers, long now)
+    {
+        var newest = servers.Where(s => s.Leads).Max(s => s.Current?.CurrentEpoch) ?? 0;
+        _since = servers.Where(s => s.Leads && s.Current!.CurrentEpoch < newest)
+            .ToDictionary(s => (s.Id, newest), s => _since.GetValueOrDefault((s.Id, newest), now));
+        return Array.ConvertAll(servers, s =>
+            _since.TryGetValue((s.Id, newest), out var since) && now - since < Grace ? s with { Status = null } : s);
+    }
 }
 
 /// <summary>Records since when other servers have been disconnected from this one. Thread-safe.</summary>
