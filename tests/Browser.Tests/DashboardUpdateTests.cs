@@ -1,4 +1,5 @@
 using GrainKeeper.Client;
+using GrainKeeper.Client.Recipes;
 using Microsoft.Playwright;
 using static Microsoft.Playwright.Assertions;
 
@@ -84,5 +85,51 @@ public sealed class DashboardUpdateTests(BrowserEnsemble ensemble)
         var seen = await verdicts.EvaluateAsync<string[]>("seen => [...seen]");
         Assert.DoesNotContain(seen, text => text.StartsWith("Down", StringComparison.Ordinal));
         await page.CloseAsync();
+    }
+
+    [Fact]
+    public async Task Reports_name_their_tree_and_repeat_their_query_in_another_one()
+    {
+        var page = await ensemble.OpenAsync(1, "trees");
+        await DashboardChangeTests.SignInAsync(page);
+        await DashboardChangeTests.PressAsync(page, "New tree");
+        await page.GetByLabel("Name of the new tree").FillAsync("orders");
+        await page.Keyboard.PressAsync("Enter");
+        await Expect(page.GetByLabel("Leader of orders")).ToBeVisibleAsync();
+        try
+        {
+            await using var client = await GrainKeeperClient.ConnectAsync(new GrainKeeperClientOptions
+            {
+                Servers = ConnectString.Parse($"127.0.0.1:{ensemble.ClientPort(1)}"),
+                ClusterId = "shop",
+                Tree = "orders",
+            });
+            await using var held = await new DistributedLock(client, "/billing").AcquireAsync();
+
+            await FindsAsync("top?show=memory&path=/billing", "of data take about");
+            await FindsAsync("locks?path=/billing", "holds");
+            var session = await page.Locator(".lock td code").InnerTextAsync();
+            await FindsAsync($"sessions?id={session}", "1 ephemeral node");
+        }
+        finally
+        {
+            await page.GotoAsync("/#/trees");
+            await DashboardChangeTests.PressAsync(page, "Delete orders");
+            await DashboardChangeTests.PressAsync(page, "Delete tree");
+            await Expect(page.GetByLabel("Leader of orders")).ToHaveCountAsync(0);
+            await page.CloseAsync();
+        }
+
+        async Task FindsAsync(string address, string text)
+        {
+            var trees = page.GetByRole(AriaRole.Navigation, new() { Name = "Tree", Exact = true });
+            await page.GotoAsync($"/#/{address}");
+            await Expect(page.Locator("main")).ToContainTextAsync("This page shows only the tree root");
+            await Expect(trees.Locator("[aria-current]")).ToHaveTextAsync("root");
+            await page.FitsAsync($"tree-{address.Split('?')[0]}");
+            await trees.GetByRole(AriaRole.Link, new() { Name = "orders" }).ClickAsync();
+            await Expect(page.Locator("main")).ToContainTextAsync(text);
+            await Expect(trees.Locator("[aria-current]")).ToHaveTextAsync("orders");
+        }
     }
 }

@@ -15,7 +15,7 @@ export const open = (parameters, draw) => follow(state, "/api/locks", parameters
 export function render() {
   const { report, tree } = state;
   return [
-    head(state, report ? counted(report.total, "lock") : title, search("locks", state, "path", "Path")),
+    head("locks", state, report ? counted(report.total, "lock") : title, search("locks", state, "path", "Path")),
     problems(state),
     report && [list(tree, report.locks), more("locks", state, report.locks.length, report.total)],
   ];

@@ -8,6 +8,10 @@ import { ask, every } from "./server.js";
 export const link = (page, tree, more = {}) =>
   `#/${page}?${new URLSearchParams({ ...(tree !== "root" && { tree }), ...more })}`;
 
+// The names of all trees, and how many of them a page shows without a click.
+let trees = [];
+const mostTrees = 8;
+
 /** Keeps state.report up to date with the page's parameters. Returns a function that stops this. */
 export function follow(state, route, parameters, draw) {
   let ended = false;
@@ -16,28 +20,39 @@ export function follow(state, route, parameters, draw) {
   const stop = every(3000, async () => {
     const result = await ask(`${route}?${parameters}`, { timeLimit: 30_000 }).then(
       report => ({ report, problem: null }),
-      problem => problem.status && { report: null, problem: problem.message });
+      problem => problem.status && { report: null, problem: problem.message, isMissing: problem.status === 404 });
     if (!ended) {
       Object.assign(state, result);
       draw();
     }
   });
+  const stopTrees = every(3000, async () => {
+    trees = await ask("/api/trees").then(answer => answer.trees.map(t => t.name), () => trees);
+    draw();
+  });
   return () => {
     ended = true;
     stop();
+    stopTrees();
   };
 }
 
 /** Why a report is missing or incomplete. Its first warnings are those about the silent servers. */
-export const problems = ({ report, problem }) => [
-  problem,
+export const problems = ({ report, problem, isMissing, tree }) => [
+  problem && [problem, isMissing && trees.length > 1
+    && [" This page shows only the tree ", said(tree), ": choose another one above."]],
   report?.silent.length > 0 && `${missing(report.silent)} to this query, so details of clients may be missing.`,
   ...(report?.warnings.slice(report.silent.length).map(text => `${text[0].toUpperCase()}${text.slice(1)}.`) ?? []),
 ].filter(Boolean).map(text => h("p", { class: "problem" }, text));
 
-/** The heading of a page, with the tree unless it is the root tree. */
-export const head = ({ tree }, title, ...rest) => h("header", { class: "head" },
-  h("h1", null, title), tree !== "root" && h("span", { class: "soft" }, "tree ", said(tree)), rest);
+/** The heading of a page, with its tree, and links to the same query in the others. */
+export function head(page, { tree, query }, title, ...rest) {
+  const same = Object.fromEntries(Object.entries(query).filter(([name]) => name !== "tree"));
+  const choice = h("nav", { class: "choice", "aria-label": "Tree" }, "Tree", [...new Set([...trees, tree])].map(name =>
+    h("a", { key: name, href: link(page, name, same), "aria-current": name === tree && "true" }, said(name))));
+  return h("header", { class: "head" }, h("h1", null, title), rest, h("div", { class: "tree" },
+    trees.length > mostTrees ? h("details", null, h("summary", null, "Tree ", said(tree)), choice) : choice));
+}
 
 /** A form that sets one parameter of a page. */
 export const search = (page, { tree, query }, name, label) => h("form", {

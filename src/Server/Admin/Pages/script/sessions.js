@@ -27,7 +27,7 @@ export function open(parameters, redraw) {
 export const render = () => "id" in state.query ? one(state, state.report?.sessions[0]) : all(state);
 
 const all = ({ report, tree }) => [
-  head(state, report ? counted(report.total, "session") : title,
+  head("sessions", state, report ? counted(report.total, "session") : title,
     search("sessions", state, "filter", "Name, host, identity")),
   problems(state),
   report?.sessions.length > 0 && table("Sessions", [
@@ -45,7 +45,7 @@ const stateOf = s => s.isEnding ? "ended by the administrator; its timeout is ru
   : `at server ${s.server}${s.waiting > 0 ? `, ${counted(s.waiting, "pending request")}` : ""}`;
 
 const one = ({ report, tree, query, refusal }, session) => [
-  head(state, ["Session ", h("code", null, said(query.id))],
+  head("sessions", state, ["Session ", h("code", null, said(query.id))],
     session && isAdministrator() && h("button", { class: "plain grave", onclick: () => end(session) }, "End session")),
   refusal && h("p", { class: "problem", role: "alert" }, refusal),
   problems(state),

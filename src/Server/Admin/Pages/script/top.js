@@ -18,7 +18,7 @@ export function render() {
   const { report, tree, query } = state;
   const isMemory = query.show === "memory";
   return [
-    head(state, isMemory ? ["Memory of ", said(query.path ?? "/")] : "Load of the last minute",
+    head("top", state, isMemory ? ["Memory of ", said(query.path ?? "/")] : "Load of the last minute",
       h("nav", { class: "choice", "aria-label": "What to show" },
         h("a", { href: link("top", tree), "aria-current": !isMemory && "true" }, "load"),
         h("a", { href: link("top", tree, { show: "memory" }), "aria-current": isMemory && "true" }, "memory"))),
