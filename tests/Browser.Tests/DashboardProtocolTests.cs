@@ -1,3 +1,6 @@
+using GrainKeeper.Client;
+using GrainKeeper.Client.Transactions;
+using GrainKeeper.Core.AtomicCommit;
 using Microsoft.Playwright;
 using static Microsoft.Playwright.Assertions;
 
@@ -51,6 +54,47 @@ public sealed class DashboardProtocolTests(BrowserEnsemble ensemble)
         await Expect(page.Locator("aside .sign")).ToHaveClassAsync("sign aborted");
         await Expect(page.Locator("main .problem")).ToHaveCountAsync(0);
         await page.CloseAsync();
+    }
+
+    [Fact]
+    public async Task Chart_of_Paxos_Commit_shows_ballots_and_votes_in_words()
+    {
+        var page = await OpenAsync(
+            "Paxos Commit",
+            "committed",
+            ("acceptor 1", "forces accepted [0:prepared@0]"),
+            ("acceptor 1", "→ coordinator: Phase1b 1.2.1 [0:prepared@0]"),
+            ("coordinator", "ignored as Committed: Phase2b 0 [0:prepared@0 1:aborted@0]"),
+            ("coordinator", "ignored: /Phase2b 0 [0:prepared@0] no longer exists"));
+        string[] texts =
+        [
+            "forces accepted: participant 0 prepared",
+            "→ coordinator: Phase1b, ballot 1.2.1: participant 0 prepared in ballot 0",
+            "ignored as Committed: Phase2b, ballot 0: participant 0 prepared, participant 1 aborted",
+            "ignored: /Phase2b 0 [0:prepared@0] no longer exists",
+        ];
+
+        await Expect(page.Locator(".chart .note").Filter(new() { HasText = "as Committed" }))
+            .ToContainTextAsync("Phase2b, ballot 0: participant 0");
+        await Expect(page.Locator(".lines li > :last-child")).ToHaveTextAsync(texts);
+        await page.CloseAsync();
+    }
+
+    [Fact]
+    public async Task Real_Paxos_Commit_is_shown_without_raw_votes()
+    {
+        await using var client = await ensemble.ConnectAsync();
+        await using var transaction =
+            await client.Transactions.BeginAsync(new() { Protocol = CommitProtocol.PaxosCommit });
+        await transaction.Tree("root", TreeOperation.CreateText("/paxos", "tea")).CommitOrThrowAsync();
+
+        var page = await ensemble.OpenAsync(1, $"transactions?id={transaction.Id}");
+
+        await Expect(page.Locator(".transaction")).ToContainTextAsync("Phase2b, ballot 0: tree.root prepared");
+        await Expect(page.Locator(".transaction")).Not.ToContainTextAsync("prepared@");
+        await page.FitsAsync("paxos");
+        await page.CloseAsync();
+        await client.DeleteAsync("/paxos");
     }
 
     [Fact]

@@ -127,7 +127,9 @@ function one() {
           [...messages.values()].some(m => m.unconfirmed) && ", ⇢ sent, but its receipt is not recorded"),
         chart(castOf(lines), rowsOf(lines, messages, known), whole > 1000 ? whole - 320 : whole),
         h("details", null, h("summary", null, "As a list, with all details"),
-          h("ol", { class: "lines" }, lines.map((l, i) => h("li", { key: i }, h("span", { class: "number" }, `${l.at - lines[0].at} ms`), h("span", null, said(l.party)), h("span", null, said(l.what)))))))),
+          h("ol", { class: "lines" }, lines.map((l, i) => h("li", { key: i },
+            h("span", { class: "number" }, `${l.at - lines[0].at} ms`), h("span", null, said(l.party)),
+            h("span", null, said(paxosInWords(l.what, known))))))))),
   ];
 }
 
@@ -145,6 +147,20 @@ const slow = 20;
 
 // Removes the sizes and counts in parentheses from a label of the chart. The list of events still shows them.
 const plain = text => text.replace(/ \([^()]*\)$/, "");
+
+// Writes ballots, and votes such as [0:prepared@1.2.1], in words. Other texts may be the user's, and stay as they are.
+function paxosInWords(text, known) {
+  const [, start, kind, ballot, list, end] = paxosLine.exec(text) ?? [];
+  const votes = [...(list ?? "").matchAll(/(\d+):(\w+)@([\d.]+)/g)].map(([, number, vote, accepted]) =>
+    `${known?.participants?.[number] ?? `participant ${number}`} ${vote}`
+      + (accepted === (ballot ?? "0") ? "" : ` in ballot ${accepted}`));
+  return !kind ? text : `${start}${kind}${ballot ? `${kind === "promised" ? "" : ","} ballot ${ballot}` : ""}`
+    + `${list === undefined ? "" : `: ${votes.join(", ") || "nothing accepted"}`}${end}`;
+}
+
+const paxosLine = new RegExp(
+  String.raw`^((?:[→←] \S+(?: \d+)?: |ignored[^:]*: |restarted: |durable: |forces |notes )?(?:Nack \()?)`
+  + String.raw`(Phase[12][ab]|promised|accepted)(?: (\d[\d.]*))?(?: \[([^\]]*)\]?)?(.*)$`, "s");
 
 const rank = name => name === "coordinator" ? 0 : /^(acceptor|leader) /.test(name) ? 2 : 1;
 
@@ -214,17 +230,13 @@ const phases = {
 
 // A message is shown at the time when it was sent, with all recipients of that time. A forced write is shown at the time when it was requested, with its duration.
 function rowsOf(lines, messages, known) {
-  const participants = known?.participants ?? [];
   const protocol = [...messages.values()].some(m => m.label.startsWith("CanCommit")) ? "3PC" : known?.protocol;
   const coming = new Map(Object.entries(phases[protocol] ?? {}));
   const unseen = new Set();
   const rows = [];
   const begin = lines[0].at;
   const at = l => `${l.at - begin} ms`;
-  const inWords = text => plain(text).replace(/\b(Phase\w+|promised|Nack) (\d\S*)/, "$1, ballot $2").replace(/ \[(.*?)\]/, (_, votes) => `: ${votes.split(" ").filter(Boolean).map(v => {
-    const [, number, vote] = /^(\d+):(\w+)/.exec(v) ?? [];
-    return vote ? `${participants[number] ?? `participant ${number}`} ${vote}` : v;
-  }).join(", ") || "nothing accepted"}`);
+  const inWords = text => paxosInWords(plain(text), known);
   const durable = new Map();
   for (const l of lines) {
     if (l.what.startsWith("durable: ")) {
@@ -263,7 +275,7 @@ function rowsOf(lines, messages, known) {
       enter(rows, { at: at(l), time: l.at, near: 3 }, { who: l.party, ...stateOf(l.what) });
     } else if (!/^(← |durable: )/.test(l.what)) {
       const mark = l.what.startsWith("decides ") ? "decision" : "plain";
-      noteIn(rows, { at: at(l), time: l.at, near: 3 }, { who: l.party, mark, text: l.what });
+      noteIn(rows, { at: at(l), time: l.at, near: 3 }, { who: l.party, mark, text: paxosInWords(l.what, known) });
     }
   }
   return rows;
