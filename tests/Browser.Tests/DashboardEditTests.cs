@@ -143,14 +143,16 @@ public sealed class DashboardEditTests(BrowserEnsemble ensemble) : IAsyncLifetim
         Assert.Equal("mine", await _client.GetTextAsync(_path));
     }
 
-    [Fact]
-    public async Task Sequential_create_without_a_response_is_reported_as_possible_and_repeated_only_on_request()
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Sequential_create_without_a_response_is_repeated_only_on_request(bool browserRepeats)
     {
         await OpenAsync("parent"u8.ToArray());
         await _page.OnNextAsync("node/create", async route =>
         {
             await route.FetchAsync();
-            await route.AbortAsync();
+            await (browserRepeats ? route.ContinueAsync() : route.AbortAsync());
         });
         await PressAsync(_page, "New child");
         await _page.GetByLabel("Name", new() { Exact = true }).FillAsync("job-");

@@ -22,7 +22,12 @@ internal sealed class NodeChangeRoutes(
     /// <summary>The size that a multi with a check of the stat adds to a request, without the path, in bytes.</summary>
     private const int CheckOverhead = (3 * MultiHeader.Size) + (2 * sizeof(int)) + Stat.Size;
 
+    private const int MaxAttempts = 256;
+
     private static readonly TimeSpan _timeout = TimeSpan.FromSeconds(5);
+
+    private readonly Lock _gate = new();
+    private readonly Queue<string> _attempts = new();
 
     public void Map(IEndpointRouteBuilder routes)
     {
@@ -34,12 +39,40 @@ internal sealed class NodeChangeRoutes(
     /// <summary>A new node gets the ACL of its parent, so that it is protected in the same way.</summary>
     private Task CreateAsync(HttpContext context, Credentials caller)
     {
+        if (IsRepeated(NodeTarget.Query(context, "attempt")))
+        {
+            return NodeChangeResponse.SendAsync(context, new NodeChangeResult(null, IsSent: true), ReasonOf);
+        }
+
         var mode = NodeTarget.Query(context, "sequential").Length > 0 ? CreateMode.PersistentSequential : CreateMode.Persistent;
         return ChangeAsync(context, caller, OpCode.Create, (writer, node, data) =>
         {
             var acl = AclJuteConverter.ToVector(AclList.Inherited);
             new CreateRequest(node.Bytes, data, dataIsNull: false, acl, (int)mode).Write(writer, OpCode.Create);
         });
+    }
+
+    /// <summary>
+    /// Records the id of a create, and returns whether it has recently arrived. A browser repeats a request by itself
+    /// if a reused connection ends before the response, which would create a second sequential node.
+    /// </summary>
+    private bool IsRepeated(string attempt)
+    {
+        lock (_gate)
+        {
+            var isRepeated = _attempts.Contains(attempt);
+            if (!isRepeated && attempt.Length > 0)
+            {
+                _attempts.Enqueue(attempt);
+            }
+
+            if (_attempts.Count > MaxAttempts)
+            {
+                _attempts.Dequeue();
+            }
+
+            return isRepeated;
+        }
     }
 
     private async Task ChangeAsync(HttpContext context, Credentials caller, OpCode type, Action<JuteWriter, NodeTarget, byte[]> write)

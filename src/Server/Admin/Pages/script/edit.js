@@ -76,8 +76,9 @@ async function send({ kind, tree, path, stat, name, isSequential, files, text, h
   const bytes = files?.[0] ? new Uint8Array(await files[0].arrayBuffer())
     : new TextEncoder().encode(hasReturns ? text.replace(/\r?\n/g, "\r\n") : text);
   const target = kind === "data" ? path : `${path === "/" ? "" : path}/${name}`;
+  const attempt = crypto.getRandomValues(new Uint32Array(3)).join("-");
   await (stat ? change("/api/node/set", { tree, path, ...conditionOf(stat) }, bytes)
-    : change("/api/node/create", { tree, path: target, ...(isSequential && { sequential: 1 }) }, bytes));
+    : change("/api/node/create", { tree, path: target, attempt, ...(isSequential && { sequential: 1 }) }, bytes));
   return isSequential ? path : target;
 }
 
