@@ -20,7 +20,7 @@ export function render(changed) {
     changed();
   };
   if (authorization()) {
-    return h("span", { class: "who" },
+    return h("span", { class: "who", key: "who" },
        h("span", { class: "as" }, isAdministrator() ? "administrator" : said(userName()), " "),
        h("button", { class: "plain", onclick: () => { prove(null); close(); } }, "Sign out"));
   }
@@ -37,7 +37,7 @@ export function render(changed) {
       close();
     }
   };
-  return h("span", { class: "who" },
+  return h("span", { class: "who", key: "who" },
     h("button", { class: "plain", "aria-expanded": String(isOpen), onclick: () => { isOpen = !isOpen; changed(); document.querySelector(".signin input")?.focus(); } }, "Sign in"),
     isOpen && h("form", { class: "signin", onsubmit: submit, onkeydown: event => { if (event.key === "Escape") { close(); } } },
       h("label", null, "Token, or user:password",
