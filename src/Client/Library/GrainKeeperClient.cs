@@ -281,8 +281,7 @@ public sealed partial class GrainKeeperClient : IGrainKeeperClient
         using var stream = new WatchStream(path, capacity);
         var watch = new PersistentWatch(SlotOf(mode), path, stream.Add, PositionOf(fromZxid))
         {
-            MaxEvents = stream.MaxPastEvents, WaitForCapacity = stream.WaitForCapacityAsync, Failed = stream.Complete,
-            IsInternal = true,
+            Stream = stream, Failed = stream.Complete, IsInternal = true,
         };
         var handle = await SetWatchAsync(watch, cancellationToken).ConfigureAwait(KeepsContext);
         await using var handleEnd = handle.ConfigureAwait(KeepsContext);

@@ -68,11 +68,10 @@ internal sealed partial class ClientSession
         }
     }
 
-    /// <summary>Delivers a past event to those of the given watches that cover it.</summary>
+    /// <summary>Delivers a past event to watches that cover it.</summary>
     /// <returns>False if the callback queue is full.</returns>
-    internal bool DeliverMissedEvent(IReadOnlyList<PersistentWatch> watches, WatchEventType type, ReadOnlySpan<byte> path, WatchEventPosition at)
+    internal bool DeliverMissedEvent(IEnumerable<PersistentWatch> watches, WatchEvent change)
     {
-        var change = new WatchEvent(type, Chroot.FromServer(path), at.Zxid.Value) { Index = at.Ordinal };
         Count(change);
         return Watches.DeliverMissed(watches, change, callback => _callbacks.TryAdd(() => callback(change)));
     }

@@ -27,7 +27,7 @@ internal sealed class ServerFrameLimit(Action ended) : PendingRequest(OpCode.Get
 
     /// <summary>Whether a request needs the limit. A write that was sent must not lose its number.</summary>
     internal static bool AppliesTo(PendingRequest request) => request.Body.Length + RequestHeader.Size > LowestLimit
-        && request is { Sends: 0, Type: not (OpCode.MultiRead or OpCode.ResumeWatches) };
+        && request is { Sends: 0, Type: not OpCode.MultiRead };
 
     /// <summary>Returns the error for a request above a limit, or null.</summary>
     internal static GrainKeeperException? Check(PendingRequest request, int limit, string remedy)

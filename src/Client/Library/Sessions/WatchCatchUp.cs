@@ -10,14 +10,26 @@ namespace GrainKeeper.Client.Sessions;
 /// <summary>
 /// Requests the past events of some watches in pages of limited size, until the server delivers their events as they occur. It outlives connections: requests without an answer are repeated at the next server.
 /// </summary>
+/// <remarks>
+/// The server reads its log once for all these watches. A stream without capacity leaves the group, so that it delays
+/// no other watch. Runs on the session's scheduler.
+/// </remarks>
 internal sealed class WatchCatchUp(ClientSession session, IReadOnlyList<PersistentWatch> watches)
 {
+    /// <summary>The maximum number of events in a page.</summary>
+    internal const int MaxEvents = 4_096;
+
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(100);
+
+    /// <summary>The streams that had no capacity for an event of the present page.</summary>
+    private HashSet<PersistentWatch>? _full;
+    private Dictionary<(ClientWatchKind Slot, string Path), List<PersistentWatch>>? _byPath;
 
     private enum CatchUpStatus
     {
         More,
         Blocked,
+        Divided,
         Live,
     }
 
@@ -57,6 +69,11 @@ internal sealed class WatchCatchUp(ClientSession session, IReadOnlyList<Persiste
                         return;
                     }
                 }
+                catch (GrainKeeperException e) when (e.Code == ErrorCode.BadArguments && watches.Count > 1)
+                {
+                    // The request exceeds MaxFrame or jute.maxbuffer.
+                    Divide(first);
+                }
                 catch (GrainKeeperException e) when (session.EndedBy is null && IsTemporary(e))
                 {
                     // The session continues, attached to another server or as a new session.
@@ -80,23 +97,53 @@ internal sealed class WatchCatchUp(ClientSession session, IReadOnlyList<Persiste
         }
     }
 
-    /// <summary>Waits until the watches can accept more events.</summary>
-    private async Task WaitForCapacityAsync(bool first)
+    /// <summary>Waits until one of the watches can accept more events.</summary>
+    private Task WaitForCapacityAsync(bool first)
     {
-        if (first && watches[0].WaitForCapacity is null)
-        {
-            // The first page is small, and more urgent than everything else.
-            return;
-        }
-
         if (!watches[0].IsInternal)
         {
-            await session.DrainCallbacksAsync();
+            // The first page is small, and more urgent than everything else.
+            return first ? Task.CompletedTask : session.DrainCallbacksAsync();
         }
 
-        foreach (var watch in watches)
+        return Task.WhenAny(watches.Where(w => !w.IsRemoved)
+            .Select(w => w.Stream?.WaitForCapacityAsync() ?? Task.CompletedTask).DefaultIfEmpty(Task.CompletedTask));
+    }
+
+    /// <summary>Ends this group. Each half of it continues with requests of its own.</summary>
+    private void Divide(bool first)
+    {
+        RemoveCancelledWatches();
+        var halves = watches.Chunk((watches.Count + 1) / 2).ToList();
+        watches = [];
+        halves.ForEach(half => _ = new WatchCatchUp(session, half).RunAsync(first));
+    }
+
+    /// <summary>Moves the streams that lack events of a page into a group of their own.</summary>
+    private void SeparateFullStreams()
+    {
+        if (_full is { } full)
         {
-            await (watch.WaitForCapacity?.Invoke() ?? Task.CompletedTask);
+            var behind = new WatchCatchUp(session, [.. watches.Where(full.Contains)]);
+            (watches, _full, _byPath) = ([.. watches.Where(w => !full.Contains(w))], null, null);
+            _ = behind.RunAsync(first: false);
+        }
+    }
+
+    /// <summary>Returns the watches that cover an event, and have accepted all earlier ones.</summary>
+    private IEnumerable<PersistentWatch> ReceiversOf(WatchEvent change, WatchEventPosition at)
+    {
+        _byPath ??= watches.GroupBy(w => (w.Slot, w.Path)).ToDictionary(same => same.Key, same => same.ToList());
+        foreach (var watch in WatchRegistry.Covering(_byPath, change))
+        {
+            if (watch.Stream is { HasCapacity: false } && watch.IsBefore(at))
+            {
+                (_full ??= []).Add(watch);
+            }
+            else if (_full?.Contains(watch) != true)
+            {
+                yield return watch;
+            }
         }
     }
 
@@ -115,7 +162,7 @@ internal sealed class WatchCatchUp(ClientSession session, IReadOnlyList<Persiste
         var writer = new JuteWriter(body);
         writer.WriteLong(from?.Zxid.Value ?? -1);
         writer.WriteInt(from?.Ordinal ?? WatchEventPosition.End);
-        writer.WriteInt(watches.Min(w => w.MaxEvents));
+        writer.WriteInt((int)Math.Min(MaxEvents, watches.Sum(w => (long)(w.Stream?.MaxPastEvents ?? MaxEvents))));
         foreach (var slot in (ReadOnlySpan<ClientWatchKind>)[ClientWatchKind.Persistent, ClientWatchKind.Recursive])
         {
             var paths = watches.Where(w => w.Slot == slot && !w.IsRemoved).Select(w => w.Path).Distinct(StringComparer.Ordinal).ToList();
@@ -135,17 +182,29 @@ internal sealed class WatchCatchUp(ClientSession session, IReadOnlyList<Persiste
     {
         var status = (ResumeWatchesStatus)reader.ReadInt();
         var position = new WatchEventPosition(new Zxid(reader.ReadLong()), reader.ReadInt());
+        status = watches.Any(w => w.HasGap) ? ResumeWatchesStatus.Lost : status;
+        if (status == ResumeWatchesStatus.Lost && watches.Count > 1 && watches.Any(w => w.Stream is not null))
+        {
+            // The gap may concern only other watches, and a stream cannot replace its events by a read as a cache does.
+            // The page is dropped, because no watch may advance beyond a gap that it has not reported.
+            Divide(first: false);
+            return CatchUpStatus.Divided;
+        }
+
         for (var left = reader.ReadCount(smallestElement: 20); left > 0; left--)
         {
             var at = new WatchEventPosition(new Zxid(reader.ReadLong()), reader.ReadInt());
             var type = (WatchEventType)reader.ReadInt();
-            if (!session.DeliverMissedEvent(watches, type, reader.ReadBuffer(), at))
+            var path = session.Chroot.FromServer(reader.ReadBuffer());
+            var change = new WatchEvent(type, path, at.Zxid.Value) { Index = at.Ordinal };
+            if (!session.DeliverMissedEvent(ReceiversOf(change, at), change))
             {
                 return CatchUpStatus.Blocked;
             }
         }
 
-        switch (watches.Any(w => w.HasGap) ? ResumeWatchesStatus.Lost : status)
+        SeparateFullStreams();
+        switch (status)
         {
             case ResumeWatchesStatus.More:
                 session.Watches.AdvanceTo(watches, position);
@@ -164,23 +223,23 @@ internal sealed class WatchCatchUp(ClientSession session, IReadOnlyList<Persiste
     }
 }
 
-/// <summary>Divides watches into groups that share requests of limited size. A watch that accepts events only when it has capacity gets requests of its own, so that no watch delays another.</summary>
+/// <summary>
+/// Divides watches into groups that share requests of limited size. Caches and streams are not in a group with
+/// callbacks, because they must not wait for the program's callbacks.
+/// </summary>
 internal static class WatchBatcher
 {
     private const int MaxBytes = 128 * 1024;
 
-    internal static IEnumerable<IReadOnlyList<PersistentWatch>> Of(IReadOnlyList<PersistentWatch> watches)
+    internal static IEnumerable<IReadOnlyList<PersistentWatch>> Of(IReadOnlyList<PersistentWatch> watches) =>
+        watches.GroupBy(watch => watch.IsInternal).SelectMany(Limit);
+
+    private static IEnumerable<IReadOnlyList<PersistentWatch>> Limit(IEnumerable<PersistentWatch> watches)
     {
         var group = new List<PersistentWatch>();
         var bytes = 0;
         foreach (var watch in watches)
         {
-            if (watch.IsInternal || watch.WaitForCapacity is not null)
-            {
-                yield return [watch];
-                continue;
-            }
-
             var size = Encoding.UTF8.GetByteCount(watch.Path) + sizeof(int);
             if (group.Count > 0 && bytes + size > MaxBytes)
             {
@@ -193,10 +252,7 @@ internal static class WatchBatcher
             bytes += size;
         }
 
-        if (group.Count > 0)
-        {
-            yield return group;
-        }
+        yield return group;
     }
 }
 

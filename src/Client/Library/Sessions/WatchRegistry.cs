@@ -167,13 +167,14 @@ internal sealed class WatchRegistry
         }
     }
 
-    /// <summary>Delivers a past event to those of the given watches that cover it.</summary>
+    /// <summary>Delivers a past event to watches that cover it.</summary>
     /// <returns>False if a callback could not be queued.</returns>
-    internal bool DeliverMissed(IReadOnlyList<PersistentWatch> watches, WatchEvent change, Func<Action<WatchEvent>, bool> enqueue)
+    internal bool DeliverMissed(
+        IEnumerable<PersistentWatch> watches, WatchEvent change, Func<Action<WatchEvent>, bool> enqueue)
     {
         lock (_lock)
         {
-            return DeliverTo(watches.Where(w => !w.IsLive && w.Covers(change.Type, change.Path)), change, enqueue);
+            return DeliverTo(watches.Where(w => !w.IsLive), change, enqueue);
         }
     }
 
@@ -281,6 +282,30 @@ internal sealed class WatchRegistry
         }
     }
 
+    /// <summary>Returns the watches of a table that cover an event.</summary>
+    internal static IEnumerable<PersistentWatch> Covering(
+        Dictionary<(ClientWatchKind Slot, string Path), List<PersistentWatch>> table, WatchEvent change)
+    {
+        var found = Enumerable.Empty<PersistentWatch>();
+        if (table.TryGetValue((ClientWatchKind.Persistent, change.Path), out var own))
+        {
+            found = found.Concat(own);
+        }
+
+        if (change.Type != WatchEventType.NodeChildrenChanged)
+        {
+            for (var above = change.Path; above.Length > 0; above = Chroot.Parent(above))
+            {
+                if (table.TryGetValue((ClientWatchKind.Recursive, above), out var watches))
+                {
+                    found = found.Concat(watches);
+                }
+            }
+        }
+
+        return found;
+    }
+
     private static bool DeliverTo(IEnumerable<PersistentWatch> watches, WatchEvent change, Func<Action<WatchEvent>, bool> enqueue)
     {
         var at = new WatchEventPosition(new Zxid(change.Zxid), change.Index);
@@ -297,27 +322,8 @@ internal sealed class WatchRegistry
         return true;
     }
 
-    private IEnumerable<PersistentWatch> LiveWatches(WatchEvent change)
-    {
-        var found = Enumerable.Empty<PersistentWatch>();
-        if (_persistent.TryGetValue((ClientWatchKind.Persistent, change.Path), out var own))
-        {
-            found = found.Concat(own);
-        }
-
-        if (change.Type != WatchEventType.NodeChildrenChanged)
-        {
-            for (var above = change.Path; above.Length > 0; above = Chroot.Parent(above))
-            {
-                if (_persistent.TryGetValue((ClientWatchKind.Recursive, above), out var watches))
-                {
-                    found = found.Concat(watches);
-                }
-            }
-        }
-
-        return found.Where(w => w.IsLive);
-    }
+    private IEnumerable<PersistentWatch> LiveWatches(WatchEvent change) =>
+        Covering(_persistent, change).Where(w => w.IsLive);
 
     private static List<T> ListOf<T>(Dictionary<(ClientWatchKind Slot, string Path), List<T>> lists, ClientWatchKind slot, string path)
     {
@@ -358,7 +364,6 @@ internal sealed class WatchRegistry
 /// <param name="from">The start position; null to start with new events.</param>
 internal sealed class PersistentWatch(ClientWatchKind slot, string path, Action<WatchEvent> callback, WatchEventPosition? from = null)
 {
-    private const int UsualPage = 4_096;
     private volatile bool _isOver;
 
     internal ClientWatchKind Slot => slot;
@@ -367,11 +372,8 @@ internal sealed class PersistentWatch(ClientWatchKind slot, string path, Action<
 
     internal Action<WatchEvent> Callback => callback;
 
-    /// <summary>The maximum number of past events that it accepts at a time.</summary>
-    internal int MaxEvents { get; init; } = UsualPage;
-
-    /// <summary>Waits until the watch can accept <see cref="MaxEvents"/> events. Watches without this function share requests.</summary>
-    internal Func<Task>? WaitForCapacity { get; init; }
+    /// <summary>For a stream: the buffer that limits its past events.</summary>
+    internal WatchStream? Stream { get; init; }
 
     /// <summary>Whether the callback belongs to a stream or cache, and so bypasses the program's callbacks.</summary>
     internal bool IsInternal { get; init; }
@@ -411,12 +413,6 @@ internal sealed class PersistentWatch(ClientWatchKind slot, string path, Action<
 
         return IsInternal;
     }
-
-    /// <summary>Whether the watch covers an event.</summary>
-    internal bool Covers(WatchEventType type, string node) => slot == ClientWatchKind.Persistent
-        ? node == Path
-        : type != WatchEventType.NodeChildrenChanged
-            && (Path == "/" || (node.StartsWith(Path, StringComparison.Ordinal) && (node.Length == Path.Length || node[Path.Length] == '/')));
 
     /// <summary>Whether the watch has not received an event at this position yet.</summary>
     internal bool IsBefore(WatchEventPosition at) => !IsRemoved && Position is { } seen && seen < at;
@@ -459,6 +455,7 @@ internal sealed class WatchStream : IDisposable
     private readonly string _path;
     private readonly int _capacity;
     private volatile bool _ended;
+    private Task _wait = Task.CompletedTask;
 
     internal WatchStream(string path, int capacity)
     {
@@ -467,7 +464,10 @@ internal sealed class WatchStream : IDisposable
     }
 
     /// <summary>The maximum number of past events that it accepts at a time.</summary>
-    internal int MaxPastEvents => Math.Clamp(_capacity / 2, 1, 4_096);
+    internal int MaxPastEvents => Math.Clamp(_capacity / 2, 1, WatchCatchUp.MaxEvents);
+
+    /// <summary>Whether it accepts another past event.</summary>
+    internal bool HasCapacity => HasCapacityFor(1);
 
     /// <summary>Buffers an event. If the buffer is full, the stream ends with an error.</summary>
     internal void Add(WatchEvent change)
@@ -483,13 +483,7 @@ internal sealed class WatchStream : IDisposable
     /// Waits until the buffer would be at most half full after <see cref="MaxPastEvents"/> more events. The other half is reserved for
     /// live events: any page of past events may be the last one, and the server then sends new events without waiting for a request.
     /// </summary>
-    internal async Task WaitForCapacityAsync()
-    {
-        while (!_ended && _events.Reader.Count + MaxPastEvents > Math.Max(1, _capacity / 2))
-        {
-            await _read.WaitAsync();
-        }
-    }
+    internal Task WaitForCapacityAsync() => _wait = _wait.IsCompleted ? WaitForReadsAsync() : _wait;
 
     /// <summary>Returns the next event; null at the end of the stream.</summary>
     internal async Task<WatchEvent?> NextAsync(bool keepsContext, CancellationToken token)
@@ -520,5 +514,15 @@ internal sealed class WatchStream : IDisposable
     {
         _ended = true;
         _read.Release();
+    }
+
+    private bool HasCapacityFor(int events) => _ended || _events.Reader.Count + events <= Math.Max(1, _capacity / 2);
+
+    private async Task WaitForReadsAsync()
+    {
+        while (!HasCapacityFor(MaxPastEvents))
+        {
+            await _read.WaitAsync();
+        }
     }
 }
