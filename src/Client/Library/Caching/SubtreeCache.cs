@@ -136,8 +136,8 @@ public sealed record SubtreeCacheOptions
     /// <summary>The limits of the library's own caches.</summary>
     internal static SubtreeCacheOptions Largest { get; } = new() { MaxNodes = NodeLimit, MaxBytes = 1L << 30 };
 
-    /// <summary>Whether each change makes the cache read all nodes, whatever their number.</summary>
-    internal bool ChecksAll { get; init; }
+    /// <summary>Whether the cache notices changed ACLs with each change, whatever the number of its nodes.</summary>
+    internal bool ChecksAcls { get; init; }
 
     /// <summary>Whether the cache ignores all nodes below its top node.</summary>
     internal bool OnlyTop { get; init; }

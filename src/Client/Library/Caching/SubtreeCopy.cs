@@ -9,10 +9,16 @@ namespace GrainKeeper.Client.Caching;
 /// live watch reports each change before any answer shows it. So if nothing is pending right after an answer, the nodes
 /// are the state at the zxid of that answer.
 /// </summary>
+/// <remarks>
+/// Beyond a limit it keeps its nodes and still takes events. So it knows without a read that the subtree is too large.
+/// </remarks>
 internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
 {
     /// <summary>Stands for a zxid in <see cref="_pending"/> if the node's children are unknown too.</summary>
     private const long Unlisted = 0;
+
+    /// <summary>The mzxid of a pending node whose outdated data was dropped.</summary>
+    private const long Dropped = -1;
 
     /// <summary>The size of answers to aim at. On a slow link, larger ones would delay the session's pings.</summary>
     private const int AnswerBytes = 256 * 1024;
@@ -24,6 +30,12 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
     /// <summary>The nodes to read, parents first, each with the zxid of its first change that was not read.</summary>
     private readonly SortedDictionary<string, long> _pending = new(StringComparer.Ordinal) { [root] = Unlisted };
     private long _bytes;
+
+    /// <summary>Whether nodes are omitted from <see cref="_pending"/>, because it is full.</summary>
+    private bool _isTruncated;
+
+    /// <summary>Whether it may have nodes that were deleted or hidden without an event.</summary>
+    private bool _hasGap;
 
     /// <summary>The expected size of a node that was not read yet. It falls gradually.</summary>
     private int _expectedBytes = AnswerBytes / 16;
@@ -39,15 +51,18 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
     internal bool HasOnlyChanges => !_pending.ContainsValue(Unlisted);
 
     /// <summary>Whether reading all nodes costs little more than reading one.</summary>
-    internal bool IsSmall => Nodes.Count + Unreadable.Count <= MaxSmallNodes && _bytes <= MaxSmallBytes;
+    internal bool IsSmall =>
+        options.OnlyTop || (Nodes.Count + Unreadable.Count <= MaxSmallNodes && _bytes <= MaxSmallBytes);
 
-    /// <summary>The limit that the subtree exceeds, or null.</summary>
+    /// <summary>The limit that the copy exceeds, or null.</summary>
     internal string? Excess =>
-        Nodes.Count + Unreadable.Count > options.MaxNodes || HasTooManyPending
+        HasTooManyNodes || _isTruncated
             ? $"more than {options.MaxNodes} nodes are below {root}: choose a path further down, or raise MaxNodes"
             : _bytes > options.MaxBytes
                 ? $"more than {options.MaxBytes} bytes are below {root}: choose a path further down, or raise MaxBytes"
                 : null;
+
+    private bool HasTooManyNodes => Nodes.Count + Unreadable.Count > options.MaxNodes;
 
     private bool HasTooManyPending => _pending.Count > 2 * options.MaxNodes;
 
@@ -55,20 +70,48 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
     {
         if (change.Type == WatchEventType.EventsLost)
         {
-            ReadAllAgain();
+            OnGap();
         }
         else if (change.Type == WatchEventType.NodeDeleted)
         {
             _pending.Remove(change.Path);
             Remove(change.Path);
         }
-        else
+        else if (!_isTruncated)
         {
             // Events report all children of a new node. An older node that was not read yet may have some already.
             var knowsChildren = change.Type == WatchEventType.NodeCreated || Nodes.Find(change.Path) is not null;
             if (_pending.TryAdd(change.Path, knowsChildren ? change.Zxid : Unlisted) && HasTooManyPending)
             {
                 Clear();
+            }
+        }
+    }
+
+    /// <summary>Notes that any node may have changed without an event.</summary>
+    internal void OnGap()
+    {
+        _hasGap = true;
+        ReadAllAgain();
+    }
+
+    /// <summary>Notes that an unreadable child of the top node was created or deleted.</summary>
+    internal void OnHiddenChild() => (_hasGap, _pending[root]) = (true, Unlisted);
+
+    /// <summary>Drops outdated parts if the copy exceeds a limit. Then the subtree has any remaining excess.</summary>
+    internal void DropOutdated()
+    {
+        if ((_hasGap && Excess is not null) || (_isTruncated && !HasTooManyNodes && _pending.Count <= options.MaxNodes))
+        {
+            Clear();
+        }
+        else if (_bytes > options.MaxBytes)
+        {
+            foreach (var node in _pending.Keys.Select(Nodes.Find).Where(node => node?.Data.Length > 0).ToList())
+            {
+                // No snapshot is taken while an unlisted node is pending.
+                _pending[node!.Path] = Unlisted;
+                Put(node with { Data = default, Mzxid = Dropped });
             }
         }
     }
@@ -86,6 +129,7 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
     internal void Clear()
     {
         (Nodes, Unreadable, _bytes) = (NodeSets.Empty, Unreadable.Clear(), 0);
+        (_isTruncated, _hasGap) = (false, false);
         _pending.Clear();
         ReadAllAgain();
     }
@@ -102,7 +146,8 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
         {
             // A character takes at most three bytes.
             maxBytes -= 2 * (overhead + (3 * path.Length));
-            answer += Nodes.Find(path) is { } known ? SizeOf(known) : Unreadable.Contains(path) ? 0 : _expectedBytes;
+            answer += Nodes.Find(path) is { Mzxid: not Dropped } known ? SizeOf(known)
+                : Unreadable.Contains(path) ? 0 : _expectedBytes;
             if ((maxBytes < 0 || answer > AnswerBytes) && reads.Count > 0)
             {
                 break;
@@ -132,6 +177,8 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
                 Store(path, results[i], isListed ? results[i + 1].Children : null);
             }
         }
+
+        _hasGap &= !IsComplete;
     }
 
     /// <summary>Returns the present state, if only reported changes are missing in it; otherwise null.</summary>
@@ -161,16 +208,44 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
             Put(new CachedNode(path, data, stat.Version, stat.Czxid, stat.Mzxid));
             foreach (var child in (children ?? []).Select(name => Chroot.Child(path, name)))
             {
-                if (!HasTooManyPending && Nodes.Find(child) is null && !Unreadable.Contains(child))
+                _isTruncated |= HasTooManyPending;
+                if (!_isTruncated && Nodes.Find(child) is null && !Unreadable.Contains(child))
                 {
                     _pending.TryAdd(child, Unlisted);
                 }
+            }
+
+            if (path == root && _hasGap && children is not null)
+            {
+                RemoveChildrenExcept(children);
             }
         }
         else if (!Unreadable.Contains(path))
         {
             Remove(path);
             Unreadable = Unreadable.Add(path);
+        }
+    }
+
+    /// <summary>Removes the children of the top node that its listing lacks.</summary>
+    private void RemoveChildrenExcept(IReadOnlyList<string> names)
+    {
+        var known = Nodes.ChildrenOf(root).Select(node => node.Path)
+            .Concat(UnreadableBelow(root).Where(path => Chroot.Parent(path) == root));
+        foreach (var path in known.Except(names.Select(name => Chroot.Child(root, name))).ToList())
+        {
+            Unreadable = Unreadable.Except([.. UnreadableBelow(path)]);
+            Remove(path);
+        }
+    }
+
+    private IEnumerable<string> UnreadableBelow(string path)
+    {
+        var prefix = Chroot.Child(path, string.Empty);
+        var next = Unreadable.IndexOf(prefix) is var found && found < 0 ? ~found : found + 1;
+        while (next < Unreadable.Count && Unreadable[next].StartsWith(prefix, StringComparison.Ordinal))
+        {
+            yield return Unreadable[next++];
         }
     }
 

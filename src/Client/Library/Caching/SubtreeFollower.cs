@@ -35,13 +35,20 @@ internal sealed class SubtreeFollower
     private bool _hasHiddenChange;
     private bool _isBehind = true;
 
+    /// <summary>For <see cref="SubtreeCacheOptions.ChecksAcls"/>: ACLs hide no change up to this zxid.</summary>
+    private long? _aclsCheckedAt;
+
+    /// <summary>Whether the server must confirm that for the snapshot of the present update.</summary>
+    private bool _needsConfirmation;
+    private SubtreeSnapshot? _unconfirmed;
+
     internal SubtreeFollower(RecipeCall call, string path, SubtreeCacheOptions options)
     {
         (_call, _path, _options, _copy) = (call, path, options, new SubtreeCopy(path, options));
         _current = new SubtreeSnapshot(0, NodeSets.Empty, [], new TimeoutException($"{path} is not loaded yet"));
         _watch = new PersistentWatch(ClientWatchKind.Recursive, path, OnEvent)
         {
-            IsInternal = true, CaughtUp = FallBehind, Failed = call.Abort,
+            IsInternal = true, CaughtUp = OnCaughtUp, Failed = call.Abort,
         };
         _children = new PersistentWatch(ClientWatchKind.Persistent, path, OnEventOfRoot)
         {
@@ -80,7 +87,8 @@ internal sealed class SubtreeFollower
     /// <summary>Reads all nodes again.</summary>
     internal void Check()
     {
-        _copy.ReadAllAgain();
+        _aclsCheckedAt = null;
+        _copy.OnGap();
         FallBehind();
     }
 
@@ -137,7 +145,11 @@ internal sealed class SubtreeFollower
             && (EndedBy ?? Session.EndedBy) is null)
         {
             SetProblem(e);
-            _copy.Clear();
+            if (_copy.Excess is null)
+            {
+                _copy.Clear();
+            }
+
             await _call.PauseAsync(FailurePause);
         }
 
@@ -150,27 +162,54 @@ internal sealed class SubtreeFollower
 
     private async Task UpdateAsync()
     {
-        var (updates, checksAll) = (_updates, _options.ChecksAll || _hasHiddenChange);
-        _hasHiddenChange = false;
+        var updates = _updates;
+        (_needsConfirmation, _unconfirmed) = (_options.ChecksAcls && !_copy.IsSmall, null);
+        if (_hasHiddenChange)
+        {
+            _hasHiddenChange = false;
+            _copy.OnHiddenChild();
+        }
+
+        ThrowIfTooLarge();
         for (var round = 1; _updates == updates && _watch.IsLive; round++)
         {
             // A node that has become unreadable reports no changes, so only a read shows that it is outdated.
-            if ((round == 1 && checksAll) || (_copy.IsSmall && (round == 1 || _copy.HasOnlyChanges)))
+            if (_options.ChecksAcls && _aclsCheckedAt is null)
+            {
+                (_aclsCheckedAt, _needsConfirmation) = (Session.LastZxid, false);
+                _copy.ReadAllAgain();
+            }
+            else if (_copy.IsSmall && (round == 1 || _copy.HasOnlyChanges))
             {
                 _copy.ReadAllAgain();
             }
 
             var partial = await ReadAsync(captures: round >= MaxRounds);
-            if (_copy.Excess is { } excess)
+            ThrowIfTooLarge();
+            if (partial is not null)
             {
-                throw new InvalidOperationException(excess);
+                await CompleteAsync(partial);
+            }
+
+            if (_unconfirmed is { } snapshot)
+            {
+                _unconfirmed = null;
+                await ConfirmAsync(snapshot);
             }
 
             if (partial is not null)
             {
-                await CompleteAsync(partial);
                 await _call.PauseAsync(HistoryPause);
             }
+        }
+    }
+
+    private void ThrowIfTooLarge()
+    {
+        _copy.DropOutdated();
+        if (_copy.Excess is { } excess)
+        {
+            throw new InvalidOperationException(excess);
         }
     }
 
@@ -203,8 +242,8 @@ internal sealed class SubtreeFollower
             {
                 if (_copy.IsComplete)
                 {
-                    _isBehind = _hasHiddenChange;
-                    Publish(new SubtreeSnapshot(Session.LastZxid, _copy.Nodes, _copy.Unreadable, null));
+                    _isBehind = _hasHiddenChange || _needsConfirmation;
+                    Offer(new SubtreeSnapshot(Session.LastZxid, _copy.Nodes, _copy.Unreadable, null));
                 }
                 else if (captures)
                 {
@@ -236,7 +275,47 @@ internal sealed class SubtreeFollower
 
         if (Session.State == ClientState.Connected)
         {
-            Publish(partial.ToSnapshot());
+            Offer(partial.ToSnapshot());
+        }
+    }
+
+    /// <summary>Publishes a snapshot if the server confirms that ACLs have hidden no change from the watch.</summary>
+    private async Task ConfirmAsync(SubtreeSnapshot snapshot)
+    {
+        if (_aclsCheckedAt is { } since)
+        {
+            var body = HiddenChanges.Request(Session.Chroot.ToServer(_path), since);
+            await _call.RetryAsync(
+                () => new PendingRequest<bool>(OpCode.ResumeWatches, body, _path, Take) { IsInternal = true });
+        }
+
+        // Runs in order with the events.
+        bool Take(ref JuteReader reader)
+        {
+            if (HiddenChanges.AreRuledOut(ref reader) && _watch.IsLive && _aclsCheckedAt is not null)
+            {
+                _aclsCheckedAt = snapshot.Zxid;
+                _isBehind = _hasHiddenChange || !_copy.IsComplete || _lastEvent.Zxid > snapshot.Zxid;
+                Publish(snapshot);
+            }
+            else
+            {
+                _aclsCheckedAt = null;
+            }
+
+            return true;
+        }
+    }
+
+    private void Offer(SubtreeSnapshot snapshot)
+    {
+        if (_needsConfirmation)
+        {
+            _unconfirmed = snapshot;
+        }
+        else
+        {
+            Publish(snapshot);
         }
     }
 
@@ -261,6 +340,13 @@ internal sealed class SubtreeFollower
             _hasHiddenChange = true;
             FallBehind();
         }
+    }
+
+    private void OnCaughtUp()
+    {
+        // Another connection can have other identities.
+        _aclsCheckedAt = null;
+        FallBehind();
     }
 
     private void FallBehind()

@@ -40,11 +40,7 @@ public sealed class SubtreeSnapshot
 
     /// <summary>Returns the children of a node, in the ordinal order of their names.</summary>
     /// <param name="path">The node's whole path.</param>
-    public IEnumerable<CachedNode> ChildrenOf(string path)
-    {
-        var parent = Chroot.Node(path);
-        return Set.Below(parent).Where(node => node.Path.IndexOf('/', parent.Length + 1) < 0);
-    }
+    public IEnumerable<CachedNode> ChildrenOf(string path) => Set.ChildrenOf(Chroot.Node(path));
 }
 
 /// <summary>A node in a <see cref="SubtreeSnapshot"/>.</summary>
@@ -76,13 +72,35 @@ internal static class NodeSets
     internal static IEnumerable<CachedNode> Below(this ImmutableSortedSet<CachedNode> nodes, string path)
     {
         var prefix = Chroot.Child(path, string.Empty);
-        var found = nodes.IndexOf(Key(prefix));
-        var next = found < 0 ? ~found : found + 1;
+        var next = nodes.IndexAfter(prefix);
         while (next < nodes.Count && nodes[next++] is var node && node.Path.AsSpan().StartsWith(prefix))
         {
             yield return node;
         }
     }
+
+    /// <summary>Returns the children of a node, without visiting their descendants.</summary>
+    internal static IEnumerable<CachedNode> ChildrenOf(this ImmutableSortedSet<CachedNode> nodes, string path)
+    {
+        var prefix = Chroot.Child(path, string.Empty);
+        var next = nodes.IndexAfter(prefix);
+        while (next < nodes.Count && nodes[next++] is var node && node.Path.AsSpan().StartsWith(prefix))
+        {
+            if (node.Path.IndexOf('/', prefix.Length) is >= 0 and var slash)
+            {
+                // '0' follows '/', so this path is the first one after the child's descendants.
+                var found = nodes.IndexOf(Key(string.Concat(node.Path.AsSpan(0, slash), "0")));
+                next = found < 0 ? ~found : found;
+            }
+            else
+            {
+                yield return node;
+            }
+        }
+    }
+
+    private static int IndexAfter(this ImmutableSortedSet<CachedNode> nodes, string path) =>
+        nodes.IndexOf(Key(path)) is var found && found < 0 ? ~found : found + 1;
 
     private static CachedNode Key(string path) => new(path, default, 0, 0, 0);
 }

@@ -17,6 +17,7 @@ internal sealed partial class GrainKeeperConfigurationProvider(
 
     private readonly string _path = Chroot.Node(source.Path);
     private readonly Lock _reporting = new();
+    private readonly NodeKeys _keys = new(Chroot.Node(source.Path));
     private GrainKeeperClient? _client;
     private SubtreeCache? _cache;
     private volatile SubtreeSnapshot? _loaded;
@@ -47,7 +48,7 @@ internal sealed partial class GrainKeeperConfigurationProvider(
         {
             _cache = new SubtreeCache(client, _path, SubtreeCacheOptions.Largest with
             {
-                MaxNodes = source.MaxNodes, Delay = source.ReloadDelay, ChecksAll = true, OnlyTop = source.IsJson,
+                MaxNodes = source.MaxNodes, Delay = source.ReloadDelay, ChecksAcls = true, OnlyTop = source.IsJson,
             });
             Take(source.Optional ? WaitBriefly(client, _cache) : Wait(client, _cache));
         }
@@ -60,6 +61,17 @@ internal sealed partial class GrainKeeperConfigurationProvider(
 
         _ = Task.Run(() => FollowAsync(client, _cache));
     }
+
+    public override bool TryGet(string key, out string? value) => _keys.TryGet(key, out value);
+
+    public override void Set(string key, string? value) => _keys.Set(key, value);
+
+    public override IEnumerable<string> GetChildKeys(IEnumerable<string> earlierKeys, string? parentPath) =>
+        _keys.Read(keys =>
+        {
+            Data = keys;
+            return base.GetChildKeys(earlierKeys, parentPath);
+        });
 
     public void Dispose() => _client?.DisposeAsync().AsTask().Wait(CloseTimeout);
 
@@ -160,14 +172,9 @@ internal sealed partial class GrainKeeperConfigurationProvider(
             return false;
         }
 
-        foreach (var node in snapshot.Set.Below(_path).Where(node => node.Data.Length > 0))
-        {
-            data[node.Path[_path.Length..].TrimStart('/').Replace('/', ':')] = node.GetText();
-        }
-
-        var isSame = data.Count == Data.Count && data.All(d => Data.TryGetValue(d.Key, out var old) && old == d.Value);
-        (Data, _loaded) = (data, snapshot);
-        return !isSame;
+        var hasChanged = source.IsJson ? _keys.Replace(data) : _keys.Update(snapshot.Set);
+        _loaded = snapshot;
+        return hasChanged;
     }
 
     private static Dictionary<string, string?> NewKeys() => new(StringComparer.OrdinalIgnoreCase);

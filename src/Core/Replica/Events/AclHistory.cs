@@ -24,6 +24,8 @@ internal sealed class AclHistory(Zxid since, int max = 250_000) : ITreeChangeLis
     private const int MaxPathBytes = 16 * 1024 * 1024;
     private const int MaxKeptCopies = 64 * 1024;
     private const int MaxExamined = 32;
+    private const int MaxScanned = 100_000;
+    private const int MaxScannedInSubtree = 1_000;
     private const int BytesOfEntry = 8;
     private const byte Format = 1;
 
@@ -104,6 +106,28 @@ internal sealed class AclHistory(Zxid since, int max = 250_000) : ITreeChangeLis
         return index >= 0;
     }
 
+    /// <summary>
+    /// Whether a node of a subtree has a newer entry than a transaction, and refuses a caller or has refused it since.
+    /// True also if there are too many entries to examine.
+    /// </summary>
+    public bool MayHaveRefusedBelow(DataTree tree, ReadOnlySpan<byte> top, Zxid after, Visibility caller)
+    {
+        var inSubtree = 0;
+        for (var index = _entries.Count - 1; index >= 0 && _entries[index].Zxid > after; index--)
+        {
+            var path = PathOf(_dropped + index);
+            var isInSubtree = path.StartsWith(top)
+                && (top.Length <= 1 || path.Length == top.Length || path[top.Length] == (byte)'/');
+            if (_entries.Count - index > MaxScanned || (isInSubtree && (++inSubtree > MaxScannedInSubtree
+                || !caller.MayRead(_acls[_entries[index].Acl]) || caller.IsRefused(tree, path))))
+            {
+                return true;
+            }
+        }
+
+        return false;
+    }
+
     /// <summary>Encodes some entries for a snapshot. It skips those that were dropped since the last call.</summary>
     /// <returns>The number of the first entry that is not written.</returns>
     public long Write(in CompactWriter writer, long next, long end, int targetBytes)
@@ -116,7 +140,7 @@ internal sealed class AclHistory(Zxid since, int max = 250_000) : ITreeChangeLis
         for (next = Math.Max(next, _dropped); next < end && size < targetBytes; next++)
         {
             var entry = _entries[(int)(next - _dropped)];
-            var path = next < _indexed ? _paths.PathOf(entry.Path) : _copies.Get(entry.Path, entry.Length);
+            var path = PathOf(next);
             var shared = path.CommonPrefixLength(before);
             writer.Unsigned((ulong)(entry.Zxid.Value - zxid));
             writer.Unsigned(((uint)entry.Ordinal << 1) | (entry.EndsGeneration ? 1u : 0));
@@ -249,6 +273,12 @@ internal sealed class AclHistory(Zxid since, int max = 250_000) : ITreeChangeLis
         {
             DropFirst();
         }
+    }
+
+    private ReadOnlySpan<byte> PathOf(long number)
+    {
+        ref readonly var entry = ref _entries[(int)(number - _dropped)];
+        return number < _indexed ? _paths.PathOf(entry.Path) : _copies.Get(entry.Path, entry.Length);
     }
 
     private void DropFirst()

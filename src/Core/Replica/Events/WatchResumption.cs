@@ -59,8 +59,9 @@ internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog
                 return false;
             }
 
+            var mayHide = reader.Remaining > 0 ? MayHideChanges(client, ref reader) : (bool?)null;
             client.SendsEventPositions = true;
-            Answer(client, pending.Xid, request);
+            Answer(client, pending.Xid, request, mayHide);
         }
         catch (JuteFormatException)
         {
@@ -129,7 +130,19 @@ internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog
 
     private Visibility VisibilityOf(ConnectedClient client) => new(client.Credentials, skipAcl);
 
-    private void Answer(ConnectedClient client, int xid, in ResumeWatchesRequest request)
+    /// <summary>
+    /// Reads the optional end of a request: a subtree and a zxid. Returns whether ACLs may hide later changes of that
+    /// subtree from the client. Its history shows the same, but only by reading the log.
+    /// </summary>
+    private bool MayHideChanges(ConnectedClient client, ref JuteReader reader)
+    {
+        var top = reader.ReadBuffer();
+        var (after, caller) = (new Zxid(reader.ReadLong()), VisibilityOf(client));
+        return !caller.SeesAll && (after < caller.KnownSince(state) || caller.IsRefused(state.Tree, top)
+            || state.AclHistory.MayHaveRefusedBelow(state.Tree, top, after, caller));
+    }
+
+    private void Answer(ConnectedClient client, int xid, in ResumeWatchesRequest request, bool? mayHideChanges)
     {
         var output = connections.BeginFrame(client, out var start);
         var writer = new JuteWriter(output);
@@ -164,6 +177,10 @@ internal sealed class WatchResumption(ReplicaState state, RecentTxnLog recentLog
             BinaryPrimitives.WriteInt64BigEndian(output.At(head + 4, sizeof(long)), position.Zxid.Value);
             BinaryPrimitives.WriteInt32BigEndian(output.At(head + 12, sizeof(int)), position.Ordinal);
             BinaryPrimitives.WriteInt32BigEndian(output.At(head + 16, sizeof(int)), replay.Count);
+            if (mayHideChanges is { } mayHide)
+            {
+                writer.WriteBool(mayHide);
+            }
         }
 
         ConnectedClients.EndFrame(output, start);
