@@ -1,6 +1,7 @@
 using BenchmarkDotNet.Running;
 using GrainKeeper.Benchmarks.Clients;
 using GrainKeeper.Benchmarks.Databases;
+using GrainKeeper.Benchmarks.Growth;
 using GrainKeeper.Benchmarks.Ratios;
 using GrainKeeper.Benchmarks.Restart;
 using GrainKeeper.Benchmarks.Transactions;
@@ -12,7 +13,8 @@ namespace GrainKeeper.Benchmarks;
 /// <c>restart</c> measures the restart of a server. <c>trees</c> generates load on several trees of an ensemble, and <c>client</c> on any ensemble with the .NET client. <c>tx</c> compares the commit protocols, and
 /// <c>databases</c> the ways to commit in two databases; both need servers that were started with <c>serve</c>. All other arguments are passed to BenchmarkDotNet, which lists the benchmarks of hot paths,
 /// except <c>lock</c>, which holds a lock while a script disturbs the servers, and <c>ratios</c>, which
-/// generates the loads of the transaction rows of <c>bench/run</c>.
+/// generates the loads of the transaction rows of <c>bench/run</c>, and <c>growth</c>, which measures its table of
+/// growth.
 /// </summary>
 internal static class Program
 {
@@ -51,6 +53,11 @@ internal static class Program
         if (args is ["ratios", .. var ratios])
         {
             return await RatiosCommand.Create().Parse(ratios).InvokeAsync();
+        }
+
+        if (args is ["growth", .. var growth])
+        {
+            return await GrowthCommand.Create().Parse(growth).InvokeAsync();
         }
 
         if (args is ["checkout", var servers, var postgres, var database, .. var called])

@@ -10,7 +10,7 @@ from .machine import describe
 from .process import StepFailed, run
 from .ratios import RATIOS
 from .report import spread, table
-from .rows import DEPLOYED, EARLIER, METRICS, OPERATIONS, OURS, ROWS, SIDE_NAMES
+from .rows import COUNTS, DEPLOYED, EARLIER, GROWTH, METRICS, OPERATIONS, OURS, ROWS, SIDE_NAMES
 from .service_rows import LOADS
 from .summary import Runs, figure, median
 from .tools import build
@@ -116,6 +116,8 @@ def _alternate(own, other, commit, blocks, wanted):
 
 
 def _metrics(name):
+    if name == GROWTH:
+        return COUNTS
     if name in RATIOS:
         return ['ops_s', 'server_cpu_us_per_op']
     row = ROWS.get(name) or DEPLOYED.get(name)

@@ -6,8 +6,8 @@ import sys
 from .gains import NOTES, gains_of, stored_name
 from .plot import draw, short
 from .ratios import RATIOS
-from .rows import (CURVES, DEPLOYED, EARLIER, ETCD, FLOOR, METRICS, NAMES, OPERATIONS, OURS, PLAIN, ROWS, SIDE_NAMES,
-                   ZOOKEEPER)
+from .rows import (COUNTS, CURVES, DEPLOYED, EARLIER, ETCD, FLOOR, GROWTH, GROWTH_NOTE, MAX_GROWTH, METRICS, NAMES,
+                   OPERATIONS, OURS, PLAIN, ROWS, SIDE_NAMES, ZOOKEEPER)
 from .service_rows import FAR, LOADS, NEAR, QUOTIENTS
 from .summary import TAKES, figure, is_met, median, shape
 
@@ -25,7 +25,7 @@ class Notes:
 
     def unused(self):
         rows = (*OPERATIONS.values(), *ROWS.values(), *RATIOS.values(), *DEPLOYED.values(), *LOADS.values())
-        return self._headings - {row.note for row in rows} - {*CURVES, *NOTES.values()}
+        return self._headings - {row.note for row in rows} - {GROWTH_NOTE, *CURVES, *NOTES.values()}
 
 
 def table(heads, lines):
@@ -162,6 +162,25 @@ def goals_table(runs, names, notes=None):
     return table(['', 'figure', 'GrainKeeper', 'ZooKeeper', 'ratio', 'goal'], lines)
 
 
+def growth_table(runs, _names=()):
+    """Returns the costs at two sizes. If an operation has a processor time, its ratio is that of the time."""
+    lines = []
+    for title in dict.fromkeys(line['series'] for line in runs.lines() if line['row'] == GROWTH and 'series' in line):
+        sizes = runs.points(GROWTH, OURS, title)
+        if len(sizes) < 2:
+            lines.append([title, *[''] * 5, '**failed**', f'{MAX_GROWTH}'])
+            continue
+        small, large = (runs.good(GROWTH, OURS, title, x)[0]['figures'] for x in sizes)
+        texts = {m: f'{figure(m, small[m])} → {figure(m, large[m])}' for m in small}
+        times = [m for m in small if m not in COUNTS]
+        ratio = max(large[m] / small[m] if small[m] else float('inf') if large[m] else 1 for m in times or COUNTS)
+        operation, _, unit = title.rpartition('; ')
+        lines.append([operation, f'{sizes[0]:,} → {sizes[1]:,} {unit}', *(texts[m] for m in COUNTS),
+                      ''.join(f'{METRICS[m].heading} {texts[m]}' for m in times),
+                      f'**{ratio:.1f}**' if ratio > MAX_GROWTH else f'{ratio:.1f}', f'{MAX_GROWTH}'])
+    return table(['', 'size', *(METRICS[m].heading for m in COUNTS), 'time', 'ratio', 'goal'], lines)
+
+
 def curve_lines(runs, curve, notes, folder):
     """Returns the table rows of a curve, and writes its plot."""
     series, lines = [], []
@@ -289,6 +308,11 @@ def write_report(runs, out, notes_path):
     if any(name in runs for name in ROWS):
         parts += ['## Memory, restarts and failures\n\nRatios are GrainKeeper ÷ ZooKeeper.\n',
                   goals_table(runs, ROWS, notes), processors_text(runs, ROWS)]
+    if GROWTH in runs:
+        parts += [f'## {GROWTH_NOTE}\n\nOne operation at a usual size, and at ten times that size. The ratio is the '
+                  'largest of the three counts, or that of the time if a row has one. '
+                  f'The {notes.link("notes", GROWTH_NOTE)} have the method.\n',
+                  growth_table(runs), processors_text(runs, [GROWTH])]
     if any(name in runs for name in CURVES):
         parts += [curves_text(runs, notes, out), processors_text(runs, CURVES)]
     if failed := troubles(runs):

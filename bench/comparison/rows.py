@@ -44,7 +44,13 @@ METRICS = {
     'growth_percent': Metric('growth of RSS from the third to the last quarter', 1, '%'),
     'refused': Metric('submissions refused for overload', 1, ''),
     'longer_max_ms': Metric('longest write, longer than without by', 1, 'ms'),
+    'requests': Metric('requests', 1, ''),
+    'answered_bytes': Metric('answered', 1e-3, 'kB'),
+    'allocated_bytes': Metric('allocated', 1e-3, 'kB'),
 }
+
+GROWTH, GROWTH_NOTE, MAX_GROWTH = 'growth', 'Growth of costs', 2
+COUNTS = ('requests', 'answered_bytes', 'allocated_bytes')
 
 
 @dataclass(frozen=True)
