@@ -159,7 +159,7 @@ public sealed class RecipeGrowthTests : RecipeTest
     }
 
     [Fact]
-    public async Task Lock_at_a_deep_new_path_needs_one_create_for_each_level_and_few_round_trips()
+    public async Task Lock_at_a_deep_new_path_needs_about_one_request_for_each_level()
     {
         var (client, path) = (await ConnectAsync(), string.Concat(Enumerable.Repeat("/d", 200)));
         var before = Replica.Requests;
