@@ -57,6 +57,40 @@ public sealed class CacheCostTests : RecipeTest
     }
 
     [Fact]
+    public async Task Oversized_cache_does_not_load_again_for_an_unreadable_child_of_the_top_node()
+    {
+        var client = await CreateTreeAsync();
+        await using var cache = new SubtreeCache(client, "/a", new() { MaxNodes = Keys - 50 });
+        await Assert.ThrowsAsync<InvalidOperationException>(() => cache.GetAsync());
+        CountReads();
+
+        for (var i = 0; i < 3; i++)
+        {
+            var before = cache.Current;
+            await client.CreateAsync($"/a/secret{i}", acl: SubtreeCacheTests.Unreadable);
+            await AfterPauseAsync(() => cache.Current != before);
+        }
+
+        Assert.Equal((0, true), (_reads, cache.Current.IsStale));
+    }
+
+    [Fact]
+    public async Task Child_of_the_top_node_that_an_unreadable_one_has_replaced_loses_its_data()
+    {
+        var client = await CreateTreeAsync();
+        await client.CreateAsync("/a/old", new byte[1]);
+        await using var cache = new SubtreeCache(client, "/a");
+        await cache.GetAsync();
+
+        await client.SetAclAsync("/a/old", SubtreeCacheTests.Unreadable);
+        var hidden = new TreeOperation.Create("/a/old", default, Acl: SubtreeCacheTests.Unreadable);
+        await client.MultiAsync([new TreeOperation.Delete("/a/old"), hidden]);
+
+        var snapshot = await cache.GetAsync();
+        Assert.Equal((null, "/a/old"), (snapshot.Find("/a/old"), Assert.Single(snapshot.Unreadable)));
+    }
+
+    [Fact]
     public async Task Unreadable_child_of_the_top_node_costs_only_a_listing()
     {
         var client = await CreateTreeAsync();

@@ -37,6 +37,9 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
     /// <summary>Whether it may have nodes that were deleted or hidden without an event.</summary>
     private bool _hasGap;
 
+    /// <summary>How often an unreadable child of the top node was created or deleted since its last listing.</summary>
+    private long _hiddenChildren;
+
     /// <summary>The expected size of a node that was not read yet. It falls gradually.</summary>
     private int _expectedBytes = AnswerBytes / 16;
 
@@ -96,7 +99,10 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
     }
 
     /// <summary>Notes that an unreadable child of the top node was created or deleted.</summary>
-    internal void OnHiddenChild() => (_hasGap, _pending[root]) = (true, Unlisted);
+    internal void OnHiddenChild() => _hiddenChildren++;
+
+    /// <summary>Makes the children of the top node pending, which finds the nodes of such changes.</summary>
+    internal void ListTopAgain() => _pending[root] = Unlisted;
 
     /// <summary>Drops outdated parts if the copy exceeds a limit. Then the subtree has any remaining excess.</summary>
     internal void DropOutdated()
@@ -206,6 +212,7 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
 
             Unreadable = Unreadable.Remove(path);
             Put(new CachedNode(path, data, stat.Version, stat.Czxid, stat.Mzxid));
+            var pending = _pending.Count;
             foreach (var child in (children ?? []).Select(name => Chroot.Child(path, name)))
             {
                 _isTruncated |= HasTooManyPending;
@@ -215,9 +222,15 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
                 }
             }
 
-            if (path == root && _hasGap && children is not null)
+            if (path == root && (_hasGap || _hiddenChildren > 0) && children is not null)
             {
-                RemoveChildrenExcept(children);
+                // A change that the names do not show may have replaced a known node.
+                var isExplained = _pending.Count - pending + RemoveChildrenExcept(children) >= _hiddenChildren;
+                _hiddenChildren = 0;
+                if (!isExplained)
+                {
+                    OnGap();
+                }
             }
         }
         else if (!Unreadable.Contains(path))
@@ -227,16 +240,19 @@ internal sealed class SubtreeCopy(string root, SubtreeCacheOptions options)
         }
     }
 
-    /// <summary>Removes the children of the top node that its listing lacks.</summary>
-    private void RemoveChildrenExcept(IReadOnlyList<string> names)
+    /// <summary>Removes the children of the top node that its listing lacks, and counts them.</summary>
+    private int RemoveChildrenExcept(IReadOnlyList<string> names)
     {
         var known = Nodes.ChildrenOf(root).Select(node => node.Path)
             .Concat(UnreadableBelow(root).Where(path => Chroot.Parent(path) == root));
-        foreach (var path in known.Except(names.Select(name => Chroot.Child(root, name))).ToList())
+        var missing = known.Except(names.Select(name => Chroot.Child(root, name))).ToList();
+        foreach (var path in missing)
         {
             Unreadable = Unreadable.Except([.. UnreadableBelow(path)]);
             Remove(path);
         }
+
+        return missing.Count;
     }
 
     private IEnumerable<string> UnreadableBelow(string path)

@@ -167,7 +167,7 @@ internal sealed class SubtreeFollower
         if (_hasHiddenChange)
         {
             _hasHiddenChange = false;
-            _copy.OnHiddenChild();
+            _copy.ListTopAgain();
         }
 
         ThrowIfTooLarge();
@@ -338,6 +338,7 @@ internal sealed class SubtreeFollower
             && _lastEvent != new WatchPosition(change.Zxid, change.Index - 1))
         {
             _hasHiddenChange = true;
+            _copy.OnHiddenChild();
             FallBehind();
         }
     }
