@@ -22,6 +22,9 @@ internal sealed class InternalSession : IConnectionSink, IAsyncDisposable
     /// <summary>The server's last zxid when it sent the last reply.</summary>
     public Zxid LastSeen => new(Interlocked.Read(ref _last));
 
+    /// <summary>Whether its writes have <see cref="RequestHeader.IsRestore"/>, and so may exceed quotas.</summary>
+    public bool IsRestoring { get; init; } = true;
+
     /// <summary>Opens the session.</summary>
     /// <param name="open">Opens the connection.</param>
     /// <param name="cancellationToken">Ends the wait.</param>
@@ -37,13 +40,14 @@ internal sealed class InternalSession : IConnectionSink, IAsyncDisposable
         }
     }
 
-    /// <summary>Sends a write of a restore, or the end of the session.</summary>
+    /// <summary>Sends a write, or the end of the session.</summary>
     /// <returns>Completes with the request's result; for a multi with that of the first failed operation.</returns>
     /// <exception cref="IOException">The connection has ended.</exception>
     public async ValueTask<Task<ErrorCode>> SendAsync(OpCode type, ReadOnlyMemory<byte> body, CancellationToken cancellationToken)
     {
         var request = new ArrayBufferWriter<byte>(RequestHeader.Size + body.Length);
-        new RequestHeader(++_xid, type) { IsRestore = type != OpCode.CloseSession }.Write(new JuteWriter(request));
+        var isRestore = IsRestoring && type != OpCode.CloseSession;
+        new RequestHeader(++_xid, type) { IsRestore = isRestore }.Write(new JuteWriter(request));
         request.Write(body.Span);
         return await PostAsync(request.WrittenMemory, cancellationToken);
     }

@@ -316,7 +316,7 @@ internal static class OneShotRequest
         var isSent = false;
         try
         {
-            await using var session = new InternalSession();
+            await using var session = new InternalSession { IsRestoring = false };
             var name = new ClientName("dashboard", Environment.MachineName, null, null);
             await session.BeginAsync(
                 sink => replica.Open(IPAddress.None, null, sink, caller: caller, name: name), cancellationToken);

@@ -47,6 +47,22 @@ public sealed class SessionlessAccessTests
         }
     }
 
+    [Fact]
+    public async Task Change_without_a_session_does_not_exceed_a_hard_quota()
+    {
+        await using var silo = await TestSilo.StartNewAsync(
+            change: c => c with { Replica = c.Replica with { EnforceQuota = true } });
+        await Gk.RunAsync(silo, ["create", "/a", "1"]);
+        await Gk.RunAsync(silo, ["--auth", TestSilo.Administrator, "setquota", "/a", "-B", "9"]);
+        var request = new ArrayBufferWriter<byte>();
+        new SetDataRequest("/a"u8, new byte[10], false, -1).Write(new JuteWriter(request));
+
+        var result = await silo.Services.GetRequiredService<ITreeEditor>()
+            .ChangeAsync("root", Credentials.Server, OpCode.SetData, request.WrittenMemory, default);
+
+        Assert.Equal(ErrorCode.QuotaExceeded, result.Error);
+    }
+
     private static void Create(JuteWriter writer, AclList acl)
     {
         var list = new ArrayBufferWriter<byte>();
