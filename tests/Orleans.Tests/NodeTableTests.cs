@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Reflection;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
@@ -93,10 +94,26 @@ public sealed class NodeTableTests
         {
             var found = await _table.ReadRangeAsync(hash == 0 ? null : hash - 1, hash);
             Assert.Equal(_table.PathOf(new EntryKey(hash, "entry")), Assert.Single(found).Path);
-            Assert.Single((await _observed.LastPage!).Paths);
+            Assert.Single((await _observed.Pages.Last()).Paths);
         }
 
         Assert.Empty(await _table.ReadRangeAsync(0x500000, 0x500001));
+    }
+
+    [Fact]
+    public async Task Reading_a_range_lists_few_entries_beyond_it()
+    {
+        var keys = Enumerable.Range(1, 1_000).Select(i => new EntryKey((uint)i << 12, "entry")).ToArray();
+        await Task.WhenAll(keys.Select(key => _table.PutAsync(key, Data)));
+        foreach (var count in (int[])[1, 63, 64, 65, 300, 990])
+        {
+            _observed.Pages.Clear();
+            var found = await _table.ReadRangeAsync(keys[9].Hash, keys[9 + count].Hash);
+            Assert.Equal(keys[10..(10 + count)].Select(_table.PathOf), found.Select(entry => entry.Path));
+            var pages = await Task.WhenAll(_observed.Pages);
+            Assert.InRange(pages.Sum(page => page.Paths.Count), count, (2 * count) + 64);
+            Assert.InRange(pages.Length, 1, 5);
+        }
     }
 
     [Theory]
@@ -190,7 +207,7 @@ public class ObservedClient : DispatchProxy
 
     internal int Writes => _writes;
 
-    internal Task<SubtreePage>? LastPage { get; private set; }
+    internal ConcurrentQueue<Task<SubtreePage>> Pages { get; } = [];
 
     protected override object? Invoke(MethodInfo? targetMethod, object?[]? args)
     {
@@ -203,7 +220,7 @@ public class ObservedClient : DispatchProxy
 
         return targetMethod!.Invoke(Inner, args) switch
         {
-            Task<SubtreePage> page => LastPage = page,
+            Task<SubtreePage> page => Record(page),
             var other when Versions is null => other,
             Task<NodeData> node => MapAsync(node, Show),
             Task<IReadOnlyList<TreeReadResult>> reads =>
@@ -217,6 +234,12 @@ public class ObservedClient : DispatchProxy
     }
 
     private static async Task<T> MapAsync<T>(Task<T> task, Func<T, T> map) => map(await task);
+
+    private Task<SubtreePage> Record(Task<SubtreePage> page)
+    {
+        Pages.Enqueue(page);
+        return page;
+    }
 
     private Stat Show(Stat stat) => stat with { Version = Versions![stat.Version] };
 

@@ -23,7 +23,9 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name, bool hasLa
     // The index of the first operation that checks the writer's registration.
     private const int NotRegistered = 2;
 
-    private const int PageSize = 5_000;
+    // A page does not end with its range, and a silo reads 30 short ranges of reminders. So pages begin small and grow.
+    private const int FirstPageSize = 64;
+    private const int MaxPageSize = 5_000;
 
     // The largest entries have 16 KiB, and one answer has at most 16 MiB.
     private const int ReadBatchSize = 500;
@@ -262,12 +264,12 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name, bool hasLa
             (after, prefix) = (null, EntryKey.PathPrefix(upTo));
         }
 
-        while (true)
+        for (var size = FirstPageSize; ; size = Math.Min(2 * size, MaxPageSize))
         {
             SubtreePage page;
             try
             {
-                page = await nodes.Client.GetSubtreePageAsync(_path, after, PageSize, prefix, cancellationToken);
+                page = await nodes.Client.GetSubtreePageAsync(_path, after, size, prefix, cancellationToken);
             }
             catch (NoNodeException)
             {
