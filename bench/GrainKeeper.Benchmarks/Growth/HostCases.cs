@@ -17,7 +17,6 @@ internal static class HostCases
     {
         using var host = (await BuildHostAsync(trial)).UseOrleans(silo => silo
             .UseLocalhostClustering(trial.SiloPort, gatewayPort: 0)
-            .UseGrainKeeperReminders(options => options.Root = trial.Top)
             .AddGrainKeeperGrainDirectory("table", options => options.Root = trial.Top)
             .AddGrainKeeperGrainStorage("table", options => options.Root = trial.Top)).Build();
         await host.StartAsync();
@@ -33,8 +32,10 @@ internal static class HostCases
             id => storage.WriteStateAsync("state", id, new GrainState<List<string>>(["value"])),
             id => storage.ReadStateAsync("state", id, new GrainState<List<string>>()));
 
-        // Last, because the silo would activate these reminders at its next refresh.
-        var (reminders, day) = (host.Services.GetRequiredService<IReminderTable>(), TimeSpan.FromDays(1));
+        // This silo does not start, because it would load all reminders during the measurement.
+        using var idle = (await BuildHostAsync(trial)).UseOrleans(silo => silo
+            .UseLocalhostClustering().UseGrainKeeperReminders(options => options.Root = trial.Top)).Build();
+        var (reminders, day) = (idle.Services.GetRequiredService<IReminderTable>(), TimeSpan.FromDays(1));
         await MeasureTableAsync(
             "a reminder",
             id => reminders.UpsertRow(
