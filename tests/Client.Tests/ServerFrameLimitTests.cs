@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Sessions;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Tests;
@@ -58,6 +59,29 @@ public sealed class ServerFrameLimitTests : IAsyncLifetime
         var written = await _client.SetDataAsync("/n", new byte[2_000]);
 
         Assert.Equal((1, 2_000, 3), (written.Version, written.DataLength, _replica.Dialled.Count));
+    }
+
+    [Fact]
+    public async Task Watches_are_set_again_in_requests_that_every_server_accepts()
+    {
+        string[] paths = [.. Enumerable.Range(0, 500).Select(i => $"/watched-{i}")];
+        var (events, largest) = (0, 0);
+        await Task.WhenAll(paths.Select(path => _client.ExistsAsync(path, _ => Interlocked.Increment(ref events))));
+        _replica.OnFrames = batch =>
+        {
+            for (ReadOnlyMemory<byte> rest = batch; FrameWriter.TryRead(ref rest, out var frame);)
+            {
+                largest = Math.Max(largest, frame.Length);
+            }
+
+            return true;
+        };
+
+        _replica.BreakAll();
+        await Task.WhenAll(paths.Select(path => _client.CreateAsync(path)));
+
+        await Eventually.Is(() => Volatile.Read(ref events) == paths.Length, () => $"{events} events");
+        Assert.InRange(largest, 1_000, 1_024);
     }
 
     private async Task<int> CountAsync(int bytes)

@@ -13,7 +13,7 @@ namespace GrainKeeper.Client.Sessions;
 /// <param name="ended">Is called when <see cref="Bytes"/> is known.</param>
 internal sealed class ServerFrameLimit(Action ended) : PendingRequest(OpCode.GetData, Read, SettingsNode.Path)
 {
-    private const int LowestLimit = 1_024;
+    internal const int LowestLimit = 1_024;
 
     private static readonly ReadOnlyMemory<byte> Read =
         RequestBodies.PathWatch(Encoding.ASCII.GetBytes(SettingsNode.Path), watch: false);

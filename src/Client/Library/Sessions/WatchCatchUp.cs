@@ -259,7 +259,8 @@ internal static class WatchBatcher
 /// <summary>Sets the session's one-time watches on a new connection (setWatches), in requests of limited size.</summary>
 internal static class WatchRestorer
 {
-    private const int MaxBytes = 128 * 1024;
+    // These requests precede all others, so the server's own limit is not known yet.
+    private const int MaxBytes = ServerFrameLimit.LowestLimit - RequestHeader.Size - sizeof(long) - (3 * sizeof(int));
 
     private static readonly ClientWatchKind[] Slots = [ClientWatchKind.Data, ClientWatchKind.Exist, ClientWatchKind.Child];
 
@@ -272,7 +273,7 @@ internal static class WatchRestorer
             foreach (var path in watches.Paths(slot).Where(p => only?.Contains(p) != false))
             {
                 var onServer = chroot.ToServer(path);
-                if (bytes > 0 && bytes + onServer.Length > MaxBytes)
+                if (bytes > 0 && bytes + sizeof(int) + onServer.Length > MaxBytes)
                 {
                     Flush(frames, lists, lastZxid);
                     bytes = 0;
