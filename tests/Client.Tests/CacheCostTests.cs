@@ -152,6 +152,7 @@ public sealed class CacheCostTests : RecipeTest
         await client.SetDataAsync("/a/g/1", "new");
 
         await Eventually.Is(() => !provider.TryGet("g:2", out _), "the deletion");
+        Assert.Equal(2, _reads);
     }
 
     [Theory]
