@@ -57,7 +57,10 @@ internal sealed class FakeServerQueries : IServerQueries
 
     /// <summary>There are two trees, and the second one has no leader. The disk of server 3 is nearly full.</summary>
     public Task<ServerTrees?> TreesAsync(ServerId server, Credentials caller) => Task.FromResult<ServerTrees?>(new ServerTrees(
-        [StatusOf(server.Value, Leader) with { Nodes = 5, Watches = server.Value }, StatusOf(server.Value, leader: null, damage: server.Value == 1 ? "a bad sector" : null) with { Tree = "shop" }],
+        [
+            StatusOf(server.Value, Leader) with { Nodes = 5, Watches = server.Value },
+            StatusOf(server.Value, null, damage: server.Value == 1 ? "a bad sector" : null) with { Tree = "shop" },
+        ],
         server.Value == 3 ? "the disk is nearly full. Free some" : null));
 
     /// <summary>Server 3 cannot become the leader.</summary>

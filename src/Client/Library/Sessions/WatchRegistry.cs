@@ -306,7 +306,8 @@ internal sealed class WatchRegistry
         return found;
     }
 
-    private static bool DeliverTo(IEnumerable<PersistentWatch> watches, WatchEvent change, Func<Action<WatchEvent>, bool> enqueue)
+    private static bool DeliverTo(
+        IEnumerable<PersistentWatch> watches, WatchEvent change, Func<Action<WatchEvent>, bool> enqueue)
     {
         var at = new WatchEventPosition(new Zxid(change.Zxid), change.Index);
         foreach (var watch in watches.Where(w => w.IsBefore(at)))
