@@ -9,21 +9,18 @@ namespace GrainKeeper.Console.Tests;
 public sealed class CommandGrowthTests : IAsyncLifetime
 {
     private TestSilo _silo = null!;
-    private PortForward _link = null!;
     private GrainKeeperClient _client = null!;
 
     public async Task InitializeAsync()
     {
         _silo = await TestSilo.StartNewAsync(
             change: c => c with { Replica = c.Replica with { EnforceQuota = true, MaxFrame = 65_536 } });
-        _link = new PortForward(_silo.GatewayPort);
         _client = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions with { MaxFrame = 65_536 });
     }
 
     public async Task DisposeAsync()
     {
         await _client.DisposeAsync();
-        await _link.DisposeAsync();
         await _silo.DisposeAsync();
     }
 
@@ -34,14 +31,15 @@ public sealed class CommandGrowthTests : IAsyncLifetime
         await LoadAsync(nodes, "right");
         var other = new AclList([new AclEntry(Permissions.All & ~Permissions.Delete, "world", "anyone")]);
 
-        var trips = await _link.CountRoundTripsAsync(async () =>
+        await using var link = new PortForward(_silo.GatewayPort);
+        var trips = await link.CountRoundTripsAsync(async () =>
         {
             var before = $"0x{_client.LastZxid:x}";
             await Task.WhenAll(nodes.Select(node => _client.SetDataAsync(node, "wrong")));
             await Task.WhenAll(nodes.Select(node => _client.SetAclAsync(node, other)));
             Assert.Equal(
                 "0 created, 600 changed, 0 deleted, 600 ACLs replaced\n",
-                await GkAsync("restore", "-r", "/shop", "--at", before, "--yes"));
+                await GkAsync(link.Port, "restore", "-r", "/shop", "--at", before, "--yes"));
             await _client.SyncAsync();
         });
 
@@ -62,13 +60,14 @@ public sealed class CommandGrowthTests : IAsyncLifetime
             from name in new[] { "stats", "limits" }
             select _client.CreateAsync($"/zookeeper/quota{tenant}/zookeeper_{name}", "count=9,bytes=-1"u8.ToArray()));
 
-        var listing = await _link.CountRoundTripsAsync(async () =>
-            Assert.Equal(tenants, (await GkAsync("listquota")).Split().Where(word => word is ['/', ..])));
-        var undoing = await _link.CountRoundTripsAsync(async () =>
+        await using var link = new PortForward(_silo.GatewayPort);
+        var listing = await link.CountRoundTripsAsync(async () =>
+            Assert.Equal(tenants, (await GkAsync(link.Port, "listquota")).Split().Where(word => word is ['/', ..])));
+        var undoing = await link.CountRoundTripsAsync(async () =>
         {
             var before = $"0x{_client.LastZxid:x}";
             await _client.SetDataAsync("/limit", "wrong");
-            await GkAsync("restore", "/limit", "--at", before, "--yes");
+            await GkAsync(link.Port, "restore", "/limit", "--at", before, "--yes");
             await _client.SyncAsync();
         });
 
@@ -81,17 +80,17 @@ public sealed class CommandGrowthTests : IAsyncLifetime
     {
         await LoadAsync(["/jobs", .. Enumerable.Range(0, 1_000).Select(i => $"/jobs/{new string('j', 150)}{i}")], "");
 
-        await GkAsync("deleteall", "/jobs", "--yes");
+        await GkAsync(_silo.GatewayPort, "deleteall", "/jobs", "--yes");
 
         Assert.Null(await _client.ExistsAsync("/jobs", consistency: ReadConsistency.Linearizable));
     }
 
-    private Task LoadAsync(IEnumerable<string> paths, string text) => _client.BulkLoadAsync(
+    private async Task LoadAsync(IEnumerable<string> paths, string text) => await _client.BulkLoadAsync(
         paths.Select(path => new BulkNode(path, System.Text.Encoding.UTF8.GetBytes(text))).ToAsyncEnumerable());
 
-    private async Task<string> GkAsync(params string[] args)
+    private static async Task<string> GkAsync(int port, params string[] args)
     {
-        var (code, output, error) = await SharedSilo.RunAsync($"127.0.0.1:{_link.Port}", args);
+        var (code, output, error) = await SharedSilo.RunAsync($"127.0.0.1:{port}", args);
         Assert.True(code == 0, error);
         return output;
     }
