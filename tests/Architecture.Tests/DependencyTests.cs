@@ -39,7 +39,7 @@ public sealed partial class DependencyTests
         ["Client"] = ["Client.Library", "Contracts", "Core", "Messages"],
         ["Orleans"] = ["Client.Library"],
         ["Orleans.Transactions"] = ["Client.Library"],
-        ["Console"] = ["Client", "Client.Library", "Core", "KeyStores", "Lab", "Messages", "Storage"],
+        ["Console"] = ["Client.Library", "Core", "KeyStores", "Lab", "Messages", "Storage"],
         ["Console.Native"] = ["Client.Library", "Core", "KeyStores", "Lab", "Messages", "Storage"],
     };
 
