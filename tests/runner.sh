@@ -123,6 +123,27 @@ look_into_packages() {
     packaging/look "$results/packages" "$(packaging/version)" --for-development || echo Packages >>"$results/broken"
 }
 
+lint_passed=0 lint_failed=0
+
+# Checks the Python and JavaScript files in the background.
+begin_lint() {
+  tests/Lint/run >"$results/lint.log" 2>&1 </dev/null &
+  linting=$!
+}
+
+# Prints the findings, and keeps the counts for sum_up. A run that did not complete counts as one failure.
+finish_lint() {
+  wait "$linting"
+  if [[ $(tail -n 1 "$results/lint.log") =~ ^([0-9]+)\ passed,\ ([0-9]+)\ failed$ ]]; then
+    lint_passed=${BASH_REMATCH[1]} lint_failed=${BASH_REMATCH[2]}
+    sed '$d' "$results/lint.log"
+  else
+    lint_failed=1
+    cat "$results/lint.log"
+  fi
+  echo "Of the checks in tests/Lint, $lint_passed passed and $lint_failed failed."
+}
+
 # sum_up: prints "N passed, N failed". Skipped tests and projects that did not complete count as failed.
 sum_up() {
   local passed failed
@@ -130,7 +151,8 @@ sum_up() {
   passed=$(grep -ac ' outcome="Passed"' "$results/tests")
   failed=$(grep -avc ' outcome="Passed"' "$results/tests")
   [ "$failed" -gt 0 ] || [ ! -s "$results/broken" ] || failed=$(sort -u "$results/broken" | wc -l)
+  failed=$((failed + lint_failed))
   [ "$failed" -eq 0 ] || echo "The logs are in $results"
-  echo "$passed passed, $failed failed"
+  echo "$((passed + lint_passed)) passed, $failed failed"
   [ "$failed" -eq 0 ] && [ "$passed" -gt 0 ]
 }

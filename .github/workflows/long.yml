@@ -64,6 +64,15 @@ jobs:
             kubernetes) packages+=(prometheus nftables socat) ;;
           esac
           install_packages
+      # This part runs the gate, whose tests/Lint installs its tools with these two.
+      - if: matrix.part == 'tests'
+        uses: actions/setup-node@v4
+        with:
+          node-version: 22
+      - if: matrix.part == 'tests'
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - if: matrix.part == 'kubernetes'
         uses: mamba-org/setup-micromamba@v2
         id: conda
