@@ -16,6 +16,13 @@ namespace GrainKeeper.Client.Transactions;
 /// The transaction that an endpoint with <see cref="BranchOptions.Begins"/> begins. Its caller knows no transactions,
 /// so the status and the text of the response report the outcome. It makes one attempt.
 /// </summary>
+/// <remarks>
+/// The status 500 also replaces a status 2xx with which a filter has answered the endpoint's exception. The status 503
+/// follows a deadlock, a busy service, the endpoint's timeout, or missing servers. It has the Retry-After of a called
+/// service, and also replaces the endpoint's own failure status after a temporary failure that it has caught. The text
+/// of a 504 has the transaction's id. Before a 504, the commit waits for the client's QueueTimeout and then for the
+/// Timeout, which is over a minute by default.
+/// </remarks>
 /// <param name="http">The request, before its endpoint.</param>
 internal sealed class EndpointTransaction(HttpContext http)
 {

@@ -4,6 +4,12 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>The actions of <see cref="TransactionBuilder.AfterCommit"/> for one transaction. Thread-safe.</summary>
+/// <remarks>
+/// After TransactionSettings.Timeout, a caller's commit cancels the token of its actions. The services of a request of
+/// gRPC's JoinAsync are not kept for them. EF Core's TransactionCommitted interceptors run at the same point, once per
+/// commit or save of a named context, or once if RunAsync enlists the context's own connection. The work fails if it
+/// disposes of a context with such an interceptor, and AsBranchDatabase refuses that context.
+/// </remarks>
 /// <param name="transaction">Its id.</param>
 /// <param name="limit">How long the actions may take together.</param>
 /// <param name="logger">Receives their failures.</param>

@@ -11,6 +11,9 @@ namespace GrainKeeper.Client.Transactions;
 /// The votes of a response as <c>br:BASE64URL</c>, compressed by Brotli. Their records differ in a few bytes, and
 /// proxies limit the size of all headers: nginx to 4 kB.
 /// </summary>
+/// <remarks>
+/// The votes of 32 branches fit into that size, unless they name many grains.
+/// </remarks>
 internal static class PackedVotes
 {
     private const string Prefix = "br:";

@@ -13,6 +13,13 @@ namespace GrainKeeper.Grains.Transactions.Participants;
 /// class with <see cref="TransactionParticipantExtensions.AddParticipantGrain"/>. One transaction at a time locks the
 /// grain, which runs on the leader of its log tree.
 /// </summary>
+/// <remarks>
+/// The vote contains the next state, so a deployment may change the code of Apply. If a member lacks its Id, the silo
+/// does not start, or the grain votes No as soon as a value would be lost. A new grain is stored once before its first
+/// Yes, so a key that the storage rejects gets a No. If the grain is deactivated, waiting transactions abort with
+/// Conflict, and a waiting read throws. One further commit may wait behind a commit that cannot be stored. A silo that
+/// registers the class, but hosts no server or lacks the storage, does not start.
+/// </remarks>
 /// <typeparam name="TState">The state, with <c>[GenerateSerializer]</c> and an <c>[Id]</c> on each member.</typeparam>
 /// <typeparam name="TOperation">The operation, which clients send as JSON.</typeparam>
 public abstract class ParticipantGrain<TState, TOperation>

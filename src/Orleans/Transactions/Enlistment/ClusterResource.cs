@@ -11,6 +11,15 @@ using TransactionInfo = Orleans.Transactions.TransactionInfo;
 namespace GrainKeeper.Orleans.Enlistment;
 
 /// <summary>The caller's side: one transaction of Orleans as a resource of a GrainKeeper transaction.</summary>
+/// <remarks>
+/// If the work catches the exception of a joined call, the transaction aborts if a concurrent call has read that call's
+/// changes. It also aborts if it changes other states, and the call has timed out, had a conflict, or changed a state
+/// that a concurrent call uses, or that the work has used and cannot release. An unawaited call aborts it by failing
+/// after a change. So does a read that cannot be confirmed, because the work has taken over 10 s or the silo cannot
+/// take part. A branch prepares its grains when the service answers; further calls may change a grain that it has only
+/// read. A state stores the id of each transaction that has read it, until that transaction has finished. An id takes
+/// 60 to 330 bytes, and with 1,000 of them the next reader waits.
+/// </remarks>
 internal sealed class ClusterResource(TransactionBuilder transaction, GrainTransactions grains)
     : IConflictingResource, IOrderingResource, INamingResource
 {

@@ -8,6 +8,10 @@ namespace GrainKeeper.Orleans.Enlistment;
 /// Releases a plain read of a joined call if the work would otherwise wait for its own lock. A state cannot call its
 /// reader, so the reader asks it, and only while a call of the work runs.
 /// </summary>
+/// <remarks>
+/// If the work calls a service or is a joined endpoint, the read is released after 1 s in three cases: a call from
+/// outside of any work waits for the state, 20 readers have filled the lock, or the silo cannot take part.
+/// </remarks>
 internal sealed class ReadWatch(TransactionBuilder transaction, ClusterResource resource, ParticipantId state)
 {
     // The state stays locked for this time if it is not certain that the work waits for it.

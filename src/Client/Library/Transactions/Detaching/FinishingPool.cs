@@ -9,6 +9,11 @@ namespace GrainKeeper.Client.Transactions.Detaching;
 /// A few sessions that only finish prepared branches, so they never wait for a row. They stay open, because requests
 /// that wait for those rows may take all other places of the server. Thread-safe.
 /// </summary>
+/// <remarks>
+/// Each database and user has up to four such sessions. A prepared branch keeps its own session instead, read-only,
+/// behind PgBouncer, in MariaDB, in MySQL without xa_detach_on_prepare, in JoinAsync without HTTP, after SET ROLE, and
+/// while no session of this pool is free.
+/// </remarks>
 internal sealed class FinishingPool : IDisposable
 {
     /// <summary>The maximum number of sessions. The pool grows only while all are busy.</summary>
