@@ -10,6 +10,10 @@ using GrainKeeper.Contracts;
 namespace GrainKeeper.Console.Backups;
 
 /// <summary>The command that writes all trees to a file while the ensemble serves.</summary>
+/// <remarks>
+/// The log must reach back to the start of the backup (autopurge.snapRetainCount). A backup and a restore handle every
+/// node size that the same jute.maxbuffer accepts. Only the administrator can restore other trees than root.
+/// </remarks>
 internal static class BackupCommand
 {
     private const string MixedOption = "--accept-mixed-trees";

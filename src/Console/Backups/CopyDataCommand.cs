@@ -16,6 +16,10 @@ namespace GrainKeeper.Console.Backups;
 /// The command that copies a running server's data directory at a consistent cut. It omits the acceptor's log, whose
 /// later decisions could commit a transaction that only some trees have prepared at that cut.
 /// </summary>
+/// <remarks>
+/// It verifies the checksums of its copy, and leaves nothing if it fails. It omits other subdirectories than those of
+/// the trees. A plain copy, even of a stopped follower, shows each tree at another moment.
+/// </remarks>
 internal static class CopyDataCommand
 {
     private const string Trees = "trees";

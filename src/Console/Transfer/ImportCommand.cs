@@ -6,6 +6,10 @@ using GrainKeeper.Console.Commands;
 namespace GrainKeeper.Console.Transfer;
 
 /// <summary>The command that creates the nodes of an export.</summary>
+/// <remarks>
+/// Times to live restart, and all quotas limit an import. Replacing a node changes neither its kind nor its time to
+/// live. The option --persistent turns containers and TTL nodes into persistent nodes.
+/// </remarks>
 internal static class ImportCommand
 {
     internal static Command Make(CommandContext context)

@@ -6,6 +6,10 @@ using OpCode = GrainKeeper.Core.Jute.OpCode;
 namespace GrainKeeper.Console.Transfer;
 
 /// <summary>Collects the versions of a backup's nodes, and raises those of an ensemble to them.</summary>
+/// <remarks>
+/// Versions are raised last, with one write for each. That needs WRITE for the data, and ADMIN for the ACL or a version
+/// above 2³⁰; or else the permission to replace a node without children.
+/// </remarks>
 internal sealed class NodeVersions
 {
     private const int Width = 250;

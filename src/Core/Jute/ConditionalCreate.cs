@@ -10,6 +10,7 @@ namespace GrainKeeper.Core.Jute;
 /// <remarks>
 /// The sync has the path <c>create-if-free</c>. The record of a create follows, then the number of rivals at which it
 /// fails (int), and a text (buffer). Rivals are the lock's earlier entries whose names contain that text.
+/// The client never repeats it. After a lost connection it deletes the entry, if that exists, and tries again.
 /// </remarks>
 internal static class ConditionalCreate
 {

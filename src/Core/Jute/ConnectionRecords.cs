@@ -114,6 +114,12 @@ public readonly ref struct ConnectResponse(int protocolVersion, int timeout, lon
 /// <param name="Tree">The tree.</param>
 /// <param name="Description">The client's application.</param>
 /// <param name="ReplyCacheSize">The number of replies that a new session caches for resent writes; 0 for none.</param>
+/// <remarks>
+/// The fields are: the magic number (int), the purpose (int: 0 for a session, 1 for calls), the size of the reply cache
+/// (int), 0 (int), 0 (long), −2 (int), the ensemble, the tree, the application, the host, the process (int) and the
+/// version. A text is a length and UTF-8, and numbers are big-endian. The reply has the magic number, the server's id
+/// (int) and the refusal. The server's last frame has −100 (int), and the reason why the connection closes.
+/// </remarks>
 public sealed record HandshakeRequest(string Ensemble, string Tree, string Description, int ReplyCacheSize)
 {
     /// <summary>The maximum size of the frame in bytes.</summary>

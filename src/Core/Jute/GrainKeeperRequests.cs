@@ -10,6 +10,19 @@ namespace GrainKeeper.Core.Jute;
 /// <param name="after">Return only changes after this zxid.</param>
 /// <param name="upTo">Return only changes up to this zxid; 0 for the last.</param>
 /// <param name="most">The maximum number of changes to return.</param>
+/// <remarks>
+/// <para>
+/// The request ends with a bool: whether the client reads gaps. A gap is a change that ACLs hide, on a path that a read
+/// does not refuse.
+/// </para>
+/// <para>
+/// After the changes, the response has: whether the ACLs are unmasked (bool); for each change the parent's next
+/// sequence number (int) and whether the data is null (bool); the zxid of the last change that ACLs hide, and that of
+/// the last gap (long, 0 for none); whether the next field is reliable (bool); for each change whether ACLs may hide
+/// other changes of its node (bool); and for each change whether it creates a placeholder (bool). The two zxids ignore
+/// ephemeral nodes that were created in the same page. One reply searches at most 16 MiB of the log.
+/// </para>
+/// </remarks>
 public readonly ref struct HistoryRequest(ReadOnlySpan<byte> path, bool isRecursive, long after, long upTo, int most)
 {
     /// <summary>The node.</summary>

@@ -8,6 +8,22 @@ namespace GrainKeeper.Core.Sessions;
 /// sessions expire in few batches. A touch only changes the session's expiry time. The session moves to another bucket when its old bucket is due.
 /// </summary>
 /// <param name="tick">The width of a bucket in ms.</param>
+/// <remarks>
+/// <para>
+/// Every frame keeps a session alive, and so does each part of a large request, because the client's pings wait behind
+/// it. Learners report active sessions at the shortest of three intervals: half a tick, a quarter of the smallest
+/// timeout, and 1 s.
+/// </para>
+/// <para>
+/// The leader's wait for a lost learner begins when it drops that learner, because a loss of messages may affect only
+/// one direction. The sync timeout ends early if the learner reports that it leaves, or joins again.
+/// </para>
+/// <para>
+/// During its first minute, a leader postpones all expiry for a tick after every hundredth reconnect, because thousands
+/// of clients may still be waiting. After a hundred reconnects within one tick, it also adds a third of the time since
+/// the election.
+/// </para>
+/// </remarks>
 public sealed class SessionTracker(int tick)
 {
     private readonly Dictionary<long, Entry> _sessions = [];

@@ -11,6 +11,9 @@ namespace GrainKeeper.Core.Tree;
 /// never fails.
 /// </summary>
 /// <param name="maxChunks">The maximum number of large arrays; by default almost 8 GiB of them.</param>
+/// <remarks>
+/// Free blocks are not merged. If new paths are longer, these blocks may remain unused until a restart.
+/// </remarks>
 internal sealed class PathArena(int maxChunks = int.MaxValue / PathArena.ChunkUnits)
 {
     public const int MaxBlock = 512;

@@ -9,6 +9,11 @@ namespace GrainKeeper.Core.Tree;
 /// <remarks>
 /// It is stored as a TTL node with a reserved time to live of about 34 years. So servers before 0.7.0 can replicate and
 /// load it, and do not delete it. Readers see a persistent node, so no copy of it can lose a value either.
+/// The leader keeps an unused one whose parent has since been given another ACL. A persistent create of its path gets
+/// NodeExists, after the leader has set the same ACL again so that the node stays. If the placeholder has needed a
+/// reserve that is still in use, the leader refuses that create, and a first setData. It deletes an empty placeholder
+/// in a reserve at once. Backups and exports omit a placeholder, or make it an ordinary node if they copy a node below
+/// it.
 /// </remarks>
 internal static class Placeholder
 {

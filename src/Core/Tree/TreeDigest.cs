@@ -15,6 +15,8 @@ namespace GrainKeeper.Core.Tree;
 /// Nothing is stored for a node. The existing nodes are added in small steps, in the order of their numbers, so a start
 /// does not wait for the hash. Changes of nodes that these steps have not reached are ignored. Servers of different
 /// versions compare these values, so a change of the function needs a new <see cref="ZxidDigest.Version"/>.
+/// Observers are compared, but are no part of the quorum that decides. Each ensemble of a pair compares only its own
+/// servers.
 /// </remarks>
 internal sealed class TreeDigest(NodeStore store)
 {

@@ -8,6 +8,11 @@ namespace GrainKeeper.Core.Watches;
 /// The watches of one server's connections. A watcher is the number of a connection. It has at most one watch of each kind on a path. The manager receives the changes of a tree and passes events
 /// to the sink. A watcher gets at most one event for each change and path, and a one-shot watch is removed when it fires.
 /// </summary>
+/// <remarks>
+/// Each step of the event loop frees at most 4,000 watches of closed connections. When the events of one step take 64
+/// MiB, or 4 MiB with little memory, the server closes the connections with the most events. The deletion of 100,000
+/// nodes sends 14 MB to each recursive watch.
+/// </remarks>
 public sealed class WatchManager : ITreeChangeListener
 {
     /// <summary>

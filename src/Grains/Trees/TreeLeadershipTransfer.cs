@@ -10,6 +10,10 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Trees;
 
 /// <summary>Transfers the leadership of trees from this server to others, on behalf of an administrator. Callers must check the permission.</summary>
+/// <remarks>
+/// The leader first waits up to 500 ms for the decisions of its running transactions, and up to 250 ms for its writes
+/// and prepared transactions. New ones wait for the next leader. Clients stay connected during the election.
+/// </remarks>
 internal sealed class TreeLeadershipTransfer(LocalServer local, TreeHosts trees, EnsembleDirectory ensemble, RebalanceCooldown rest, GrainKeeperServerOptions options, ILogger<TreeLeadershipTransfer> logger)
 {
     /// <summary>Transfers a tree after its open transactions are decided. Suspends balancing for a while.</summary>

@@ -12,6 +12,10 @@ namespace GrainKeeper.Orleans.Clustering;
 /// <summary>
 /// Orleans' membership table. A change replaces the node of its row and the node that represents the table in one transaction. A change that is based on an older table refers to a node that no longer exists, and therefore fails.
 /// </summary>
+/// <remarks>
+/// A stopping silo waits for the servers until its ShutdownTimeout. If it still has no connection then, it stops
+/// without updating the membership, and the other silos detect its end by their probes.
+/// </remarks>
 internal sealed class GrainKeeperMembershipTable(MembershipTableReader table, Func<string, MembershipTableReader> ofCluster) : IMembershipTable
 {
     private const int DeleteBatchSize = 500;

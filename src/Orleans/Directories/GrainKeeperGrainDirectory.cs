@@ -21,6 +21,10 @@ namespace GrainKeeper.Orleans.Directories;
 /// <param name="stopping">
 /// Stops the background deletion of dead silos' entries when this silo stops, because a stopped silo can no longer recognize new silos as alive.
 /// </param>
+/// <remarks>
+/// One entry costs the same among 10,000 and 100,000, as does one state or reminder. After a silo's death, the oldest
+/// silo reads the whole directory: 24 MB for 100,000 grains.
+/// </remarks>
 internal sealed class GrainKeeperGrainDirectory(
     string name, ProviderNamespace nodes, IClusterMembershipService membership, ILocalSiloDetails self, Func<IGrainContext?> context, ILogger<GrainKeeperGrainDirectory> logger, CancellationToken stopping) : IGrainDirectory, ILifecycleParticipant<ISiloLifecycle>
 {

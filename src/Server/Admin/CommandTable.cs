@@ -9,6 +9,13 @@ using GrainKeeper.Silo.Endpoint;
 namespace GrainKeeper.Silo.Admin;
 
 /// <summary>The commands, with the names of ZooKeeper 3.9.</summary>
+/// <remarks>
+/// These commands differ from ZooKeeper's. stat_reset, connection_stat_reset, observer_connection_stat_reset and
+/// set_trace_mask need the administrator. dump shows when each session would expire if its client fell silent now. hash
+/// has the digest_version 101. initial_configuration is empty, observers has no counters for connections, and
+/// system_properties equals environment. monitor and zabstate also work during an election. An overloaded server
+/// reports an error if it cannot collect an answer within 2 s.
+/// </remarks>
 internal static class CommandTable
 {
     public static readonly IReadOnlyList<AdminCommand> All =

@@ -4,6 +4,9 @@ using GrainKeeper.Grains.Hosting;
 namespace GrainKeeper.Silo.Admin;
 
 /// <summary>Serves health probes: <c>/livez</c> reports whether the process is alive, and <c>/readyz</c> whether the server serves.</summary>
+/// <remarks>
+/// Both probes answer GET, HEAD and OPTIONS, which is the default of HAProxy, with the same status.
+/// </remarks>
 internal sealed class HealthRoutes(HealthProbe probe, IServiceProvider services) : IAdminRoutes
 {
     private const string Roles = "leader, follower, observer or participant";

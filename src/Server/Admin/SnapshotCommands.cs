@@ -10,6 +10,11 @@ using Microsoft.AspNetCore.Server.Kestrel.Core.Features;
 namespace GrainKeeper.Silo.Admin;
 
 /// <summary>The commands <c>snapshot</c> and <c>restore</c>, which export and import the whole root tree in ZooKeeper's format.</summary>
+/// <remarks>
+/// The header omitted_trees of a snapshot counts the other trees than root. With streaming=false, the snapshot goes to
+/// the server's disk instead. A further call within admin.rateLimiterIntervalInMS gets status 429. A restore validates
+/// the file first, and its field warnings lists what was not kept.
+/// </remarks>
 internal sealed partial class SnapshotCommands(ServerConfiguration configuration, ITreeTransfer trees, ITreeStatusSource states, ILogger<SnapshotCommands> logger)
 {
     public const string Snapshot = "snapshot";

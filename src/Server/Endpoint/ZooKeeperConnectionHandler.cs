@@ -16,6 +16,32 @@ namespace GrainKeeper.Silo.Endpoint;
 /// <summary>
 /// Accepts connections on the ZooKeeper client ports: distinguishes four-letter words from sessions, and enforces the connection limits.
 /// </summary>
+/// <remarks>
+/// These answers to invalid or unusual requests differ from ZooKeeper 3.8.0, whose own answer is in parentheses. The
+/// comparison ignores times, session ids, passwords, and orders that are arbitrary in ZooKeeper.
+/// A createTTL without a TTL mode, or a create with one, gets BadArguments; so do containers (kinds are mixed, and some
+/// requests terminate the server).
+/// A createSession, a deleteContainer, or a check outside a multi gets Unimplemented, and the connection closes
+/// (executed, failed or never answered).
+/// An unknown operation and an auth are answered in order (before pending requests).
+/// Two ACL entries without a scheme get InvalidACL (MarshallingError).
+/// SASL with an unknown name gets AuthFailed (accepted with the previous user's password). SASL with non-ASCII letters
+/// in UTF-8 is accepted (AuthFailed). SASL without configured users gets AuthFailed, and the connection closes
+/// (answered without a token).
+/// An empty path in a read gets NoNode (the root).
+/// Characters beyond the basic multilingual plane in an answer's path are UTF-8 (not UTF-8). Such nodes cannot be
+/// created.
+/// A multiRead with a change gets MarshallingError (also an empty list).
+/// A frame above jute.maxbuffer closes the connection when its header arrives, or after 0.3 s without it (when its
+/// length arrives). A multiRead or a write of gk restore may have 16 MiB.
+/// A reconfig with a non-numeric id of a leaving server, or with only observers, gets BadArguments (MarshallingError).
+/// A malformed one uses a zxid (none). A server that is given as 0.0.0.0 is listed with its reachable address
+/// (0.0.0.0). A joining server may lack a client port if a present one does, and an incremental reconfig keeps groups
+/// and weights (both BadArguments).
+/// The first byte of a session id is 0 for servers above 255 (the lowest byte of the server's id).
+/// A request that takes longer than the session timeout to transfer is executed (the session expires).
+/// A ConnectRequest without a leader waits for one for a second before the connection closes (it closes at once).
+/// </remarks>
 internal sealed partial class ZooKeeperConnectionHandler(
     ClientEndpointOptions options,
     ServerConfiguration server,

@@ -8,6 +8,10 @@ using Microsoft.Extensions.DependencyInjection.Extensions;
 namespace GrainKeeper.Silo.Hosting;
 
 /// <summary>Runs a server of an ensemble in your own host, together with your own grains and pages.</summary>
+/// <remarks>
+/// The program's call filters do not see the calls that silos make to the server's grains. By default, Orleans
+/// continues to place new grains on a failed silo. A silo that others have declared dead ends its process.
+/// </remarks>
 public static class GrainKeeperServerHosting
 {
     /// <summary>The name of the configuration section that is read by default.</summary>

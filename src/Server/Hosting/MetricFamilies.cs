@@ -6,6 +6,10 @@ namespace GrainKeeper.Silo.Hosting;
 /// Gives histograms and summaries their types in a page for Prometheus. The server counts them itself, and .NET has no
 /// observable instruments of these types, so the exporter writes each as three gauges.
 /// </summary>
+/// <remarks>
+/// promtool objects only to names that must stay: gauges of ZooKeeper and .NET that end with _count, and three metrics
+/// that end with _milliseconds.
+/// </remarks>
 internal static class MetricFamilies
 {
     private static readonly Family[] Families =

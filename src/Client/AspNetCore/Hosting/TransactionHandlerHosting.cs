@@ -4,6 +4,12 @@ using Microsoft.Extensions.DependencyInjection;
 namespace GrainKeeper.Client.Hosting;
 
 /// <summary>Lets an <see cref="HttpClient"/> call services in a transaction.</summary>
+/// <remarks>
+/// A joined endpoint without a statement needs no round trip to PostgreSQL. Each save after the first adds one, and so
+/// does closing a branch that keeps its session. In an open branch, every few calls without a statement share one.
+/// Interceptors and the program's own SQL add one for each reset of the session, and for each early run of its deferred
+/// triggers.
+/// </remarks>
 public static class TransactionHandlerHosting
 {
     /// <summary>

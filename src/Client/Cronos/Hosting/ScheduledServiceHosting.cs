@@ -7,6 +7,13 @@ using Microsoft.Extensions.Hosting;
 namespace GrainKeeper.Client.Hosting;
 
 /// <summary>Registers services that run on a schedule, on only one instance of a program.</summary>
+/// <remarks>
+/// A stopping host starts no run. A run whose token was cancelled counts as interrupted even if it returns normally,
+/// and so does a crash just before its start. Give a container at least ShutdownTimeout to stop. If the schedule's node
+/// is deleted or overwritten, the schedule restarts at the present time of the leading instance, so a slow clock can
+/// repeat an occurrence. After a change of the schedule, a daily job does not run on that day if its new time has
+/// passed. The log names the first occurrence of the new schedule.
+/// </remarks>
 public static class ScheduledServiceHosting
 {
     /// <summary>

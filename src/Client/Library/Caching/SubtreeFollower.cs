@@ -7,6 +7,18 @@ using GrainKeeper.Core.Watches;
 namespace GrainKeeper.Client.Caching;
 
 /// <summary>Keeps a <see cref="SubtreeCopy"/> up to date, and publishes it. Runs on the session's scheduler.</summary>
+/// <remarks>
+/// <para>
+/// In a subtree that is too large to read whole, it notices a new or deleted unreadable node at once only directly
+/// below the top node, and otherwise at its next check. Beyond a limit, it keeps the nodes that it has read, applies
+/// deletions to them, and drops the data of changed ones. It continues about 2 s after the subtree has shrunk, or at
+/// its next check if only unreadable nodes were deleted.
+/// </para>
+/// <para>
+/// Configuration must not mix new values with the old value of a node that has become unreadable. So its cache reads
+/// all nodes again unless the server confirms that ACLs have hidden no change, and also after a reconnect.
+/// </para>
+/// </remarks>
 internal sealed class SubtreeFollower
 {
     private const int MaxBatchNodes = 1_000;

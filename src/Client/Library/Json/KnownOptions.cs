@@ -4,6 +4,11 @@ using System.Text.Json;
 namespace GrainKeeper.Client.Json;
 
 /// <summary>The JSON options of the process's latest clients, for calls that do not know their client.</summary>
+/// <remarks>
+/// SetJson and CreateJson must capture their value before the program changes it. So they encode it at once by the
+/// default rule, and with each of these options. A client with other options encodes the value only when it uses the
+/// operation.
+/// </remarks>
 internal static class KnownOptions
 {
     // Each one costs an encoding for each tree operation.

@@ -15,6 +15,9 @@ namespace GrainKeeper.Client.Recipes;
 /// Sequential reads suffice. A listing that contains the entry contains or counts all earlier entries that still exist,
 /// and no entry can overtake. That the entry itself has not expired follows from the <see cref="SessionLease"/>.
 /// An event that names the entry as the first one stands for such a listing.
+/// A waiter whose timeout has ended deletes its entry in a multi that succeeds only if an earlier entry exists. So a
+/// waiter that has just become first takes the lock instead. A free lock takes one round trip. An attempt on a busy
+/// lock costs two writes, or none with a timeout of zero.
 /// </remarks>
 /// <param name="call">The call.</param>
 /// <param name="parent">The queue's node; created as a <see cref="Placeholder"/> if it is missing.</param>

@@ -19,6 +19,19 @@ namespace GrainKeeper.Client.Recipes;
 /// await held.CommitAsync(transaction);
 /// </code>
 /// </example>
+/// <remarks>
+/// <para>
+/// The claim of a holding takes three round trips to PostgreSQL, or four to MySQL. So does each transaction with one
+/// statement, under up to 500 holdings. MySQL runs two statements for each lock that a commit checks. A claim throws
+/// LockLostException during an outage.
+/// </para>
+/// <para>
+/// The name of a schema has up to 63 letters, digits, underscores and hyphens. Without a name, the guard refuses to
+/// create a table in PostgreSQL if a role that can update the same data has one in another schema. If it finds such a
+/// table later, it only logs a warning. Clients delete old rows only of sessions that used the same servers and tree,
+/// and never the row of a holder whose session is alive.
+/// </para>
+/// </remarks>
 public static class DatabaseGuard
 {
     /// <summary>Creates the table <c>grainkeeper_locks</c> unless it exists. Call it outside of transactions.</summary>

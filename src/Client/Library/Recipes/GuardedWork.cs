@@ -5,6 +5,18 @@ using GrainKeeper.Client.Scheduling;
 namespace GrainKeeper.Client.Recipes;
 
 /// <summary>The <see cref="DatabaseGuard"/> in one call. See docs/use/guard.md.</summary>
+/// <remarks>
+/// <para>
+/// A call requests all its locks at once. If one is busy, it releases those that follow it in the order of their paths,
+/// and waits for the busy one. So another program can briefly find one of the following locks busy. With a LockTimeout
+/// below one second, and under overload, it acquires the locks one by one.
+/// </para>
+/// <para>
+/// A call costs two write transactions of the database: the claim and the work. IdleTransactionTimeout adds a round
+/// trip, and so do a context's own transaction interceptors. After a client has used 64 different locks, its next claim
+/// needs two more round trips to delete their rows.
+/// </para>
+/// </remarks>
 public static class GuardedWork
 {
     /// <summary>

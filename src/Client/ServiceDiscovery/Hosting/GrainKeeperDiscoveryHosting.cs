@@ -10,6 +10,12 @@ using Microsoft.Extensions.ServiceDiscovery;
 namespace GrainKeeper.Client.Hosting;
 
 /// <summary>Registers and finds services for <c>Microsoft.Extensions.ServiceDiscovery</c>.</summary>
+/// <remarks>
+/// Without addresses, a host omits a loopback URL if it has another URL with the same scheme. It logs a warning if it
+/// registers a loopback URL although the servers are on other machines, or if it listens on several ports with one
+/// scheme. Callers get the instances in a random order, and avoid ports that speak only HTTP/2 without TLS. They log
+/// and ignore nodes without a URL, such as those of Curator's service discovery.
+/// </remarks>
 public static class GrainKeeperDiscoveryHosting
 {
     /// <summary>

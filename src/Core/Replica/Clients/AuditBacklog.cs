@@ -13,6 +13,11 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// Keeps the audit entries of recent changes that other servers must log. A server can fail between a commit and its
 /// line, so a leader logs these entries too when it is elected or loses a learner.
 /// </summary>
+/// <remarks>
+/// It repeats the changes of syncTimeout plus 3 s. After a restart, these are at most the last commitLogCount
+/// transactions. A repeated line does not show that a node is sequential, has a line for each node of a recursive
+/// removal, and can lack the user of a new session. Failed requests and aborts are not repeated.
+/// </remarks>
 internal sealed class AuditBacklog
 {
     private const int MaxEntries = 100_000;

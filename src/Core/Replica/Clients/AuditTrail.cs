@@ -15,6 +15,19 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// <summary>
 /// Records the changes that this server's clients have requested, once their outcome is known. The requests are well-formed: they were validated on arrival.
 /// </summary>
+/// <remarks>
+/// <para>
+/// A multi has a line for each part, or one line (multiOperation) if it has failed. A failure is not logged if its
+/// connection has closed. The address of an Orleans client is unknown, and is logged as 255.255.255.255. A standby also
+/// logs the changes that it copies.
+/// </para>
+/// <para>
+/// The coordinator tree logs the operation transaction: with result=invoked for the submission of a transaction without
+/// a tree, and with result=failure for an abort, or an invalid or forbidden participant. The log tree of a grain or
+/// database logs resolveCommit and resolveAbort. It also logs the commit, without a user, unless the coordinator runs
+/// in the same leadership.
+/// </para>
+/// </remarks>
 internal sealed class AuditTrail(ReplicaOptions options, ReplicaState state, RecentTxnLog recent)
 {
     public const string EphemeralDeletion = "ephemeralZNodeDeletionOnSessionCloseOrExpire";

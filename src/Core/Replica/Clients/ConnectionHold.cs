@@ -22,6 +22,8 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// <see cref="ClientRequestProcessor"/> ends the hold after a sync at the next leader. By then each pending write is
 /// applied, or can no longer take effect and is submitted again.
 /// </para>
+/// These connections close at once: read-only ones, those whose first sync after a reconnect is pending, those of an
+/// unlisted server, and all when the ensemble becomes a standby. DIFF and TRUNC keep held connections.
 /// </remarks>
 internal sealed class ConnectionHold(ConnectedClients connections)
 {

@@ -6,6 +6,10 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// Finds the entry that is first in a lock's queue after a release. The event of the release names it to its owner,
 /// which then needs no listing. In any unusual queue no entry is named, and the client lists it.
 /// </summary>
+/// <remarks>
+/// The event then ends with an ordinal (int) and the entry's czxid (long). Only sessions that cache replies get these
+/// fields.
+/// </remarks>
 internal sealed class FirstContender
 {
     /// <summary>Limits the work of one release.</summary>

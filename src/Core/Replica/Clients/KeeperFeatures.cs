@@ -12,6 +12,20 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// <param name="state">The tree. If it has a node <c>/keeper</c>, that node is user data, and the features are not offered.</param>
 /// <param name="host">Lists the connected servers that run an earlier version.</param>
 /// <param name="ttlNodes">Whether TTL nodes can be created.</param>
+/// <remarks>
+/// A connection that has read one of these nodes gets ClickHouse's form of a failed read in a multiRead: the operation
+/// and the error, without a body. The operations have these edge cases:
+/// 500 and 506 (filtered lists) need READ on every child for a filter, stats or data.
+/// 501 (checkNotExists) needs READ on the parent, and gets NodeExists if the node exists with the version.
+/// 502 (createIfNotExists) does not change an existing node, and gets BadArguments if it is sequential.
+/// 503 (removeRecursive) needs DELETE on the parent and on every node. It gets NotEmpty if it exceeds the client's
+/// limit, 100,000 nodes, the largest transaction or the free disk space.
+/// 504 (checkStat) gets BadVersion if a field differs that is not −1.
+/// 505 (tryRemove) succeeds without a change where a delete gets NoNode, BadVersion or NotEmpty.
+/// 507 (listRecursive) omits what the client may not read, and ends at the limit.
+/// 501 to 505 may be in a multi, and the leader gets them only in one. 500, 506, exists and getChildren2 may be in a
+/// multiRead, with watches.
+/// </remarks>
 internal sealed class KeeperFeatures(ReplicaState state, ReplicaHostInfo host, bool ttlNodes)
 {
     private static ReadOnlySpan<byte> Top => "/keeper"u8;

@@ -14,6 +14,18 @@ using GrainKeeper.Core.Wire;
 namespace GrainKeeper.Core.Replica.Clients;
 
 /// <summary>Answers reads from this server's tree (ZooKeeper's FinalRequestProcessor). A watch is registered in the same step as its read.</summary>
+/// <remarks>
+/// <para>
+/// The request getNode has a path, and needs READ. Its reply has the data (buffer), the ACL as in getACL, the stat, the
+/// kind (int: 0 persistent, 1 ephemeral, 2 container, 3 TTL), the time to live in ms or 0 (long), the next sequence
+/// number of a child (int), whether the ACL is unmasked (bool), and whether the node exists only for locks (bool).
+/// </para>
+/// <para>
+/// A multiRead has getData and getChildren, each with its own error. The request may have 16 MiB, or a quarter of
+/// clientMemory. A reply above 16 MiB closes the connection, as ZooKeeper's client would. The .NET client and
+/// ClickHouse get MarshallingError instead. A reply to ClickHouse may have a quarter of clientMemory, up to 128 MiB.
+/// </para>
+/// </remarks>
 internal sealed class ReadProcessor(
     ReplicaState state, ConnectedClients connections, KeeperFeatures features, ReplicaOptions options,
     RollbackEvidence evidence)

@@ -10,6 +10,22 @@ using GrainKeeper.Core.Sessions;
 namespace GrainKeeper.Core.Replica.Clients;
 
 /// <summary>Opens sessions: creates a new one by a transaction, or attaches an existing one by its password and with the leader's consent.</summary>
+/// <remarks>
+/// <para>
+/// The server holds a connect request for up to 100 ms to reach the client's last zxid, or 1 s to find a leader. Then
+/// the connection closes, and the client tries the next server. A client whose session has ended receives session 0,
+/// timeout 0 and a zero password.
+/// </para>
+/// <para>
+/// A session's nodes can outlast the decision to end it if it is revoked or large, or if a transaction has locked one
+/// of them. An expiry is reported despite them only if the password is wrong, if a promotion or restore has lost what a
+/// .NET client relies on, or if a server that is cut off does not know the session.
+/// </para>
+/// <para>
+/// The state knows where its last 32 epochs have ended. A client's zxid after such an end was lost. If the lost history
+/// had elections, the new one uses the same epochs again, so a zxid that it has reached by then proves nothing.
+/// </para>
+/// </remarks>
 internal sealed class SessionOpener(
     ReplicaOptions options, ReplicaState state, ConnectedClients connections, SessionIdGenerator ids,
     RollbackEvidence evidence)

@@ -17,6 +17,12 @@ namespace GrainKeeper.Core.Replica.Events;
 /// <param name="maxEvents">The maximum number of events.</param>
 /// <param name="maxBytes">The number of bytes after which no more events are written.</param>
 /// <param name="output">Receives the events.</param>
+/// <remarks>
+/// A deletion is reported even if a protected node has taken the name since. If the client may read a node, but may not
+/// list its parent, the replay withholds an event that a live watch would report, and so reports a loss after that
+/// page. It also withholds names after it has examined 32 MiB of ancestors' paths. The administrator needs no ACLs, so
+/// it also receives events that are older than the history of ACLs.
+/// </remarks>
 internal sealed class EventReplay(
     WatchEventPosition after, PastVisibility visibility, int maxEvents, int maxBytes, ByteBuffer output) : IWatchSink
 {

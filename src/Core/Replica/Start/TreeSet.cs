@@ -10,6 +10,11 @@ namespace GrainKeeper.Core.Replica.Start;
 /// of a tree that is no longer listed. It exists as long as the process, even if the root tree is loaded again.
 /// </summary>
 /// <param name="stored">The trees that have a directory when the process starts.</param>
+/// <remarks>
+/// An empty tree votes at once only if it is newer than the root tree's log with which the server has started. An
+/// unlisted tree counts as lost if the root tree lacks the zxid of its creation, or if the server cannot show that its
+/// directory belongs to the present history.
+/// </remarks>
 internal sealed class TreeSet(IEnumerable<ListedTree> stored)
 {
     // The history of the root tree to which each directory belongs; null if that is unknown.

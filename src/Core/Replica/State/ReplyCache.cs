@@ -9,6 +9,10 @@ namespace GrainKeeper.Core.Replica.State;
 /// The sessions that can resend their writes, each with the replies to its last writes. It is part of the replicated state, so every server answers a resent write with the original reply. Replies are
 /// added when their transaction is applied, and removed with the session.
 /// </summary>
+/// <remarks>
+/// A reply takes about 50 bytes plus its body: none for a delete, 68 bytes for setData and setACL, and 72 plus the path
+/// for create2. A client with more pending writes than the cache holds may get RequestTimeout.
+/// </remarks>
 public sealed class ReplyCache
 {
     /// <summary>The maximum size of all cached replies of a session. The newest reply is kept even if it alone is larger.</summary>
