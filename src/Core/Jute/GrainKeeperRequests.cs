@@ -116,6 +116,10 @@ public readonly ref struct PageRequest(ReadOnlySpan<byte> path, ReadOnlySpan<byt
 /// <param name="mostEvents">The maximum number of events in the response; at least 1.</param>
 /// <param name="persistent">The nodes with a persistent watch.</param>
 /// <param name="persistentRecursive">The nodes with a persistent recursive watch.</param>
+/// <remarks>
+/// The request may end with a path (buffer) and a zxid (long). The response then ends with a bool: whether ACLs may
+/// hide changes of that subtree after that zxid.
+/// </remarks>
 public readonly ref struct ResumeWatchesRequest(long zxid, int ordinal, int mostEvents, StringVector persistent, StringVector persistentRecursive)
 {
     /// <summary>The last transaction seen; −1 to receive only new events.</summary>
