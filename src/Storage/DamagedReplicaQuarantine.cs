@@ -13,6 +13,9 @@ namespace GrainKeeper.Storage;
 /// history of that epoch is on disk. Recovery never treats a directory without a valid <c>currentEpoch</c> as complete. So a crash at any point
 /// leaves the directory damaged, marked as lost, or complete.
 /// </summary>
+/// <remarks>
+/// A witness does not keep its damaged log, unless "gk recover" sets it aside.
+/// </remarks>
 public static class DamagedReplicaQuarantine
 {
     /// <summary>The maximum number of sets. A further one replaces the last, unless that has an alarm.</summary>

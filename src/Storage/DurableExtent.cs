@@ -10,6 +10,11 @@ namespace GrainKeeper.Storage;
 /// How far a log is known to be durable. It is stored outside the log, because a log that has lost its end looks like
 /// one that was never longer.
 /// </summary>
+/// <remarks>
+/// The file is flushed at a start, a new epoch, a new segment, after 200 ms without writes, and at a stop. So after a
+/// stop or an idle crash, no record can disappear unnoticed, and after a power failure at most one segment. TRUNC and
+/// the installation of a snapshot lower the extent first.
+/// </remarks>
 /// <param name="Epoch">The current epoch. A later one on disk shows that an earlier version has run since.</param>
 /// <param name="Last">The log reaches at least this zxid.</param>
 /// <param name="Committed">The transactions up to this zxid were committed.</param>

@@ -8,6 +8,10 @@ namespace GrainKeeper.Storage;
 /// running trees, and code that can refuse a connection or a tree checks this limit first. The operating system assigns the lowest free number, so
 /// the number of a new descriptor shows how many are open.
 /// </summary>
+/// <remarks>
+/// The reserve has at most 64 descriptors. Clients are refused a little earlier than other servers and the admin port.
+/// Each HTTP port accepts 200 connections, or a 32nd of the limit if that is less.
+/// </remarks>
 public static class FileDescriptorLimit
 {
     private const int MaxReserved = 64;

@@ -7,6 +7,11 @@ using GrainKeeper.Core.Replica.Standby;
 namespace GrainKeeper.Storage;
 
 /// <summary>Writes the operations that a history has lost, as JSON.</summary>
+/// <remarks>
+/// "gk log export" writes one line for each operation, with zxid, time, session, operation, path, and data or base64.
+/// The operation "state" is a node whose last change is only in a snapshot. With --all, the command also exports sets
+/// without an alarm.
+/// </remarks>
 internal static class OperationLines
 {
     private static readonly JsonWriterOptions _readable =

@@ -10,6 +10,10 @@ namespace GrainKeeper.Storage;
 /// Reads the files of an open replica, and repairs damage from memory: it writes small files again, and deletes a
 /// damaged segment or snapshot when a later snapshot has replaced it. For one thread, beside those that write.
 /// </summary>
+/// <remarks>
+/// A damaged segment is deleted together with all older files. A directory that has lost both "server" and
+/// "acceptedEpoch" is only reported, because its volume may be unmounted.
+/// </remarks>
 internal sealed class ReplicaVerifier(IFileSystem files, StorageOptions options, StorageEngine engine, ILogger logger)
 {
     /// <summary>The size of a read, and the least that a file counts toward the rate.</summary>

@@ -13,6 +13,15 @@ namespace GrainKeeper.Storage;
 /// contain only proposals that were never committed, and are deleted when space is needed. A set with an alarm may
 /// contain acknowledged writes, and only the operator removes it. See docs/inside/storage.md.
 /// </summary>
+/// <remarks>
+/// A set gets an alarm if the extent shows a commit beyond the leader's history; if its last record lies in the gap of
+/// a promotion, restore or accepted loss; if its last commit follows the end of that epoch; if the replica had
+/// diverged, or belonged to another history; or if a salvage has cut it off, and no witness supplies it. Servers report
+/// the last 32 ends of epochs since their load.
+/// <para>If all sets have an alarm at the limit, the replica counts as damaged. An installation keeps nothing if its
+/// snapshot is a later one of the same epoch. A start also sets aside the readable records after a torn one. On a full
+/// disk, TRUNC may delete records that are not known to be committed, with a warning.</para>
+/// </remarks>
 internal sealed class SetAsideRecords(IFileSystem files, string directory, ILogger logger)
 {
     public const string Prefix = "aside-";

@@ -4,6 +4,12 @@ using static GrainKeeper.Storage.SmallFileRule;
 namespace GrainKeeper.Storage;
 
 /// <summary>The table of small files. Starts, verification and the tests of crashes and damage use it.</summary>
+/// <remarks>
+/// The files are replaced atomically; only the extent is also overwritten. Damage to "server", the epochs, "lost",
+/// "extent", "history", "recovery" or "foreign" makes the replica damaged. A missing "history" is restored from the
+/// other files, and "incarnation", "generation" and "migration" from their copies. If "site" is damaged, the last loss
+/// counts as served at this address; if it is missing, as not served.
+/// </remarks>
 internal static class SmallFiles
 {
     private static readonly List<SmallFile> _all = [];

@@ -13,6 +13,11 @@ namespace GrainKeeper.Storage;
 /// Repairs a directory after a crash or a clean stop, and loads the state from it. Everything that it returns is durable: it first flushes data
 /// that a killed process had written but not flushed. Recovery can be interrupted at any point and repeated.
 /// </summary>
+/// <remarks>
+/// Damaged, unreadable or missing records up to a valid snapshot are skipped and logged, if the log after it is intact.
+/// But a segment with a damaged header is unreadable, even if it begins below a snapshot. A replica is refused if a
+/// needed part cannot be read, if its records are out of order, or if its directory belongs to another owner.
+/// </remarks>
 internal sealed class StorageRecovery
 {
     private readonly IFileSystem _files;

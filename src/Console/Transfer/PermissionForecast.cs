@@ -10,6 +10,9 @@ namespace GrainKeeper.Console.Transfer;
 /// Refuses a restore before its first change if an ACL would stop it halfway. Only the servers know the session's
 /// identities and all digests, so it asks them with writes that always fail: they check the permission first.
 /// </summary>
+/// <remarks>
+/// The audit log shows these failed writes. The administrator needs no such check.
+/// </remarks>
 internal sealed class PermissionForecast(GrainKeeperClient client)
 {
     private const int WrongVersion = int.MinValue;

@@ -8,6 +8,12 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// <remarks>
 /// The acceptors of Paxos Commit keep a withdrawn vote. So the participant that has reported the conflict, which has
 /// not voted, withholds its vote until all other votes are final.
+/// <para>In the first step, a database tries for 20 ms, and a grain waits for a holder that is already decided. A
+/// restarted participant keeps its vote, which may be final.</para>
+/// <para>The coordinator asks in order from the start if it has at most three participants, and knows a conflict at a
+/// grain of its own log or at a tree. In a pair it also does so if a tree other than the home tree could have to
+/// withdraw, because the standby would take that vote for the final one. This costs a round trip for each further
+/// participant, but no forced write.</para>
 /// </remarks>
 /// <param name="descriptor">The participants and the protocol.</param>
 /// <param name="plan">How the transaction begins.</param>

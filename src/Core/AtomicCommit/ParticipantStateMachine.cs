@@ -5,6 +5,12 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// Yes, and forces an abort record before it votes No. It forces a commit record before the resource applies the commit, and acknowledges a decision only
 /// after the resource has carried it out. Each protocol defines what a participant in doubt does.
 /// </summary>
+/// <remarks>
+/// An abort of which the participant is informed is forced before its replies in 3PC, and before its Ack in Paxos
+/// Commit, after which acceptors may forget. In 2PC it is not forced, because the coordinator would repeat the same
+/// answer. The record that a decision is carried out is not forced; it keeps the next leader from repeating the call.
+/// Redo and undo have at most 1 MiB each.
+/// </remarks>
 public abstract partial class ParticipantStateMachine : TransactionStateMachine
 {
     private readonly List<TransactionRole> _waiting = [];

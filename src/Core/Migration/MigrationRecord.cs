@@ -9,6 +9,10 @@ namespace GrainKeeper.Core.Migration;
 /// servers exchange their records and adopt the one with the highest number, so a server that was down also learns the
 /// decision. Methods that decide return the next record, or null if this one does not allow the decision.
 /// </summary>
+/// <remarks>
+/// Completed overrides all other decisions of the same migration. After Joined, a cancellation is refused unless
+/// ZooKeeper commits without the new servers.
+/// </remarks>
 public sealed record MigrationRecord
 {
     /// <summary>The maximum size of a record from another server, in bytes.</summary>

@@ -9,6 +9,12 @@ namespace GrainKeeper.Core.Migration;
 /// transaction, and both ensembles commit it. The host may stop after any step, and must stop if a step fails. A new
 /// procedure then continues.
 /// </summary>
+/// <remarks>
+/// ZooKeeper's leader disconnects its clients only when it next checks its followers, at every second ping, so the
+/// reconfig is timed to shorten that wait. Sessions continue with a full timeout, and keep ZooKeeper's password. With
+/// another one, a client that reconnects right after the switch could reach ZooKeeper's leader, which would report its
+/// session as expired.
+/// </remarks>
 /// <param name="view">The new servers at the start.</param>
 /// <param name="isSourceStopped">Whether the operator has stopped ZooKeeper's servers permanently.</param>
 /// <param name="timeout">The maximum wait for the new servers at each step, in ms.</param>

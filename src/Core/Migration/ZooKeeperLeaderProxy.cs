@@ -26,6 +26,10 @@ namespace GrainKeeper.Core.Migration;
 /// committed transactions. The new servers then run ZAB among themselves. <see cref="LeaderProxyInput.End"/> raises the epoch of the replica's history by the same amount on each server.
 /// This preserves the order of the histories, and the new epochs exceed every epoch that ZooKeeper or an earlier ensemble of these servers could use.
 /// </para>
+/// <para>/zookeeper/config is not copied. ZooKeeper 3.6 and later send a hash of the tree with each transaction, and
+/// after a mismatch the state is copied again. ZooKeeper 3.5 sends none, so "gk migrate compare" compares node by node.
+/// With that version, the pzxid of a parent may be too low if a session with ephemeral nodes ends during the copy. Each
+/// new server buffers at most 1 GiB of transactions during the copy.</para>
 /// </remarks>
 public sealed class ZooKeeperLeaderProxy
 {

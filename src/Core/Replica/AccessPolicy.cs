@@ -7,6 +7,10 @@ namespace GrainKeeper.Core.Replica;
 /// Decides who a caller is and whether the server admits it. Sessions, calls without a session, grain calls and HTTP
 /// requests all use this class. ACLs then decide what an admitted caller may do. Immutable.
 /// </summary>
+/// <remarks>
+/// If the server offers none of the schemes in enforce.auth.schemes, it serves only the administrator. The requirement
+/// also applies to the gateway port.
+/// </remarks>
 /// <param name="options">The administrator's identities and the required schemes.</param>
 public sealed class AccessPolicy(ReplicaOptions options)
 {

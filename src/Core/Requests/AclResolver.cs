@@ -7,6 +7,12 @@ namespace GrainKeeper.Core.Requests;
 /// Converts the ACL of a request to the ACL to store: removes duplicate entries, replaces <c>auth</c> by the client's identities, and
 /// validates everything. Known ACLs are found by their bytes, without decoding.
 /// </summary>
+/// <remarks>
+/// It replaces "inherit::cdrwa" by the parent's ACL, and "inherit:default:cdrwa" by one that is derived from it. Both
+/// include pending changes of the parent. The .NET client and gk send the second entry if a create names no ACL: with a
+/// plain copy, a program could not release its own lock below a parent with "cr". Logs and votes contain the resulting
+/// ACL.
+/// </remarks>
 /// <param name="seed">Seeds the hash function.</param>
 internal sealed class AclResolver(ulong seed)
 {

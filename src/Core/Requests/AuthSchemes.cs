@@ -9,6 +9,11 @@ using GrainKeeper.Core.Wire;
 namespace GrainKeeper.Core.Requests;
 
 /// <summary>The authentication schemes, which are those of ZooKeeper's authentication providers of the same names.</summary>
+/// <remarks>
+/// Every server accepts all schemes in an ACL, even without a TLS port or SASL users, so that all decide alike. The
+/// client's server verifies the identities, and the leader checks them against ACLs. An "ip" entry has an IPv4 or IPv6
+/// address, and "auth" omits the client's address.
+/// </remarks>
 internal static class AuthSchemes
 {
     public const string World = "world";

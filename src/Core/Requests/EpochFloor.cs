@@ -10,6 +10,10 @@ namespace GrainKeeper.Core.Requests;
 /// The lowest epoch in which a tree may be led. A restore raises it, so that new zxids, which are fencing tokens,
 /// exceed those of the original. It is stored in an ordinary node, which servers of earlier versions keep and ignore.
 /// </summary>
+/// <remarks>
+/// An ordinary client that raises the floor of the root tree must not raise other trees' tokens. So the leader marks
+/// its number with a leading zero, and other trees do not follow it.
+/// </remarks>
 public static class EpochFloor
 {
     /// <summary>The node. Its data is the epoch as a decimal number.</summary>

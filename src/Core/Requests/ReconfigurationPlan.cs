@@ -5,6 +5,13 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Core.Requests;
 
 /// <summary>Derives the server list that a reconfiguration requests from the present one, in the same way as ZooKeeper.</summary>
+/// <remarks>
+/// The list needs two participants, has at most 32,000 bytes, and names no id or port of a host twice. A server with
+/// the address 0.0.0.0 keeps its host, or else gets the address at which the leader reaches it. An existing server
+/// keeps its host, silo port and gateway port, because a silo has one address for its lifetime. Groups and weights
+/// remain unless newMembers has some, and a new server has weight 1. Rules that ZooKeeper lacks apply only to clients
+/// that may write /zookeeper/config.
+/// </remarks>
 internal static class ReconfigurationPlan
 {
     private const int MinParticipants = 2;

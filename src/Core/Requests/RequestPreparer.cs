@@ -14,6 +14,12 @@ namespace GrainKeeper.Core.Requests;
 /// a zxid. This keeps the error reply in order with the session's other replies, and delays it until everything that the check relied on is
 /// committed.
 /// </summary>
+/// <remarks>
+/// Free memory and disk are checked last, and decided transactions of several participants are never refused. Syncs,
+/// repeated writes and requests of expired or moved sessions get no zxid, and are answered after the last proposal
+/// before them. A transaction above the size limit gets BadArguments, also if only the ACL "auth" or "inherit" makes it
+/// so large; a recursive removal gets NotEmpty, and a participant votes No.
+/// </remarks>
 /// <param name="changes">The tree with all outstanding proposals.</param>
 /// <param name="rules">The options.</param>
 /// <param name="ensemble">The ensemble, for reconfigurations.</param>

@@ -9,6 +9,11 @@ namespace GrainKeeper.Core.Server;
 /// election for a leader. Each request has a new ticket (a sequence number), so that answers to earlier requests are ignored. The object exists as long as
 /// the process, even if the replica is loaded again.
 /// </summary>
+/// <remarks>
+/// A leader is no candidate for 10 s after it steps down without serving: after the init timeout with a quorum
+/// connected, or for the third time in a row. An unreadable disk or lost large packets can cause that. A server that is
+/// shutting down is no candidate either, and one whose disk hangs takes no part in elections.
+/// </remarks>
 public sealed class QuorumPeer
 {
     private const int MaxFailedLeaderships = 3;

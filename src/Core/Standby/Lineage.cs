@@ -8,6 +8,12 @@ namespace GrainKeeper.Core.Standby;
 /// The identity of an ensemble's history, and what it may lack because of pairs and restores. It applies to all trees.
 /// The default value describes an ensemble that has never belonged to a pair, and has lost nothing.
 /// </summary>
+/// <remarks>
+/// The lost history may also have an abort. So in 3PC, roles without a decision answer Undecided instead of their
+/// state. In all protocols, a database with only the record "announced" is in doubt, and sends no vote.
+/// <para>The lineage has the number of the first pair, which both ensembles share and the active one keeps. It names
+/// fences and prepared transactions in databases, whatever the clusterIds and secrets are.</para>
+/// </remarks>
 /// <param name="CompleteFrom">
 /// The first epoch after the last promotion, detachment or restore. Transactions of earlier epochs may have been
 /// committed, and be missing here.

@@ -16,6 +16,9 @@ namespace GrainKeeper.Core.Standby;
 /// promoted, for the elections of the active ensemble, and for the elections of its standby. So the zxids of a generation are greater than all earlier zxids,
 /// even if the ensembles do not know of each other's elections.
 /// </para>
+/// <para>An ensemble that elects a leader just before it learns of a switch may serve in the standby's range. The
+/// standby then moves to a later epoch, so two leaders never serve in the same one. A server reports no generation from
+/// a log that may still be truncated.</para>
 /// </remarks>
 public sealed record StandbyRecord
 {

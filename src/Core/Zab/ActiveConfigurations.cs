@@ -7,6 +7,11 @@ namespace GrainKeeper.Core.Zab;
 /// committed. A quorum is needed in all of them. A configuration is added when its transaction is appended, is removed when that transaction is truncated,
 /// and becomes the committed configuration when that transaction is committed.
 /// </summary>
+/// <remarks>
+/// Servers outside all active lists may follow, but are excluded from all quorums. They cannot end a leadership by a
+/// higher accepted epoch: they are rejected until a later epoch. A leader that does not know whether its last
+/// reconfiguration is committed needs quorums of both lists.
+/// </remarks>
 internal sealed class ActiveConfigurations
 {
     private readonly List<Entry> _pending = [];

@@ -3,6 +3,10 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Core.Zab;
 
 /// <summary>Phase 1 on the leader: learners join, the leader chooses an epoch and proposes it, and a quorum promises it. <see cref="EpochNegotiation"/> counts joins and promises.</summary>
+/// <remarks>
+/// A promise counts even after its learner has disconnected. Epochs have 31 bits, so a learner that has accepted the
+/// highest one is refused.
+/// </remarks>
 internal sealed class Discovery(
     ZabPeer peer,
     LearnerTable learners,

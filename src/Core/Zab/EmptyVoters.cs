@@ -13,6 +13,14 @@ namespace GrainKeeper.Core.Zab;
 /// voters have promised, if none has a transaction, or if the copies are a quorum of the list under which they were
 /// written; but never while another connected server has more data. An empty voter that joins later is synchronized
 /// only after a quorum without it has confirmed the leader, because it may have promised a later epoch to another one.
+/// <para>An entered epoch alone is no data, because a first start can be interrupted there. The list has only grown if
+/// the copies are a quorum of the list in /zookeeper/config. A standalone server leaves that node empty, so its copy
+/// suffices; an import to which no server has written does not. The leader still records a loss, because the copy could
+/// be older than a growth.</para>
+/// <para>The rules do not apply to a new tree, or after accept-loss. With more than three voters, they assume that
+/// replacing a disk outlasts any discovery that involved it. If the tree adopts the root tree's list, the last commits
+/// may be those of the previous list. The servers with data must then be a whole quorum, or all voters must
+/// promise.</para>
 /// </remarks>
 internal sealed class EmptyVoters
 {

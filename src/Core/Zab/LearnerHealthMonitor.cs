@@ -1,6 +1,12 @@
 namespace GrainKeeper.Core.Zab;
 
 /// <summary>Sends the leader's heartbeats. It drops learners that are silent or too far behind, and ends the leadership when no quorum forms.</summary>
+/// <remarks>
+/// In broadcast, a learner is dropped after silence for the sync timeout, or for the init timeout until it acknowledges
+/// NEWLEADER. It is also dropped if it is behind by more than 40,000 transactions and lacks some that were sent a sync
+/// timeout ago, or if a ping is unanswered for the init timeout and the quorum does not need it. A leader that was
+/// itself stalled for longer than the sync timeout steps down.
+/// </remarks>
 internal sealed class LearnerHealthMonitor(ZabPeer peer, LearnerTable learners, EpochNegotiation choice)
 {
     private const int IntervalsAlone = 4;

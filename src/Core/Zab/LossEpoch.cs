@@ -7,6 +7,10 @@ namespace GrainKeeper.Core.Zab;
 /// The rule for fencing tokens: when writes may be lost, all trees continue in the epoch "seconds since 2020", or in
 /// an unused one if that is higher. A copy cannot know what has happened after it. Only a clock relates the two.
 /// </summary>
+/// <remarks>
+/// A copy that is over a minute ahead of the clock skips EpochsAfterCopy epochs, and such a backup also its age in
+/// seconds. The active ensemble of a pair skips only 2,048 epochs, so its generation's range allows 15 restores.
+/// </remarks>
 internal static class LossEpoch
 {
     /// <summary>The highest epoch of a clock, in 2083. It leaves enough epochs for elections and pairs.</summary>

@@ -10,6 +10,9 @@ namespace GrainKeeper.Core.Zab;
 /// A history gets at most one identity, because a leader creates one only in two cases. Either it has established the
 /// first epoch of the history, which happens once. Or all voters follow it and none has an identity, as after an
 /// upgrade. In every other case, a leader without an identity adopts that of a learner.
+/// <para>Each ensemble of a pair has its own identities. An identity of the root tree is original if it dates from the
+/// first epoch. Transactions without one are then foreign, so a quorum stores it before the epoch is
+/// established.</para>
 /// </remarks>
 internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
 {

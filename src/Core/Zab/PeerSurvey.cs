@@ -12,6 +12,11 @@ namespace GrainKeeper.Core.Zab;
 /// transactions. It continues only when those servers report that they have discarded that history, not when they are
 /// merely unreachable. If a loss separates two histories, lists do not count: a server stops for a successor that
 /// serves at an address in its own list, and continues only at the operator's order.
+/// <para>A server of another fork is admitted only at its listed address, so it displaces no server. A restore counts
+/// as a later fork if it has founded the ensemble, its backup is of 0.6.0 or later, and no other loss has followed. A
+/// copy whose loss is only declared may join a later fork that serves, so marked copies can start in any order. An
+/// undeclared copy can win an election: to one voter it looks like a server that has continued with the third. When a
+/// stopped root tree is set aside, the server's other trees stay stopped, and its acceptor forgets its horizon.</para>
 /// </remarks>
 internal sealed class PeerSurvey(ZabPeer peer)
 {

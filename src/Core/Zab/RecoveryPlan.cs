@@ -8,6 +8,10 @@ namespace GrainKeeper.Core.Zab;
 /// The caller sends <see cref="NextOrders"/>, and plans again from new reports until nothing remains. So an interrupted
 /// recovery can be repeated.
 /// </summary>
+/// <remarks>
+/// The order to elect lets a replica with a lost history vote for that leader only. It is not stored, and ends after
+/// the init timeout, so it never covers a later loss. An uncommitted change of servers needs quorums of both lists.
+/// </remarks>
 public sealed class RecoveryPlan
 {
     private const string Stopped = "a copy that has stopped for another history";

@@ -10,6 +10,8 @@ namespace GrainKeeper.Core.Zab;
 /// The leader stays while its connected servers with working disks are a quorum, and while no quorum is possible
 /// without the hanging disks. Disks that are only very slow must not prevent every leadership. So each time that this
 /// server steps down, it doubles its patience, until no quorum has stalled for a while.
+/// <para>The leader infers a hanging disk for a learner that answers later pings, but does not acknowledge. A disk also
+/// hangs if it confirms no received snapshot for the init timeout.</para>
 /// </remarks>
 internal sealed class StalledQuorumCheck(ZabPeer peer)
 {

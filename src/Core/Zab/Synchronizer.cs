@@ -10,6 +10,10 @@ namespace GrainKeeper.Core.Zab;
 /// leader has none of that epoch, the last common transaction is unknown, and the learner gets the whole state (SNAP). The learner also gets the state if the
 /// leader's log does not reach back far enough, if the learner cannot truncate its log far enough, or if the missing transactions are too large.
 /// </summary>
+/// <remarks>
+/// At most 16 MiB from log files are in transit to a learner. A start applies the whole log, committed or not, so a
+/// learner reloads its tree if TRUNC removes applied transactions.
+/// </remarks>
 internal sealed class Synchronizer(ZabPeer peer, LearnerTable learners, ProposalBroadcast broadcast)
 {
     private const int MaxChunkSize = 256 * 1024;

@@ -18,6 +18,10 @@ namespace GrainKeeper.Grains.Elections;
 /// <summary>
 /// Runs one tree's election core on this server: passes it messages, time and configurations, sends its messages, and notifies the replica when a leader is elected. It starts when it is created.
 /// </summary>
+/// <remarks>
+/// It keeps the order of messages on a connection, and reports a lost peer before it reports a new connection.
+/// Malformed messages, those of another algorithm and those without a valid signature are counted and ignored.
+/// </remarks>
 internal sealed class ElectionHost : IPeerLinkListener, IAsyncDisposable
 {
     private const long MaxQueuedBytes = 1024 * 1024;

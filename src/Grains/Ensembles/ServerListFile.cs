@@ -10,6 +10,10 @@ namespace GrainKeeper.Grains.Ensembles;
 /// The file of the last reconfiguration. Operators edit its addresses, and earlier versions accept no checksum in it,
 /// so it is compared with a <see cref="CheckedCopy"/> beside the trees. Not thread-safe.
 /// </summary>
+/// <remarks>
+/// A difference of exactly one bit counts as damage, unless the configuration has the same server line. A damaged file
+/// is restored from the copy, and a missing one from the log or a peer.
+/// </remarks>
 /// <param name="directory">The directory of the file.</param>
 /// <param name="configured">The servers in the configuration files.</param>
 internal sealed class ServerListFile(string directory, IReadOnlyList<ServerEntry> configured)

@@ -7,6 +7,10 @@ namespace GrainKeeper.Grains.Limits;
 /// have not read. While memory usage is high, clients must wait before they send a large request. At the limit, connections are closed, starting with those
 /// that have the largest product of held bytes and idle time. Small requests, and replies that are read immediately, bypass the limiter. Thread-safe.
 /// </summary>
+/// <remarks>
+/// From half of the limit, large requests of new connections wait. From three quarters, all large requests wait, and
+/// clients that have stopped in the middle of a request, or do not read, are disconnected after a second.
+/// </remarks>
 public sealed partial class ClientMemoryLimiter : IDisposable
 {
     /// <summary>Clients for which fewer bytes are held are not candidates for closing.</summary>

@@ -4,6 +4,16 @@ using GrainKeeper.Storage.Files;
 namespace GrainKeeper.Grains.Limits;
 
 /// <summary>Computes how much more disk space the trees of a server may use. Thread-safe.</summary>
+/// <remarks>
+/// The limit for data is (free space + the trees' files - reserve) / 4. The reserve is four log segments, or a quarter
+/// of a small disk. A file system that reports no size, such as ramfs, sets no limit. With only 16 MB and the
+/// preallocated log left, a server refuses all changes except deletes.
+/// <para>Disk space is low below twice the size of the trees and eight segments. Whatever snapCount and
+/// autopurge.snapRetainCount specify, the server then keeps only the newest snapshot, once it is verified and no TRUNC
+/// can reach it. A snapshot begins when the log exceeds half of the tree, and is aborted if it would leave less than 32
+/// MB for the log. Writes that outrun this wait for at most transactions.maxLockWait. The file ballast.tmp reserves
+/// space for an epoch file, because an election on full disks would otherwise end the servers.</para>
+/// </remarks>
 /// <param name="limits">The server's limits.</param>
 internal sealed class DiskCapacity(ServerLimits limits)
 {

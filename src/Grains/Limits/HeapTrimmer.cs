@@ -13,6 +13,17 @@ namespace GrainKeeper.Grains.Limits;
 /// <remarks>
 /// A compacting collection would return everything at once, but it stops all threads for seconds if a gigabyte of
 /// values is live, and that starts an election. So this class uses background collections.
+/// <para>The heap is checked every 5 s. Runs are a minute apart, but a deletion waits for at most two minutes. A
+/// process without background collections, such as a witness, has no runs.</para>
+/// <para>Pauses were measured as the slowest read of a client that reads every 10 ms, on two busy processors. Deleting
+/// all 520 MB of values of 500 kB under a heap limit of 768 MB lowered resident memory from 780 to 150 MB, with a pause
+/// of 30 ms. Deleting a third of 1,500 MB of values of 2 kB under a limit of 2,048 MB lowered it from 2,000 to 1,620
+/// MB, with a pause of 460 ms: above 90 % of the limit, the runtime can compact in any collection.</para>
+/// <para>A steady load was measured for two hours, with three default servers on two processors. Each second they got
+/// 100 transactions over two trees, 95 writes of 1 kB, 3 new sessions and 18 locks, and a leader moved every 33 s.
+/// Their mean resident memory, read from /proc/PID/smaps every 30 s, was 409 to 443 MB in minutes 10 to 20, 473 to 496
+/// MB in minutes 30 to 40, and 474 to 539 MB in minutes 110 to 120, with a peak of 580 MB. Old objects took about 140
+/// MB from minute 30 on.</para>
 /// </remarks>
 internal static class HeapTrimmer
 {

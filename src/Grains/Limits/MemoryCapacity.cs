@@ -4,6 +4,11 @@ namespace GrainKeeper.Grains.Limits;
 /// Computes how much more memory the trees of this process may use. The memory in use is estimated as the size of the
 /// heap after its last full collection, plus the growth of the trees since then. Thread-safe.
 /// </summary>
+/// <remarks>
+/// The reserve is a seventh of the heap: at least 64 MB, or a third of a small heap, and at most 2 GB. Ephemeral nodes,
+/// containers and values of up to 1 KB may use half of it. If the process has no memory limit, an eighth of the memory
+/// that it uses (at most 1 GB) must stay free on the machine.
+/// </remarks>
 /// <param name="read">Reads the size of the heap.</param>
 /// <param name="collect">Starts a garbage collection up to a generation, without waiting for it.</param>
 internal sealed class MemoryCapacity(Func<HeapUsage> read, Action<int> collect)

@@ -9,6 +9,14 @@ namespace GrainKeeper.Grains.Limits;
 /// transaction may take more. Later stages have higher limits, so that overload stops transactions before they hold
 /// locks, and lets the running ones end. Thread-safe.
 /// </summary>
+/// <remarks>
+/// At the limit, or when records alone take half of it, coordinators begin no transaction. At 5/4 of it participants
+/// vote No without locking, at 11/8 new transactions create no participants and acceptors, and at 3/2 running
+/// transactions create no roles. Timelines take up to an eighth of the limit.
+/// <para>Paxos Commit may hold a quarter of the limit, or 4 MB in an ensemble with a witness. An acceptor also reports
+/// in each answer whether it is nearly full. In both cases new Paxos Commits use 2PC; those that set Acceptors, or have
+/// just begun, wait or are refused before they lock anything.</para>
+/// </remarks>
 internal sealed class TransactionMemory
 {
     private const int Eighths = 8;

@@ -13,6 +13,12 @@ namespace GrainKeeper.Grains.Migration;
 /// Manages the file of the <see cref="MigrationRecord"/> and the directories of the root tree's copies. Reads the file
 /// on first use, when the process has exclusive access to the data.
 /// </summary>
+/// <remarks>
+/// The record is JSON in trees/migration. During a migration the copy is in trees/root@ID, and the old tree stays in
+/// trees/root. A cancellation deletes the copy. At the first start after the completion, the copy moves to trees/root,
+/// and the old tree to trees/.deleted. Streams and elections carry the copy's ID, so a server with the old tree cannot
+/// take part.
+/// </remarks>
 internal sealed class MigrationStore(string dataDirectory)
 {
     private const string FileName = "migration";

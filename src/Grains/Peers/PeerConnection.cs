@@ -18,6 +18,10 @@ namespace GrainKeeper.Grains.Peers;
 /// Any thread can send. The first thread to send becomes the socket's sender, and also sends what other threads add until nothing is left. The thread that reads a socket hands the messages to the replicas.
 /// One lock guards the streams and the state of all sockets. Threads add messages under this lock, and the sender holds it while it finds the queue empty and stops, so no message is left behind.
 /// Replicas are never called under the lock, because they send from within these calls while other threads that run a replica wait for the lock. Sockets are also flushed and aborted outside the lock.
+/// <para>A peer is lost if more than 256 MiB wait at the sender, or 128 MiB (on a witness 4 MiB) at the receiver. At
+/// half of its limit the receiver pauses reading, for at most 0.5 s. Each start of a replica announces a new number, so
+/// messages for an earlier start are dropped. Messages wait 2.5 s for that announcement, and 0.5 s for a connection. A
+/// closing ZAB channel drops a long queue, because a slow connection would carry obsolete messages for minutes.</para>
 /// </remarks>
 internal sealed class PeerConnection : IDisposable
 {

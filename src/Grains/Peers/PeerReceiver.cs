@@ -8,6 +8,10 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Peers;
 
 /// <summary>The receiving end of all peers' links of one kind in one tree: verifies batches, and accepts each one once and in order. Not thread-safe.</summary>
+/// <remarks>
+/// An incarnation can be lower after a server has lost its disk and its clock was set back. So a lower one is accepted
+/// too, unless the known one was just active. A rejected sender increases its number until it is accepted.
+/// </remarks>
 /// <typeparam name="T">The type of the messages.</typeparam>
 internal sealed class PeerReceiver<T>
 {

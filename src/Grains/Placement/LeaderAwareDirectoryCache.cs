@@ -10,6 +10,9 @@ namespace GrainKeeper.Grains.Placement;
 /// Orleans' cache of grain addresses, without the addresses at former leaders. Orleans asks a placement director only
 /// if the cache has no address, so calls would otherwise continue to activate a grain on its old silo.
 /// </summary>
+/// <remarks>
+/// A host with its own IGrainDirectoryCache keeps calling the old silo, which is slower.
+/// </remarks>
 internal sealed class LeaderAwareDirectoryCache(IServiceProvider services, IOptions<GrainDirectoryOptions> options)
     : IGrainDirectoryCache, IDisposable
 {

@@ -10,6 +10,10 @@ using Orleans.Runtime.Placement;
 namespace GrainKeeper.Grains.Placement;
 
 /// <summary>Places a grain with the key <c>tree/serverId</c> only on the silo of that server.</summary>
+/// <remarks>
+/// If the server has no silo that is not dead, the caller gets ServerUnavailableException at once. A grain throws
+/// during its activation on the wrong silo.
+/// </remarks>
 [Serializable]
 [GenerateSerializer]
 [Immutable]

@@ -18,6 +18,11 @@ namespace GrainKeeper.Grains.Replicas;
 /// Loads a replica from its disk. If its data is damaged, the replica is unavailable, while the server's other trees continue to work. As soon as other servers serve the tree without this replica, its files are set aside
 /// and it receives all data from their leader. Until then it has no vote and promises no epoch, because it no longer knows what it has acknowledged.
 /// </summary>
+/// <remarks>
+/// If acceptedEpoch is unreadable or outdated, or the owner's file is unreadable, the highest acceptedEpoch of all
+/// other voters bounds this replica's promises. It waits for them at most two init timeouts, after which no candidate
+/// counts such a promise.
+/// </remarks>
 /// <param name="context">The tree.</param>
 /// <param name="begun">A load that is already in progress, and that the first call of <see cref="LoadAsync"/> uses; null to begin loading in that call.</param>
 /// <param name="turnAway">Rejects everything that waits for the replica, which may be unavailable for days.</param>

@@ -11,6 +11,9 @@ namespace GrainKeeper.Grains.Transactions;
 /// blocks of bytes, without the operations, and become lines only when they are read. The oldest block is deleted
 /// first. Timelines are independent of the state machines.
 /// </summary>
+/// <remarks>
+/// A timeline is only in memory, and shows at most 2,000 lines.
+/// </remarks>
 /// <param name="server">This server.</param>
 /// <param name="host">The name of the host in lines: its tree, or empty.</param>
 /// <param name="limit">The maximum number of lines in total.</param>

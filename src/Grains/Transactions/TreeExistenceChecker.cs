@@ -13,6 +13,11 @@ namespace GrainKeeper.Grains.Transactions;
 /// Checks whether a tree exists. This server cannot decide that alone: its copy of the root tree may be out of date and lack new trees, and a tree that does
 /// not run here may just not have started yet. So the leader of the root tree is queried, and a quorum confirms its leadership after the query has arrived.
 /// </summary>
+/// <remarks>
+/// A host asks about the trees of silent participants after three resends of a decision. Before the decision it asks
+/// with the first repeated Prepare, so that a mistyped name does not block the other participants. In Paxos Commit a
+/// deleted participant then starts a ballot, because a re-created tree may still vote.
+/// </remarks>
 /// <param name="self">This server.</param>
 /// <param name="trees">The trees that run on this server.</param>
 /// <param name="grains">Creates references to the leader's grain.</param>

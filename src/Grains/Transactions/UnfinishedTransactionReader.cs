@@ -13,6 +13,12 @@ using GrainKeeper.Grains.Trees;
 namespace GrainKeeper.Grains.Transactions;
 
 /// <summary>Reads transactions from this server's own copies of the trees' logs, which are the only source if a tree has no leader.</summary>
+/// <remarks>
+/// "gk tx list" merges the roles at the leaders with these records. For a tree without a leader it uses the longest
+/// log, which may end with records that the next leader removes. A record from a snapshot may be older than its
+/// displayed age. The refusal to delete a tree with unfinished transactions also rests on the copies of one server,
+/// which may be some milliseconds old.
+/// </remarks>
 internal sealed class UnfinishedTransactionReader(LocalServer local, TreeHosts trees)
 {
     /// <summary>The timeout of a query. A replica that takes longer is still reading its log.</summary>

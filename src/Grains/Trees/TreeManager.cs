@@ -23,6 +23,10 @@ namespace GrainKeeper.Grains.Trees;
 /// Starts and stops trees on this server: the root tree with the silo, the others according to the root tree's list. It activates their grains, which are pinned to this silo,
 /// and activates them again if an activation ends.
 /// </summary>
+/// <remarks>
+/// If the activation of a tree's election or replica ends, both stop, and start again within a second. In a graceful
+/// stop, the last messages are sent for at most 2 s, and everything queued for the disk is written.
+/// </remarks>
 internal sealed class TreeManager : ILifecycleParticipant<ISiloLifecycle>, IServerShutdown, IAsyncDisposable
 {
     private const int RetryDelay = 50;

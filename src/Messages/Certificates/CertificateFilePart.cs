@@ -10,6 +10,10 @@ namespace GrainKeeper.Contracts.Certificates;
 /// A part of a file that was joined from several: a PEM block, a DER value, or the bytes between them. Unlike
 /// <see cref="PemEncoding"/>, the parser skips nothing, so the caller can report each part that it cannot use.
 /// </summary>
+/// <remarks>
+/// A certificate that directly follows other text is reported and not trusted, because "#-----BEGIN" is a common way to
+/// disable one. A damaged revocation list in PEM format makes the file invalid; other unusable parts cause warnings.
+/// </remarks>
 /// <param name="Label">The label of a PEM block; <see cref="Der"/>; or null for other bytes.</param>
 /// <param name="Raw">The bytes of the part.</param>
 /// <param name="Content">The encoded value; null for other bytes, and for a block that is not Base64.</param>

@@ -23,6 +23,11 @@ internal sealed record CopiedNode(
 }
 
 /// <summary>Encodes the requests that restore nodes, for clients and for the server's own restore.</summary>
+/// <remarks>
+/// A restore raises each node's counter of sequential children. Without the administrator, that needs the permission to
+/// create children of the node, and for a very large value also to change its ACL. If the node has no children, the
+/// permissions to create and delete children of its parent suffice. Watchers of the node see a temporary child.
+/// </remarks>
 internal static class RestoreRequests
 {
     /// <summary>The bytes of a multi request besides its operations.</summary>

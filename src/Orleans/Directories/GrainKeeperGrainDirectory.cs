@@ -24,6 +24,9 @@ namespace GrainKeeper.Orleans.Directories;
 /// <remarks>
 /// One entry costs the same among 10,000 and 100,000, as does one state or reminder. After a silo's death, the oldest
 /// silo reads the whole directory: 24 MB for 100,000 grains.
+/// <para>Orleans' own probes and votes detect failed silos; lost sessions do not. If all silos have failed, the first
+/// new one deletes their entries, even if the membership table was deleted. Stopping a silo takes one request for each
+/// active grain.</para>
 /// </remarks>
 internal sealed class GrainKeeperGrainDirectory(
     string name, ProviderNamespace nodes, IClusterMembershipService membership, ILocalSiloDetails self, Func<IGrainContext?> context, ILogger<GrainKeeperGrainDirectory> logger, CancellationToken stopping) : IGrainDirectory, ILifecycleParticipant<ISiloLifecycle>

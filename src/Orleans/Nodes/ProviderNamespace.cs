@@ -12,6 +12,10 @@ using GrainKeeper.Orleans.Reminders;
 namespace GrainKeeper.Orleans.Nodes;
 
 /// <summary>The nodes of one cluster or service, and the ACL of new nodes.</summary>
+/// <remarks>
+/// Membership and directories are below clusters/CLUSTER, and reminders and states below services/SERVICE. In their
+/// names, "%" escapes special characters.
+/// </remarks>
 /// <param name="client">The session. It is resolved at the first use.</param>
 /// <param name="root">The root of the nodes.</param>
 /// <param name="acl">The ACL; null for the default of <see cref="GrainKeeperProviderOptions.Acl"/>.</param>

@@ -9,6 +9,10 @@ using Orleans.Storage;
 namespace GrainKeeper.Orleans.Storage;
 
 /// <summary>Orleans' grain storage: a node for each state.</summary>
+/// <remarks>
+/// States are read linearizably. An ETag repeats only after 2^32 changes. A write above the servers' jute.maxbuffer
+/// fails at once.
+/// </remarks>
 /// <param name="name">The provider's name.</param>
 /// <param name="options">The provider's options.</param>
 /// <param name="nodes">The nodes of the service.</param>

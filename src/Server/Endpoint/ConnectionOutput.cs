@@ -10,6 +10,10 @@ namespace GrainKeeper.Silo.Endpoint;
 /// The output of a client's connection. While the socket accepts data, frames are copied once, directly into the transport's pipe. While it
 /// does not, they wait in a bounded buffer, which counts as memory held for clients, and the server stops reading from the client.
 /// </summary>
+/// <remarks>
+/// The connection closes at 16 MiB or four frames of unread replies. The session ends if the client reads nothing for
+/// its timeout.
+/// </remarks>
 internal sealed class ConnectionOutput(
     PipeWriter writer,
     int maxPending,

@@ -6,6 +6,9 @@ namespace GrainKeeper.Silo.Endpoint;
 /// Limits the number and duration of pending handshakes: connections that have not yet sent a ConnectRequest or a four-letter word. All have the same
 /// timeout, so a single timer for the oldest one is sufficient. A separate timer for each connection would take a tenth of the connection's memory.
 /// </summary>
+/// <remarks>
+/// A server allows 5,000 such connections, and closes new ones beyond that. Each has 10 s or five ticks.
+/// </remarks>
 /// <param name="max">The maximum number of pending handshakes.</param>
 /// <param name="timeout">The timeout of each one in ms.</param>
 internal sealed class HandshakeLimiter(int max, int timeout) : IDisposable

@@ -19,6 +19,9 @@ namespace GrainKeeper.Silo.Endpoint;
 /// <remarks>
 /// A grain call filter cannot do this. Orleans accepts any sender in a client's message, and it deactivates a grain
 /// before any filter runs if a message requests a later version of an interface.
+/// <para>It reads the start of Orleans' message header, because Orleans has no public hook at that point.
+/// AdmissionTests sends a real client's messages through it, and fails if a new version of Orleans changes the
+/// layout.</para>
 /// </remarks>
 internal sealed partial class OrleansClientMiddleware(
     ClientEndpointOptions options,

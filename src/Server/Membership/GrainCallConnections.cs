@@ -7,6 +7,14 @@ using Microsoft.AspNetCore.Connections;
 namespace GrainKeeper.Silo.Membership;
 
 /// <summary>Routes Orleans' connections between silos, and requires the ensemble's secret on them.</summary>
+/// <remarks>
+/// The connections go to the address at which the hello connection has reached the peer. They start with mutual proofs
+/// over two nonces and the target's address. An external membership table may list silos that are not servers, and so
+/// cannot prove the secret. When the exception for them ends, connections without a proof are closed, except those from
+/// the address of a listed silo, which may have dialed before its hello.
+/// <para>A proxy may acknowledge data and never deliver it. So if a connected peer answers no call of an election or
+/// transaction for 6 s, Orleans' connections to it are replaced, with small segments.</para>
+/// </remarks>
 internal sealed class GrainCallConnections(
     ServerConfiguration configuration,
     PeerTracker peers,

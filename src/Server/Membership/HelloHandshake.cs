@@ -12,7 +12,8 @@ namespace GrainKeeper.Silo.Membership;
 
 /// <summary>
 /// The handshake of a hello connection. Each side identifies itself and proves that it knows the ensemble's secret: the dialer sends Hello,
-/// the listener responds with Welcome and its proof, and the dialer sends its own proof. See docs/inside/membership.md.
+/// the listener responds with Welcome and its proof, and the dialer sends its own proof.
+/// See docs/inside/runtime.md.
 /// </summary>
 internal static class HelloHandshake
 {

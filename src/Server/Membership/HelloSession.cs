@@ -13,6 +13,11 @@ namespace GrainKeeper.Silo.Membership;
 /// Runs the hello protocol on a connection between servers after the handshake. Each side announces that it is active, sends pings and its server
 /// list, and announces when it is about to stop. The replicas' messages use the same connection (<see cref="PeerConnection"/>).
 /// </summary>
+/// <remarks>
+/// The kernel doubles the time between retransmissions, so after a minute without a network it would wait another
+/// minute. A connection therefore closes when its data is unacknowledged for 6 s, and new ones are attempted every
+/// second. A server whose root tree has an identity ignores the server list of a peer with another history.
+/// </remarks>
 internal sealed class HelloSession
 {
     private const string TooOld = "it runs a release that cannot exchange data with this one: upgrade it to version 0.2.0 first";

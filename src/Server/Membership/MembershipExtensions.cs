@@ -14,6 +14,10 @@ using Orleans.Configuration;
 namespace GrainKeeper.Silo.Membership;
 
 /// <summary>Registers membership and peer liveness.</summary>
+/// <remarks>
+/// With static membership, Orleans' probes, table reads and load reports run a few times a minute, and its check of the
+/// thread pool twice a second. With their default rates, they would be half of an idle server's load.
+/// </remarks>
 public static class MembershipExtensions
 {
     /// <summary>

@@ -8,6 +8,11 @@ namespace GrainKeeper.Silo.Membership;
 /// restart after a loss would terminate all others. To prevent this, each server remembers the newest table that it has seen, detects lost data, and
 /// writes that data again before Orleans reads the table.
 /// </summary>
+/// <remarks>
+/// A loss is logged as an error, and the rows are back within seconds. If a server starts in this time, the process of
+/// another one may exit, and its supervisor must restart it. The table is the hash grainkeeper/members/CLUSTERID in
+/// Redis, and Orleans' usual tables in PostgreSQL.
+/// </remarks>
 internal sealed class RepairingMembershipTable(
     IMembershipTable store,
     string name,

@@ -10,6 +10,9 @@ namespace GrainKeeper.Silo.Membership;
 /// grains move to other silos. Only a server that is connected to a quorum does so. Orleans never revives a silo, so
 /// an evicted server that reconnects must restart.
 /// </summary>
+/// <remarks>
+/// If two servers have evicted each other, only the one with the higher id ends.
+/// </remarks>
 internal sealed partial class SiloEviction(
     ServerConfiguration configuration,
     PeerTracker peers,

@@ -13,6 +13,15 @@ namespace GrainKeeper.Silo.Postgres;
 /// COMMIT PREPARED, or a later commit on the same server. If the wait for the standby ends in any other way (a lost connection, a cancelled
 /// statement), the decision remains open and is executed again.
 /// </summary>
+/// <remarks>
+/// COMMIT PREPARED is not cancelled while it waits for the standby, because the wait hides the commit from readers.
+/// After the timeout only the participant stops waiting, for at most 32 such sessions. A missing global id counts as
+/// committed, because the log proves that it was prepared. pg_xact_status then shows whether the transaction was
+/// finished manually in another way, or lost by a failover. A loss is not detected if the new primary has reused the
+/// xid.
+/// <para>The setting synchronous_commit has no effect: prepared transactions are always flushed, and wait for
+/// synchronous_standby_names.</para>
+/// </remarks>
 internal sealed class PostgresFinisher(PostgresOptions options, PrimaryConnectionPool connections, CommitOptions limits, Func<PostgresStep, TransactionId, Task> at, ILogger logger)
 {
     // The global ids of transactions whose commit or rollback was attempted, but is not known to be durable: a failover could undo it.

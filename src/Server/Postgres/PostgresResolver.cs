@@ -11,6 +11,9 @@ namespace GrainKeeper.Silo.Postgres;
 /// leadership, either the tree or the database has lost writes. Other participants may have committed such a transaction, so only an administrator
 /// can decide it. All other transactions are left unchanged, and reported when they become old.
 /// </summary>
+/// <remarks>
+/// After a loss outside a pair, only a transaction claims the database, so an idle drill leaves it alone.
+/// </remarks>
 internal sealed class PostgresResolver(PostgresParticipant database, PostgresFence fence, PostgresLeadership leadership, ILogger logger)
 {
     private const int MaxListed = 10_000;

@@ -8,6 +8,11 @@ namespace GrainKeeper.Silo.Postgres;
 /// Identifies a prepared transaction by its global id, <c>gk:ENSEMBLE:EPOCH:TRANSACTION</c>, and, after it has been prepared, by its number in the
 /// database. A transaction is prepared at most once per epoch, so no two attempts share a global id.
 /// </summary>
+/// <remarks>
+/// ENSEMBLE depends on the ensemble's name and secret, and on the participant. Outside a pair it ends with a dot and
+/// the identity of the root tree's history, so no two histories share a global id. The fence omits the identity, so
+/// that it excludes a second history with the same configuration.
+/// </remarks>
 /// <param name="Gid">The global id. It has at most 161 characters; PostgreSQL allows 199.</param>
 /// <param name="Epoch">The epoch of the leadership that prepares it.</param>
 /// <param name="Id">The transaction.</param>

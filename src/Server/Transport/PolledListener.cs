@@ -9,6 +9,10 @@ namespace GrainKeeper.Silo.Transport;
 /// Accepts clients on the polling thread that receives from them, and serves them itself. It never returns connections to its caller:
 /// Kestrel would transfer each of them to the thread pool twice, and check it every second.
 /// </summary>
+/// <remarks>
+/// A server that is behind accepts only 320 clients a second. Otherwise a mass reconnect would delay heartbeats, and
+/// cause further elections. The kernel queues 512 connections, and ignores further attempts.
+/// </remarks>
 internal sealed partial class PolledListener : IConnectionListener, IPollHandler
 {
     /// <summary>The maximum number of connections to accept before existing connections are served again.</summary>

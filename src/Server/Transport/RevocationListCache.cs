@@ -7,6 +7,9 @@ using GrainKeeper.KeyStores;
 namespace GrainKeeper.Silo.Transport;
 
 /// <summary>Downloads the revocation lists that trusted certificates name, and keeps them. Thread-safe.</summary>
+/// <remarks>
+/// A download has limits of 3 s and 16 MiB. If it fails, the last list applies until it expires or the server restarts.
+/// </remarks>
 /// <param name="time">The clock.</param>
 /// <param name="timeout">The time limit of a download.</param>
 internal sealed class RevocationListCache(TimeProvider time, TimeSpan timeout)

@@ -12,6 +12,10 @@ namespace GrainKeeper.Silo.Transport;
 /// that arrived together. This thread then also writes the resulting log records to disk. When such a write takes long, another thread takes over
 /// receiving.
 /// </summary>
+/// <remarks>
+/// There is one thread for clients per four processors, and at most four. The thread leaves the flush to the log's
+/// writer if the last flush took 2 ms, or each of the last 16 took 1 ms.
+/// </remarks>
 internal sealed class SocketPoller
 {
     private const int MaxEvents = 256;

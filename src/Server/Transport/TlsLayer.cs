@@ -12,6 +12,11 @@ namespace GrainKeeper.Silo.Transport;
 /// decrypts it and continues the read, and the thread that flushes encrypts and sends. So a connection runs on the same
 /// threads with and without TLS.
 /// </summary>
+/// <remarks>
+/// Only the handshake runs on the thread pool, because it may read files or download a revocation list. A long message
+/// is encrypted in parts, as the socket accepts them, and an idle connection holds no buffer for records. The server
+/// accepts close_notify, but sends none.
+/// </remarks>
 internal sealed class TlsLayer : IDuplexPipe, IAsyncDisposable
 {
     /// <summary>The most plaintext in one TLS record.</summary>

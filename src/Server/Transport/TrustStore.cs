@@ -16,6 +16,9 @@ namespace GrainKeeper.Silo.Transport;
 /// <remarks>
 /// The platform's revocation check reads no local lists. It also needs a writable home directory, where it keeps a
 /// downloaded list until the list expires, so a revocation could take days.
+/// <para>A reload keeps each list for which the file has no successor from the same key. The CRL number orders lists,
+/// or else their time. A list may omit a revoked certificate only if it is later by both. A trust file may contain
+/// several certificates with the same name.</para>
 /// </remarks>
 internal sealed class TrustStore
 {

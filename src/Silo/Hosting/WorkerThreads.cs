@@ -3,6 +3,10 @@ using GrainKeeper.Contracts.Threads;
 namespace GrainKeeper.Silo.Hosting;
 
 /// <summary>The initial size of the thread pool in a server's process.</summary>
+/// <remarks>
+/// The pool begins with one thread per two processors. Hill climbing is disabled, because under steady load it creates
+/// far more threads than processors. ThreadPoolStarvationGuard grows the pool when its threads are blocked.
+/// </remarks>
 internal static class WorkerThreads
 {
     /// <summary>

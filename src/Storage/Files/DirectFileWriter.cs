@@ -8,6 +8,10 @@ namespace GrainKeeper.Storage.Files;
 /// Appends to a file with direct I/O, which bypasses the page cache. Direct I/O transfers only whole blocks from aligned memory. So the writer buffers the data, fills the last block with zeros, and writes that
 /// block again with the next data, as the page cache would. Data that was not flushed may be lost when the writer is disposed.
 /// </summary>
+/// <remarks>
+/// Direct I/O saves processor time, and no write waits for an evicted page. The price is that restarts and late
+/// learners read the log from the disk. A file system without direct I/O uses the page cache, with the same files.
+/// </remarks>
 internal sealed class DirectFileWriter : IFileWriter
 {
     /// <summary>A multiple of the sector sizes of common disks.</summary>

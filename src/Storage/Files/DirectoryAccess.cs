@@ -1,6 +1,10 @@
 namespace GrainKeeper.Storage.Files;
 
 /// <summary>Keeps other users of the machine out of the files of trees, which contain protected values.</summary>
+/// <remarks>
+/// The umask applies to all files except the lock. Each start, and an import, removes the permissions of "others" from
+/// the directory of the trees, which protects all files below it.
+/// </remarks>
 internal static class DirectoryAccess
 {
     private const UnixFileMode Others = UnixFileMode.OtherRead | UnixFileMode.OtherWrite | UnixFileMode.OtherExecute;

@@ -9,6 +9,10 @@ namespace GrainKeeper.Storage.Snapshots;
 /// The snapshots of a replica. Its lock serializes directory changes of the snapshot thread (publish, purge) and of the writer thread
 /// (truncation, install). Appending to the log does not take the lock.
 /// </summary>
+/// <remarks>
+/// A purge spares the files that a learner reads. A learner that still receives a snapshot starts again if its log is
+/// purged.
+/// </remarks>
 internal sealed class SnapshotStore(
     IFileSystem files, StorageOptions options, LogCatalog catalog, SegmentPool pool, IEnumerable<SnapshotInfo> found, ILogger logger)
 {

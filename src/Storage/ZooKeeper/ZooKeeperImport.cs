@@ -9,6 +9,12 @@ using GrainKeeper.Core.Tree;
 namespace GrainKeeper.Storage.ZooKeeper;
 
 /// <summary>Creates a server's data directory from that of a stopped ZooKeeper server, 3.4 to 3.9. See docs/use/import.md.</summary>
+/// <remarks>
+/// It accepts a dataDir or the version-2 in it, and snapshots compressed by gzip. Without a snapshot, it needs the
+/// whole log from the first transaction. The parents of dropped ephemeral nodes count them as deleted children, but
+/// keep their pzxid. /zookeeper/config is that of the new ensemble, and nodes at /zookeeper/trees are omitted with a
+/// warning. Other entries of the target directory, such as myid, stay.
+/// </remarks>
 public static class ZooKeeperImport
 {
     /// <summary>The maximum epoch of an imported server: the ensemble needs further epochs of its own.</summary>

@@ -10,6 +10,10 @@ namespace GrainKeeper.Client.Transactions;
 /// The services of a request with a transaction. They stay until its actions of <c>AfterCommit</c> have run, which is
 /// after the response. Otherwise these would find a disposed context, or one that a pool has given to another request.
 /// </summary>
+/// <remarks>
+/// They also stay until an open branch has ended, if it has received a connection. Waiting in the request instead would
+/// block the next one on its HTTP connection.
+/// </remarks>
 internal sealed class HeldServices(IServiceScopeFactory scopes) : IServiceScopeFactory, IServiceScope, IAsyncDisposable
 {
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);

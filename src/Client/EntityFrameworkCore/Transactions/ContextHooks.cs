@@ -8,6 +8,13 @@ using Microsoft.EntityFrameworkCore.Storage;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>The six internals of EF Core and ADO.NET that a joining context needs.</summary>
+/// <remarks>
+/// RelationalConnectionDiagnosticsLogger runs before and after the program's interceptors of connections, and
+/// RelationalDatabaseFacadeDependencies notices GetDbConnection(). Two fields of RelationalConnection swap the
+/// connection without disposing of one. A field of DbContext shows whether the work has used the context, and that of
+/// DbConnection.StateChange finds handlers, which a clone would lack. All are checked when a host with a recovery
+/// worker starts, and in UseGrainKeeperTransactions.
+/// </remarks>
 internal static class ContextHooks
 {
     // SetDbConnection would dispose of the previous connection, and forget the connection string and the timeout.

@@ -6,6 +6,11 @@ using GrainKeeper.Client.Scheduling;
 namespace GrainKeeper.Client.Recipes;
 
 /// <summary>Claims one database in one transaction: for one holding, or for several that have no claim yet.</summary>
+/// <remarks>
+/// RunAsync claims all rows with one command, which PostgreSQL commits without a flush. The work's commit follows in
+/// the same log, and its check writes row locks, so even a callback that only reads flushes the claim. If a crash loses
+/// the claim before that, the check fails. A longer holding flushes its claim, because it can read without a commit.
+/// </remarks>
 internal sealed class ClaimWriter(List<Holding> holdings, GuardTarget target, CancellationToken token)
 {
     private const int MaxAttempts = 8;

@@ -9,6 +9,12 @@ namespace GrainKeeper.Client.Recipes;
 /// next holder overwrites it before it reads. So the database puts every commit before the next holder's reads, or
 /// refuses it. Thread-safe.
 /// </summary>
+/// <remarks>
+/// A delayed claim of an earlier holder can replace the present one. The holder then gets LockLostException, although
+/// its session is healthy. A further claim of one holding may reach the same table under another address. So it has a
+/// new id, and counts only if the servers then confirm the lock. A claim that fails releases the lock. The connection's
+/// command timeout limits the claim; the timeout of TryAcquireAsync limits only the wait for the lock.
+/// </remarks>
 internal sealed class DatabaseClaim(Holding held)
 {
     private readonly Lock _gate = new();

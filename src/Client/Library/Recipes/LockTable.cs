@@ -10,6 +10,12 @@ namespace GrainKeeper.Client.Recipes;
 /// The statements for the table in which a database stores the holder of each lock. Apart from the checked name of the
 /// schema, they contain only numbers and hexadecimal text.
 /// </summary>
+/// <remarks>
+/// The id of a lock is the SHA-256 of the tree and the whole path, such as root:/locks/invoices. Checks and claims lock
+/// rows in the order of their ids. Where locking reads ignore the snapshot, as in InnoDB, the check must also find the
+/// claim by a plain read. Unknown providers get standard SQL, which has no shared lock: there the check updates the
+/// row, and the transactions of one holding wait for each other.
+/// </remarks>
 internal sealed record LockTable(SqlDialect Dialect, string? Schema)
 {
     internal const string Name = "grainkeeper_locks";

@@ -12,6 +12,10 @@ namespace GrainKeeper.Client.Recipes;
 /// Deletes rows of one table whose holdings have certainly ended: those that this client has released, and those of
 /// ended sessions. It uses the connection of a claim, because the client has none of its own. Thread-safe.
 /// </summary>
+/// <remarks>
+/// The cleanup follows a claim, for at most 2 s, and deletes up to 500 released rows. Every ten minutes it also reads
+/// 500 rows, and asks the servers which of their sessions have ended.
+/// </remarks>
 internal sealed class LockTableCleaner(GrainKeeperClient client, LockTable table)
 {
     internal const int MinBatch = 64;

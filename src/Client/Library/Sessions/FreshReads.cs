@@ -9,6 +9,11 @@ namespace GrainKeeper.Client.Sessions;
 /// Makes a session see changes that were not ordered with its requests: those of a transaction, and those of the last
 /// holder of another session's lock. After a mark, its reads are linearizable until one of them is answered.
 /// </summary>
+/// <remarks>
+/// The session's server may still be behind its leader after a commit. The process's other sessions with the same
+/// ClusterId are marked too: after a commit that has waited for all participants and may have changed nodes, and after
+/// the acquisition of a lock.
+/// </remarks>
 internal sealed class FreshReads
 {
     private static readonly ConcurrentDictionary<string, StrongBox<long>> _ofProcess = new(StringComparer.Ordinal);

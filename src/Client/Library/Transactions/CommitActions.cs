@@ -9,6 +9,9 @@ namespace GrainKeeper.Client.Transactions;
 /// gRPC's JoinAsync are not kept for them. EF Core's TransactionCommitted interceptors run at the same point, once per
 /// commit or save of a named context, or once if RunAsync enlists the context's own connection. The work fails if it
 /// disposes of a context with such an interceptor, and AsBranchDatabase refuses that context.
+/// <para>Actions have numbers from one sequence, and the rollback of a savepoint or of a call drops the later ones. An
+/// action runs in the flow that has added it, which may carry a tenant, but as in Separately. Otherwise its grain calls
+/// would join Orleans' finished transaction.</para>
 /// </remarks>
 /// <param name="transaction">Its id.</param>
 /// <param name="limit">How long the actions may take together.</param>

@@ -14,6 +14,10 @@ namespace GrainKeeper.Client.Transactions;
 /// before the program prepares its connections, or else by the decision, and is deleted when all participants have
 /// finished. So later contenders wait for them even if the holder's session ends, and that end waits for no database.
 /// </summary>
+/// <remarks>
+/// A prepared barrier conflicts with the deletion of the queue, but not with the nodes of new contenders. In a
+/// semaphore it takes one more permit. Backups and exports omit barriers.
+/// </remarks>
 /// <param name="Path">Its path below the chroot of the program.</param>
 /// <param name="Record">The record of the program's own connections; null without any.</param>
 /// <param name="Transaction">The transaction that the servers coordinate; null without one.</param>

@@ -8,6 +8,12 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>Reads outcomes for the branches of an <see cref="InquiringDatabase"/>. Thread-safe.</summary>
+/// <remarks>
+/// A missing record proves an abort only if its id has this tree's origin, no promotion or restore has followed its
+/// zxid, the history contains that zxid, and the version cannot come from a backup. Otherwise the grain creates a
+/// record with the decision "unknown". Workers cannot list prepared grains, so they never finish such a record, and a
+/// restored grain reports its doubt only when it is activated.
+/// </remarks>
 /// <param name="client">A session in the tree with the records.</param>
 /// <param name="database">The name and id of the database.</param>
 internal sealed class OutcomeInquiry(IGrainKeeperClient client, string database)

@@ -9,6 +9,10 @@ namespace GrainKeeper.Client.Transactions;
 /// Learns from EF Core's diagnostic events which context uses an enlisted transaction. The id of a pooled context
 /// changes with each lease, which proves that its connection has another user. Thread-safe.
 /// </summary>
+/// <remarks>
+/// If a pooled context is returned during a transaction, its next user can work at once if the context has called
+/// UseTransaction. Otherwise opening its connection waits until the transaction ends, and fails after 2 s.
+/// </remarks>
 internal sealed class PooledContexts : IObserver<DiagnosticListener>, IObserver<KeyValuePair<string, object?>>
 {
     private const string Source = "Microsoft.EntityFrameworkCore";

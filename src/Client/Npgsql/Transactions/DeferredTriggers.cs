@@ -1,6 +1,10 @@
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>Runs the deferred triggers of a transaction early, because they may read the session's settings.</summary>
+/// <remarks>
+/// After a write, they run before a reset, before the interceptors of an opened or closing connection, and before an
+/// endpoint's SET through EF Core.
+/// </remarks>
 internal static class DeferredTriggers
 {
     /// <summary>

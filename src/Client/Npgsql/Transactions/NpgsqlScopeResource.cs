@@ -10,6 +10,12 @@ namespace GrainKeeper.Client.Transactions;
 /// A connection in a <see cref="TransactionScope"/>. Npgsql prepares and finishes the connection's transaction itself.
 /// This class observes the transaction through a separate connection, and finishes it if Npgsql does not.
 /// </summary>
+/// <remarks>
+/// The scope commits if the passed servers list as many prepared transactions as Npgsql has requested. If they list
+/// fewer, it aborts after an error in an enlisted pool, or if pg_stat_activity shows a failed attempt to prepare.
+/// Otherwise the rest is on other servers, and the record is "unlisted". A database that was not passed aborts the
+/// scope if it is on the same server as a passed one.
+/// </remarks>
 internal sealed class NpgsqlScopeResource : IClaimableResource, IEndableResource, IObservingResource
 {
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);

@@ -11,6 +11,10 @@ namespace GrainKeeper.Client.Transactions;
 /// Npgsql gives up a scope's own server connection when it prepares. Requests that wait for the scope's locks can then
 /// take all the others, and leave none for the commit. Thread-safe.
 /// </summary>
+/// <remarks>
+/// The reservation ends for 10 s if reservations are most of the busy sessions, and another connection gets no answer
+/// within 250 ms.
+/// </remarks>
 internal sealed class PoolerReservation
 {
     private const string Hold = "BEGIN READ ONLY /* reserved by GrainKeeper */";

@@ -10,6 +10,12 @@ namespace GrainKeeper.Client.Transactions;
 /// It discards them when the connection closes. This needs five of its internals, without which each statement takes
 /// its own round trip. Like the connection, it is not thread-safe.
 /// </summary>
+/// <remarks>
+/// So a branch takes round trips only for its begin, its statements, its prepare and its commit, and an open branch for
+/// the check of each call that has used the connection. An error of a prepended statement breaks the connection, so
+/// none is prepended in a failed or ended transaction. The release of a context's savepoint is not prepended after
+/// GetDbConnection() or the program's own SQL, which may have ended the savepoint.
+/// </remarks>
 internal sealed class PrependedStatements
 {
     // They must fit into the smallest write buffer, because nothing reads their responses before the next command.

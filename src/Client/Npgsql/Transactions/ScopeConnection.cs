@@ -9,6 +9,11 @@ namespace GrainKeeper.Client.Transactions;
 /// a session of that scope: in between, other requests may use the same object. Thread-safe, because a timeout aborts
 /// the transaction on a timer's thread.
 /// </summary>
+/// <remarks>
+/// Opening a connection with Enlist=false twice aborts the scope, because it would get another session. If the password
+/// has changed twice within ten minutes, open connections get another session at the end of each scope. Otherwise
+/// Npgsql would keep a pool for each password.
+/// </remarks>
 /// <param name="connection">The connection.</param>
 /// <param name="scope">The scope's transaction.</param>
 /// <param name="enlistsItself">The connection's setting <c>Enlist</c>.</param>

@@ -12,6 +12,10 @@ namespace GrainKeeper.Client.Transactions;
 /// by one. Npgsql calls its listeners synchronously, in the caller's context. Its meter reports each command and each
 /// error, but not the session. Its traces name the session and include COPY, but a program can filter them.
 /// </summary>
+/// <remarks>
+/// Metrics name only the pool. So after an abort, a connection outside of the scope is refused too if Npgsql has rolled
+/// back an open connection of the same pool. Suppress avoids that.
+/// </remarks>
 internal static class ScopeGuard
 {
     private const string Source = "Npgsql";

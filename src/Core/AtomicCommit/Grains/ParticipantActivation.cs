@@ -8,6 +8,12 @@ namespace GrainKeeper.Core.AtomicCommit.Grains;
 /// <remarks>
 /// The leader accepts only votes under the last claim, and the storage's ETag rejects writes that are based on an old
 /// state. Each claim has a new id, so a replaced claim never becomes valid again.
+/// <para>A read renews the claim behind a barrier, and waits for the transactions that the answer lists as prepared. A
+/// withdrawn vote may still be listed there. If the leader asks for it again, the activation claims again, and so does
+/// not repeat it. A manual decision does not change a grain that has already finished the transaction.</para>
+/// <para>Outside a pair, a typed grain votes on the next transaction while it stores a commit. That vote names its
+/// predecessor, so another activation applies both in order. The ETag does not protect it yet, so an activation stores
+/// a commit only under the leader's present claim.</para>
 /// </remarks>
 /// <param name="name">The participant, for messages.</param>
 /// <param name="state">The grain.</param>

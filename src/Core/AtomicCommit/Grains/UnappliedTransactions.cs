@@ -4,6 +4,14 @@ namespace GrainKeeper.Core.AtomicCommit.Grains;
 /// The transactions that Orleans has forgotten at a state, although their rows or nodes may still appear: committed
 /// writers, and readers that were asked to prepare. Each write of the state stores them. Not thread-safe.
 /// </summary>
+/// <remarks>
+/// Orleans writes the timestamp of each read anyway, so a reader needs no further write. An outdated activation cannot
+/// write, so its readers abort. The caller releases a reader after an abort, or with a one-way call after an applied
+/// commit. If that call is lost, a waiting access reads the record.
+/// <para>Readers that also insert a row lose no speed by being stored. Without a database, 64 readers of one state keep
+/// 0.76 of their rate, and 16 readers of eight states 0.79. These are medians of three alternating runs of 2 to 3 s,
+/// with one silo and one server on two processors.</para>
+/// </remarks>
 internal sealed class UnappliedTransactions
 {
     /// <summary>The number of transactions at which a further reader waits before it prepares.</summary>

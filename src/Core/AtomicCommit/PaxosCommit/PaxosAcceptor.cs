@@ -6,6 +6,10 @@ namespace GrainKeeper.Core.AtomicCommit.PaxosCommit;
 /// written and answered together. When all participants have decided, the acceptor stores the decision in place of the votes. It keeps the
 /// decision until all acceptors have stored it.
 /// </summary>
+/// <remarks>
+/// Acceptor n runs on the n-th server that the transaction names, so that no reconfiguration gives two servers one
+/// number. Its retention begins with Forget, which it logs only after a restart, by repeating its decision.
+/// </remarks>
 public sealed class PaxosAcceptor : TransactionStateMachine
 {
     private readonly List<AcceptedVote> _bundle = [];

@@ -4,6 +4,13 @@ namespace GrainKeeper.Core.AtomicCommit.Programs;
 /// Which branches belong to the commit of a caller in doubt. The branch of a lost or failed call may be prepared too.
 /// That no record states a failure proves nothing, because a promotion can have lost that record.
 /// </summary>
+/// <remarks>
+/// The first of these rules applies. If the log has the program's deciding write, a branch counts if that write
+/// includes it. A branch with a decision, or a note of one, follows that. A branch whose sender does not count does not
+/// count. An open branch whose sender counts does. Any other counts if the operator names it.
+/// <para>Two runs of one request never both count, but two branches of one run do. A failed request does not exclude a
+/// branch by itself, because a service may replay its vote in a later response.</para>
+/// </remarks>
 internal sealed class CountingBranches
 {
     private readonly string _caller;

@@ -4,6 +4,12 @@ using System.Text.Json.Serialization;
 namespace GrainKeeper.Core.AtomicCommit.Programs;
 
 /// <summary>The record of a transaction over a program's own database connections: the data of its node, in JSON. Later versions may add members.</summary>
+/// <remarks>
+/// Each database has a name (host, port and database), an id that all its hosts share, its xids, and "finished" when it
+/// has no locks left. "unlisted" states that a scope may be prepared in further databases, or that an operator's
+/// decision names no states of grains. The parent and its missing ancestors are created with the ACL of the nearest
+/// existing ancestor, and new records get the parent's current ACL.
+/// </remarks>
 internal sealed partial record EnlistedTransactionRecord
 {
     /// <summary>The parent node of all records, relative to the chroot of the program that writes them.</summary>

@@ -4,6 +4,10 @@ namespace GrainKeeper.Core.AtomicCommit.Programs;
 /// A branch that runs all calls of one caller in one database transaction, one at a time, and each after a savepoint.
 /// It may prepare only if it has kept exactly the calls that count. Its <see cref="ProgramCommit"/> does the rest.
 /// </summary>
+/// <remarks>
+/// A repeated request first waits 250 ms, because its caller may cancel it. Only a branch that does not continue may
+/// use the key of another such branch. A context's key is known, and checked, when it opens.
+/// </remarks>
 /// <param name="record">The name of its record.</param>
 /// <param name="key">See <see cref="OpenCall.Key"/>.</param>
 internal sealed class OpenBranch(string record, string key)

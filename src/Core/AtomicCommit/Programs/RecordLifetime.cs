@@ -1,6 +1,13 @@
 namespace GrainKeeper.Core.AtomicCommit.Programs;
 
 /// <summary>How long workers keep the record of a transaction: rule 5 of <see cref="ProgramCommit"/>.</summary>
+/// <remarks>
+/// If a suspended program prepares after its record is deleted, and the database then restarts, the transaction looks
+/// restored, and needs an operator. A program leaves its abort to the workers, unless the synchronous standby confirms
+/// the rollback within a second. A record in doubt is deleted when no database has the transaction prepared any longer.
+/// But if only a database's restore has caused the doubt, the record stays until an operator decides, because the
+/// program cannot see that restore.
+/// </remarks>
 internal static class RecordLifetime
 {
     /// <summary>

@@ -4,6 +4,10 @@ namespace GrainKeeper.Core.AtomicCommit.Programs;
 /// The program's side of a transaction without connections, which the servers coordinate alone. Its barriers go only
 /// when all participants have applied the commit. The program may submit it any number of times.
 /// </summary>
+/// <remarks>
+/// Under a lock, the transaction has barriers if it has a participant outside of the holder's tree. A holder that stops
+/// waiting before all participants have applied the commit, or before an abort, loses its lock.
+/// </remarks>
 /// <param name="isContinued">Whether another process may have submitted its ticket.</param>
 internal sealed class ServerCommit(bool isContinued)
 {

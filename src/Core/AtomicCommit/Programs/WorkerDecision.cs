@@ -7,6 +7,12 @@ namespace GrainKeeper.Core.AtomicCommit.Programs;
 /// A recovery worker's decision about one transaction that a database has listed as prepared. It follows rules 3 and 4
 /// of <see cref="ProgramCommit"/>. Its state is also its only effect: a question for the host, or the verdict.
 /// </summary>
+/// <remarks>
+/// Before it rolls back without a record, the worker asks whether the database can have brought the transaction back.
+/// It asks the same if a decided record states that this database had finished. In PostgreSQL, the transaction's locks
+/// show whether a session of the running server has prepared it. MySQL does not report that, so the transaction must
+/// have appeared during the worker's connection, with a row in grainkeeper_commits from that time.
+/// </remarks>
 internal sealed class WorkerDecision
 {
     /// <summary>Younger transactions are skipped, because a running program finishes them itself.</summary>

@@ -6,6 +6,11 @@ namespace GrainKeeper.Core.Election.Fast;
 /// ZooKeeper's FastLeaderElection (<c>electionAlg=3</c>): every looking server sends its vote, adopts a better one, and decides when a quorum backs
 /// the same vote. A server that has a leader reports that leader to looking servers. <c>docs/inside/election.md</c> explains the rules.
 /// </summary>
+/// <remarks>
+/// A candidate whose connection is lost is not elected until it sends a message or reconnects. A server that has
+/// abandoned a leader does not count itself for that leader's quorum, because it would return to it. Observers and
+/// other servers without a vote adopt the participants' vote; their notifications are answered but not counted.
+/// </remarks>
 public sealed class FastLeaderElection : IElection
 {
     private const int AbstentionTime = 10_000;

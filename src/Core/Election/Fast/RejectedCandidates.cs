@@ -9,6 +9,8 @@ namespace GrainKeeper.Core.Election.Fast;
 /// <remarks>
 /// A rejection may be wrong, so the list is cleared if it does not lead to a decision either. The times double with
 /// each such failure, because the cause may be a round trip that is longer than they are.
+/// <para>A learner also rejects an elected leader that does not answer. A rejection ends when an epoch is established,
+/// when the candidate reconnects, or if it has not helped after twice the time that led to it.</para>
 /// </remarks>
 internal sealed class RejectedCandidates(ElectionOptions options)
 {

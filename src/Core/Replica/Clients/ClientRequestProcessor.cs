@@ -31,6 +31,8 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// Without a leader no client is served, except by reads in a read-only session. When the leader is lost, the sessions'
 /// connections wait for the next one (<see cref="ConnectionHold"/>).
 /// </para>
+/// <para>A malformed record gets MarshallingError, in the session's order. A frame too short for its header, or
+/// malformed credentials, close the connection.</para>
 /// </remarks>
 internal sealed class ClientRequestProcessor : ILeaderResponseHandler
 {

@@ -16,6 +16,12 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// <remarks>
 /// All frames that a step writes to one client become one effect. Frames are written where their order is decided: a watch event precedes every reply that shows its change. The buffers are shared by all
 /// clients, and reused in the next step.
+/// <para>The server stops reading from a connection with 1,000 pending requests, or with 4 MiB or two frames of them.
+/// It closes the connection at 16 times that number, or at four times those bytes plus 16 MiB. At the limit of all
+/// connections, it stops reading from clients that send more, until a quarter of the requests is answered.</para>
+/// <para>The replies to the reads between two pending writes may take a quarter of clientMemory (16 to 128 MiB) or four
+/// frames; beyond that the connection closes. A connection may watch 1,000,000 paths; a further read gets
+/// Throttled.</para>
 /// </remarks>
 internal sealed class ConnectedClients : IWatchSink
 {

@@ -15,6 +15,9 @@ namespace GrainKeeper.Core.Replica.Events;
 /// <remarks>
 /// Few entries are ever searched, and a hash table of their paths would slow down each protected create by a fifth. So
 /// they are indexed only at the next search.
+/// <para>The former ACLs do not count as data. In a tree in which many protected nodes are created and deleted, they
+/// usually take up to 20 MB of memory and 8 MB of each snapshot. In the history and in replayed events, the last ACL of
+/// a deleted node counts as its present one.</para>
 /// </remarks>
 /// <param name="since">The ACLs of all transactions after this one are known.</param>
 /// <param name="max">The maximum number of entries.</param>

@@ -7,6 +7,9 @@ using GrainKeeper.Core.Sessions;
 namespace GrainKeeper.Core.Replica.Leader;
 
 /// <summary>Requests that wait at the leader until they can be proposed, in the order of their arrival.</summary>
+/// <remarks>
+/// Beyond 4 × globalOutstandingLimit × servers waiting requests, further ones get Throttled.
+/// </remarks>
 /// <param name="options">The limits.</param>
 /// <param name="servers">The number of servers with clients that send requests.</param>
 /// <param name="proposals">Provides the time of the current step.</param>

@@ -15,6 +15,10 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// Requests also wait here for space in the log, and between the transactions that end a large session.
 /// Requests and the transactions of <see cref="TreeResourceManager"/> get released locks in one order of arrival.
 /// </summary>
+/// <remarks>
+/// At most 10,000 writes wait; a further one gets OperationTimeout at once. In a multi, the operation that had to wait
+/// gets that error.
+/// </remarks>
 internal sealed class LockWaitQueue(ReplicaOptions options, ReplicaState state, TreeResourceManager part, OutstandingChanges changes, ForwardedRequestHandler servers, ProposalFlowControl proposals)
 {
     private const int MaxWaiting = 10_000;

@@ -10,6 +10,11 @@ namespace GrainKeeper.Core.Replica.Reconfiguration;
 /// On a leader: keeps participants from voting in a Paxos Commit whose acceptors have been removed, or are about to be.
 /// A removal waits for those that have voted, and so succeeds although new transactions begin all the time.
 /// </summary>
+/// <remarks>
+/// For the lifetime of its report, a tree other than the root tree refuses first votes that any one change could
+/// endanger. Reports are not logged, so with reconfigEnabled a new leader does the same after its election. With the
+/// default number of acceptors, these refusals occur only with six, eight or a larger even number of voters.
+/// </remarks>
 internal sealed class PaxosVoteGate(ReplicaState state, ZabPeer peer)
 {
     /// <summary>Milliseconds for which a removal waits.</summary>

@@ -11,8 +11,13 @@ namespace GrainKeeper.Core.Replica.Reconfiguration;
 /// <summary>
 /// On the leader of the root tree: decides whether the other trees and the standby can follow a change of the servers.
 /// Only the root tree logs the change, so only there does it need quorums of both lists. The request waits while the
-/// guard asks the others. <c>docs/inside/membership.md</c> gives the reason for each rule.
+/// guard asks the others. <c>docs/inside/runtime.md</c> gives the reason for each rule.
 /// </summary>
+/// <remarks>
+/// A change that breaks the overlap of the quorums gets Unimplemented. A tree without an epoch under the present list,
+/// or an endangered Paxos Commit, causes ReconfigInProgress, and a tree without a synchronized quorum of the new list
+/// NewConfigNoQuorum.
+/// </remarks>
 internal sealed class ServerChangeGuard(ReplicaState state, ZabPeer peer, PairServerLists pair, long firstSurvey)
 {
     /// <summary>Milliseconds for which a request waits for answers, and for which they are used afterwards.</summary>

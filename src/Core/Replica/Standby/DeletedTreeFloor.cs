@@ -14,6 +14,10 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// their fencing tokens. The root tree stores it with the number of deletions that it covers. Until a leader has done
 /// that, each server uses what it knows of its own replicas. Other trees keep their epochs and leaders.
 /// </summary>
+/// <remarks>
+/// In a pair, the floor stays in the present range of epochs. The pair moves to the next range before that is used up,
+/// unless the standby is down for about 1,500 deletions.
+/// </remarks>
 /// <param name="state">The state of the root tree.</param>
 internal sealed class DeletedTreeFloor(ReplicaState state)
 {

@@ -5,6 +5,10 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// without their records, so the other trees cannot complete them. The mark lasts until all trees have caught up. The
 /// host stores <see cref="IsSet"/>, because the trees themselves do not show it after a restart.
 /// </summary>
+/// <remarks>
+/// A server stores the mark before it writes a received state, or a transaction that has not waited for another tree.
+/// If it cannot, it ends.
+/// </remarks>
 /// <param name="wasSet">The stored value.</param>
 /// <param name="startedAt">Monotonic ms of the server's start.</param>
 internal sealed class FullCopyMark(bool wasSet, long startedAt)

@@ -10,6 +10,8 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// <remarks>
 /// Either a quorum of the standby has copied a record with <see cref="StandbyRecord.IsEnding"/>, so that every later
 /// leader there knows it. Or a majority of its servers answers that it has left the pair.
+/// <para>A standby also distrusts the lease if the other ensemble does not know the pair, and after a start until it
+/// has contact.</para>
 /// </remarks>
 internal sealed class LeaseRelease(PairContext pair, RemoteCalls calls, PendingCommands commands)
 {

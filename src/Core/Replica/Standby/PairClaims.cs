@@ -10,6 +10,12 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// name both. So the partner claims it, and it becomes <see cref="PairRole.Detached"/>: it keeps its data, refuses
 /// clients, and permits nothing. Only the root tree takes part.
 /// </summary>
+/// <remarks>
+/// A claim is the pair's record without keys, signed with the ensemble's secret unless that is derived from the
+/// clusterId. The receiver permits nothing, because it may have been promoted before its loss. Before a claim, only the
+/// configuration distinguishes a rebuilt ensemble from a new one. So "follow" requires standby.required or
+/// explicitFounding on every server before it forms a pair.
+/// </remarks>
 internal sealed class PairClaims(
     PairContext pair, ZabPeer peer, TreeLineage lineage, RemoteCalls calls, ReadOnlyMemory<byte> secret)
 {

@@ -14,6 +14,10 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// <remarks>
 /// The active ensemble changes one voter, records the new list, and makes the next change only when a quorum of the
 /// standby has that record. If a promotion loses the record, the returning ensemble reports its list.
+/// <para>Without the wait, ABC could grow to ABCDE and be replaced, and AB would grant a lease under the old record
+/// while CDE is promoted. Only the active ensemble changes its list, because a standby has no zxids of its own. A
+/// planned switch is refused until the record has the new voters. A new server may lead a tree before the standby has
+/// the record, so a standby that is referred to an unknown leader asks for its address.</para>
 /// </remarks>
 internal sealed class PairServerLists(
     PairContext pair, ReplicaState state, ZabPeer peer, RemoteCalls calls, PendingCommands commands)

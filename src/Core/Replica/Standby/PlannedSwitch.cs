@@ -9,6 +9,9 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// A leader's part in a planned switch, in which the active and the standby ensemble exchange roles. The leader of the
 /// root tree decides the switch. The leader of any other tree closes that tree for writes.
 /// </summary>
+/// <remarks>
+/// A closed tree reopens when the leader of the root tree confirms that the switch has failed.
+/// </remarks>
 internal sealed class PlannedSwitch(PairContext pair, ReplicaState state, ZabPeer peer, PendingCommands commands)
 {
     /// <summary>The maximum duration of a switch until it is decided, in ms. Writes wait for that time.</summary>

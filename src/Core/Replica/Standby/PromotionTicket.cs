@@ -7,6 +7,11 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// ticket, before the operator states that the active ensemble is stopped. Then the tool starts the promotion with that ticket. The ticket and the
 /// promotion become invalid when this server permits the other ensemble to serve, restarts, or is suspended.
 /// </summary>
+/// <remarks>
+/// A suspension counts from 10 s. A promotion by lease also waits PermissionWait after the record began to require the
+/// lease, because an active server that has missed that record serves until its permission ends. A tree's first
+/// transaction after a promotion records where the histories diverge.
+/// </remarks>
 internal sealed class PromotionTicket
 {
     /// <summary>The maximum time for the election of a promotion, in ms.</summary>

@@ -3,6 +3,10 @@ using GrainKeeper.Core.Standby;
 namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>Tracks this replica's requests to the other ensemble of a pair. Each response is delivered at most once. A request without a response times out.</summary>
+/// <remarks>
+/// Received bytes of an incomplete response are not verified yet, so they do not count as contact. A response may pause
+/// for as long as it has been arriving, up to the timeout, and a failure of another request does not discard it.
+/// </remarks>
 /// <param name="first">The starting value for tickets. Tickets of earlier cores must be lower, so that late responses to their requests are ignored.</param>
 internal sealed class RemoteCalls(long first)
 {

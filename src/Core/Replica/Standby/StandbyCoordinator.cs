@@ -15,7 +15,7 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// <see cref="PairLeadership"/>.
 /// </summary>
 /// <remarks>
-/// <c>docs/inside/standby.md</c> describes the protocol and its terms: generation, permission, planned switch and
+/// <c>docs/inside/recovery.md</c> describes the protocol and its terms: generation, permission, planned switch and
 /// promotion. "The record" in this class is the <see cref="StandbyRecord"/> that describes the pair. A replica starts
 /// serving at most once per leadership, because the leader and its learners match outcomes to requests by their order.
 /// A server that must stop serving therefore steps down as leader, or leaves its leader.

@@ -13,6 +13,15 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// Copies the history of this tree from the other ensemble. It runs on the standby's leader and proposes the transactions with their original zxids, so each transaction crosses the link between the ensembles once,
 /// and ZAB replicates it to the other servers. Each leadership creates a new instance.
 /// </summary>
+/// <remarks>
+/// A transaction of 64 MiB or more, which only a standalone server can commit, causes a full copy. After a full copy
+/// the leader replaces its files atomically, and is elected again, so a promotion in that moment may have to be
+/// repeated. The copier continues to request positions over a slow link, so that the active leader keeps its log and an
+/// unfinished copy.
+/// <para>For the bound of a loss, it requests the last zxid that may be committed, and the active leader answers after
+/// a quorum has confirmed its leadership. Once the standby has that zxid, it has every write acknowledged before the
+/// request.</para>
+/// </remarks>
 internal sealed class StandbyCopier(
     PairContext pair, int rangeBytes, ReplicaState state, ZabPeer peer, RemoteCalls calls)
 {

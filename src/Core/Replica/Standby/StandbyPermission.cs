@@ -9,6 +9,14 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// This server's permission to serve the clients of the active ensemble: requests it from the standby, keeps and renews
 /// it, and decides on the other ensemble's requests for it.
 /// </summary>
+/// <remarks>
+/// Trees other than the root tree check only that the requester lacks no transaction. Leaders pass the permission to
+/// learners, and a new leader continues with it for its lifetime. After a promotion it does not expire until the other
+/// ensemble has caught up. A server loses it when it restarts or is suspended: if all were stopped, the other ensemble
+/// may have been promoted.
+/// <para>A failed promotion leaves its ensemble in a later generation's epochs. A server permits that ensemble only
+/// after accepting an epoch of that range, so a later promotion uses greater ones.</para>
+/// </remarks>
 internal sealed class StandbyPermission(
     PairContext pair, ZabPeer peer, TreeLineage lineage, RemoteCalls calls, Promotion promotion)
 {

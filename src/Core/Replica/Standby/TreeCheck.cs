@@ -9,6 +9,12 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// it writes the record of a promotion or detachment into the tree. No leader copies after that record, so the result
 /// stays valid. Each server that has the newer data also has a <see cref="FullCopyMark"/>, so any leader can decide.
 /// </summary>
+/// <remarks>
+/// In a promotion, the leader of the root tree abandons it if it has a mark. Other leaders with a mark or another
+/// history do not serve until a consent. In a detachment, such leaders refuse; the others write a detached record,
+/// which ends copying. The root tree stays detached until all have answered, and a tree without a leader is accepted
+/// only if all servers answer.
+/// </remarks>
 internal sealed class TreeCheck(PairContext pair, ReplicaState state, ZabPeer peer)
 {
     /// <summary>Whether the ensemble was promoted without consent, and this tree lacks that record.</summary>

@@ -11,6 +11,11 @@ namespace GrainKeeper.Core.Replica.Standby;
 /// a leader needs a later one. On the leader it stores what would otherwise be forgotten: a restore, the promotions of
 /// a pair that ends, and the <see cref="OriginNote"/>.
 /// </summary>
+/// <remarks>
+/// After a restore, the active ensemble of a pair stores the lineage only after its permission, because a write would
+/// hide that the standby is newer. If a pair ends before a replaced ensemble has returned, the leader skips that
+/// ensemble's next two generations, and counts them as lost, so undecided transactions stay in doubt.
+/// </remarks>
 /// <param name="state">The replicated state.</param>
 /// <param name="peer">The replica's part in ZAB.</param>
 /// <param name="isRoot">Whether this is the root tree.</param>

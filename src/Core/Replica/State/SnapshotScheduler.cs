@@ -10,6 +10,9 @@ namespace GrainKeeper.Core.Replica.State;
 /// contain uncommitted transactions. A snapshot continues across changes of role, because once the server has reached that phase, it applies only
 /// committed transactions.
 /// </summary>
+/// <remarks>
+/// A snapshot that pauses works for 3 % of the time.
+/// </remarks>
 /// <param name="state">The state to copy.</param>
 /// <param name="every">The number of transactions after which a snapshot is due. If null, the interval grows with the size of the tree, so the snapshot cost per write does not depend on that size.</param>
 /// <param name="sliceBytes">The approximate number of bytes that are copied in a step.</param>

@@ -8,6 +8,11 @@ namespace GrainKeeper.Core.Replica.Transactions;
 /// Separates the transactions that are newer than an acceptor's log from those that may be older. An acceptor with a
 /// new log cannot know whether it had another one, with votes and promises for the older transactions.
 /// </summary>
+/// <remarks>
+/// The acceptor asks the leader of each existing tree for a transaction id, and stores these ids. It also abstains from
+/// transactions that its ensemble's lineage may lack. Such a transaction ends when a majority of acceptors with their
+/// old logs runs. A server that has seen the root tree without any transaction knows that its log is complete.
+/// </remarks>
 /// <param name="Root">A zxid that the root tree had at some time after the log was created; null until known.</param>
 /// <param name="FirstIds">By the zxid of a tree's creation: an id that the tree has allocated after that time.</param>
 public sealed record AcceptorHorizon(Zxid? Root, ImmutableSortedDictionary<Zxid, TransactionId> FirstIds)

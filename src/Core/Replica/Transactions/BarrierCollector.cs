@@ -18,6 +18,12 @@ namespace GrainKeeper.Core.Replica.Transactions;
 /// Deletes the commit barriers that programs leave in the queues of locks, when their transactions have finished. A
 /// new one is created for each leadership.
 /// </summary>
+/// <remarks>
+/// It checks the barriers every 250 ms. The barrier of a committed or lost record stays until all its databases are
+/// finished, or the record is deleted. That of a transaction of the servers stays until its coordinator has all
+/// acknowledgements, or has forgotten it. If the wait for a rollback times out, the next holder reads the old values,
+/// and its writes wait for rows that are still locked.
+/// </remarks>
 /// <param name="self">The tree's role in transactions.</param>
 /// <param name="state">The nodes.</param>
 /// <param name="readLineage">Returns the present lineage. In a pair, the tree's node lacks the promotions.</param>

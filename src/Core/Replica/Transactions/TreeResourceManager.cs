@@ -15,6 +15,14 @@ namespace GrainKeeper.Core.Replica.Transactions;
 /// and applies decided transactions. A lock is held from the vote until the decision is applied. Once the prepared record is in the log, every later
 /// leader restores the lock from that record before it accepts any other request.
 /// </summary>
+/// <remarks>
+/// Without operations the vote is ReadOnly; with checks alone it is Yes, because they hold locks. A lock without a
+/// record ends with the leadership, with Undo, or after a minute. At most 10,000 transactions hold locks in a tree, and
+/// 1,024 wait; further ones get a No. Permissions, quotas and the maximum length apply at Prepare, so until the outcome
+/// other writes can exceed a hard quota by what the transaction adds.
+/// <para>A waiter reserves the locks that it needs. Later transactions wait behind these reservations; later writes
+/// need not, because they keep no lock.</para>
+/// </remarks>
 internal sealed class TreeResourceManager
 {
     private const int MaxWaiting = 1_024;

@@ -5,8 +5,12 @@ namespace GrainKeeper.Core.Requests.Locks;
 
 /// <summary>
 /// Determines which path locks a request needs. The same rules apply to a prepared transaction, which holds its locks, and to other requests, which
-/// must not conflict with them. The rules are listed in docs/inside/transaction-participants.md.
+/// must not conflict with them. The rules are listed in docs/inside/participants.md.
 /// </summary>
+/// <remarks>
+/// A recursive removal locks like a delete, for the node and all below it, and the end of a session for each of its
+/// nodes.
+/// </remarks>
 internal static class LockRequestCollector
 {
     private const LockMode Deletion = LockMode.NodeExclusive | LockMode.ChildrenExclusive | LockMode.BarriersExclusive;

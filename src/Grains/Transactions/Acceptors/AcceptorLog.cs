@@ -16,6 +16,10 @@ namespace GrainKeeper.Grains.Transactions.Acceptors;
 /// arrived together. A frame is written only when the previous frame is durable, and its writes are confirmed only when it is durable
 /// itself. When most records of the file are obsolete, the live records are copied to a new file, which replaces the old one by a rename.
 /// </summary>
+/// <remarks>
+/// The log is compacted when it exceeds 4 MiB and less than half is needed. A failed write ends the server, and damage
+/// replaces the log by a new one. On a full disk the acceptor is silent until there is space.
+/// </remarks>
 internal sealed class AcceptorLog : ITransactionRecordLog, IAsyncDisposable
 {
     private const int RewriteAbove = 4 * 1024 * 1024;

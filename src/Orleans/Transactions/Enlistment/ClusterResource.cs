@@ -19,6 +19,8 @@ namespace GrainKeeper.Orleans.Enlistment;
 /// take part. A branch prepares its grains when the service answers; further calls may change a grain that it has only
 /// read. A state stores the id of each transaction that has read it, until that transaction has finished. An id takes
 /// 60 to 330 bytes, and with 1,000 of them the next reader waits.
+/// <para>The prepare waits for running calls, because their participants are unknown. A transaction that has only read
+/// does not wait for methods with [ReadOnly], and releases its states.</para>
 /// </remarks>
 internal sealed class ClusterResource(TransactionBuilder transaction, GrainTransactions grains)
     : IConflictingResource, IOrderingResource, INamingResource

@@ -13,6 +13,11 @@ using Decision = GrainKeeper.Core.AtomicCommit.Decision;
 namespace GrainKeeper.Orleans.Enlistment;
 
 /// <summary>Does the I/O for an <see cref="EnlistedState"/>. It runs on the scheduler of its activation.</summary>
+/// <remarks>
+/// The manager's name in a stored version is grainkeeper-record:ID@ZXID, with the record's creation in hexadecimal
+/// digits. Only the newest of concurrent loads succeeds, because Orleans would queue each version twice, and never
+/// finish it.
+/// </remarks>
 /// <param name="grain">The activation.</param>
 /// <param name="name">The name of the state.</param>
 /// <param name="silo">The shared services.</param>

@@ -5,6 +5,10 @@ using Orleans.Transactions.Abstractions;
 namespace GrainKeeper.Orleans.Enlistment;
 
 /// <summary>Reports the reads and writes of each transactional state to its driver.</summary>
+/// <remarks>
+/// An unapplied commit or reader is stored as an entry of the state's CommitRecords, with the record's id and no
+/// participants.
+/// </remarks>
 internal sealed class ObservedStorageFactory(
     INamedTransactionalStateStorageFactory inner, IGrainContextAccessor accessor, SiloEnlistment silo)
     : INamedTransactionalStateStorageFactory

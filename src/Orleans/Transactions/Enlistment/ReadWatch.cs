@@ -11,6 +11,8 @@ namespace GrainKeeper.Orleans.Enlistment;
 /// <remarks>
 /// If the work calls a service or is a joined endpoint, the read is released after 1 s in three cases: a call from
 /// outside of any work waits for the state, 20 readers have filled the lock, or the silo cannot take part.
+/// <para>It asks every 20 to 250 ms. If it only suspects that the waiter is the work's own writer, it releases the read
+/// after Patience, and then no joined call may write.</para>
 /// </remarks>
 internal sealed class ReadWatch(TransactionBuilder transaction, ClusterResource resource, ParticipantId state)
 {

@@ -7,6 +7,11 @@ namespace GrainKeeper.Orleans.Enlistment;
 /// Runs the function of an enlisted access once, when it has the lock and no predecessor is unfinished. So it need not
 /// abort with a predecessor. This class runs on the scheduler of its activation.
 /// </summary>
+/// <remarks>
+/// An earlier writer's abort breaks the lock, but the access has not used the state, so it takes the lock again. A
+/// transaction that has already read the state aborts. A waiting access also aborts if its grain deactivates, because
+/// that activation receives no calls of the predecessor.
+/// </remarks>
 internal sealed class StateTurns<TState>(IGrainContext grain, string name)
 {
     // The last unfinished access of each transaction. Its next one must not overtake it.

@@ -9,6 +9,9 @@ namespace GrainKeeper.Orleans.Enlistment;
 /// <c>TYPE,KEY,NAME,SEQUENCE</c> for each state. Names are URL-encoded, so JSON needs no escapes. Before the prepare,
 /// the record names the states in the same form, with zeros as the timestamp and the sequence numbers.
 /// </summary>
+/// <remarks>
+/// A worker of 0.10.0 does not deliver the abort of states that are only named.
+/// </remarks>
 /// <param name="Id">Orleans' id of the transaction.</param>
 /// <param name="Time">Its timestamp.</param>
 /// <param name="States">The states.</param>

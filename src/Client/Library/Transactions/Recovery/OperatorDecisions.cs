@@ -5,6 +5,10 @@ using GrainKeeper.Core.AtomicCommit.Programs;
 namespace GrainKeeper.Client.Transactions.Recovery;
 
 /// <summary>Hosts an <see cref="OperatorDecision"/>. Workers carry out what it writes.</summary>
+/// <remarks>
+/// It finds the branches in the records and in the tree's log, because a record that a worker has created again names
+/// no caller.
+/// </remarks>
 /// <param name="client">A session in the tree with the records.</param>
 /// <param name="decision">The decision.</param>
 internal sealed class OperatorDecisions(IGrainKeeperClient client, OperatorDecision decision)

@@ -4,6 +4,12 @@ namespace GrainKeeper.Core.Replica.Transactions.Hosting;
 /// Logs the passing of time as <see cref="AgeMark"/>s, for as long as an incarnation may have inherited roles.
 /// Otherwise servers that restart more often than the retention ends would never forget a transaction.
 /// </summary>
+/// <remarks>
+/// Each server measures the age of finished roles by its own clock, while the tree has a leader, and snapshots contain
+/// the ages. So only the first restart begins a retention again. Each further one adds up to 2.5 s, or 8.5 s if it
+/// loads a new snapshot. Roles from before a promotion, recovery or restore get the whole retention from each new
+/// leader, because another tree may have lost the decision.
+/// </remarks>
 /// <param name="incarnation">The incarnation.</param>
 /// <param name="hasInherited">Whether it has inherited roles. Without them it writes nothing.</param>
 internal sealed class AgeMarkWriter(HostIncarnation incarnation, bool hasInherited)

@@ -7,6 +7,14 @@ namespace GrainKeeper.Core.Replica.Transactions.Hosting;
 /// Accepts transactions for the coordinators of one incarnation: allocates their ids, starts each once, and refuses a
 /// repetition whose outcome can no longer be determined.
 /// </summary>
+/// <remarks>
+/// A submission is rejected if its seal is invalid, or if an earlier leader allocated the id, it has expired, and the
+/// transaction is unknown. Expiry needs no synchronized clocks. The seal also covers an original identity of the root
+/// tree, until the ensemble joins a pair. An outcome is available for half of the retention, because a role that does
+/// not know a transaction considers it aborted.
+/// <para>A leader that steps down starts no more transactions, and waits until those that it coordinates are decided,
+/// because its successor would abort them. It first accepts transactions for 100 ms after its last spare ids.</para>
+/// </remarks>
 /// <param name="incarnation">The incarnation.</param>
 /// <param name="sequence">Generates the ids.</param>
 /// <param name="clockBefore">See <see cref="TransactionLogEvent.LeadershipStarted.PreviousLeaderClock"/>.</param>
