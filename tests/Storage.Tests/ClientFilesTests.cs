@@ -51,5 +51,5 @@ public sealed class ClientFilesTests
     }
 
     private static byte[] Records(params long[] sessions) =>
-        ClientFiles.Frame(sessions.Select(s => SessionClient.Of(s, new("app", "host", 1, "1"), Credentials.None)));
+        ClientFiles.Frame(sessions.Select(s => SessionClients.Of(s, new("app", "host", 1, "1"), Credentials.None)));
 }

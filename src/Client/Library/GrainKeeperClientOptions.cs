@@ -145,7 +145,7 @@ public sealed record GrainKeeperClientOptions
         Require(AttemptTimeout >= TimeSpan.FromMilliseconds(100) && AttemptTimeout <= TimeSpan.FromMinutes(1), nameof(AttemptTimeout), AttemptTimeout, "100 ms to 1 min");
         Require(ConnectTimeout >= AttemptTimeout && ConnectTimeout <= TimeSpan.FromHours(1), nameof(ConnectTimeout), ConnectTimeout, "AttemptTimeout to 1 h");
         Require(QueueTimeout > TimeSpan.Zero && QueueTimeout <= TimeSpan.FromDays(1), nameof(QueueTimeout), QueueTimeout, "above 0, up to 1 day");
-        Require(MaxWritesInFlight is >= 0 and <= TxnReader.MaxReplyCacheSize, nameof(MaxWritesInFlight), MaxWritesInFlight, "0 to 1,024");
+        Require(MaxWritesInFlight is >= 0 and <= CachedReplies.MaxCount, nameof(MaxWritesInFlight), MaxWritesInFlight, "0 to 1,024");
         Require(MaxOutstanding is >= 1 and <= 1_000_000, nameof(MaxOutstanding), MaxOutstanding, "1 to 1,000,000");
         Require(MaxQueueDelay > TimeSpan.Zero && MaxQueueDelay <= TimeSpan.FromDays(1), nameof(MaxQueueDelay), MaxQueueDelay, "above 0, up to 1 day");
         Require(MaxPendingEvents is >= 1 and <= 10_000_000, nameof(MaxPendingEvents), MaxPendingEvents, "1 to 10,000,000");

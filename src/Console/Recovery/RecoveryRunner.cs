@@ -150,7 +150,7 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
     {
         foreach (var order in wait.Orders)
         {
-            await client.SendAsync(order.Tree, order.Replica.Server.Value, RecoveryOrder.Of(order), token);
+            await client.SendAsync(order.Tree, order.Replica.Server.Value, order.ToMessage(), token);
         }
 
         await WaitAsync(wait.Reason ?? RecoveryText.Awaited(Describe(wait.Tree)), token);

@@ -10,7 +10,7 @@ namespace GrainKeeper.Core.Migration;
 public static class MigrationRules
 {
     /// <summary>The number of epochs that ZooKeeper may use during a migration.</summary>
-    public const int EpochsOfMigration = 1_000_000;
+    public const int EpochsOfMigration = MigrationStatus.EpochsOfMigration;
 
     /// <summary>Checks whether an ensemble may begin to follow ZooKeeper.</summary>
     public static string? FindFollowObstacle(PairRole role, QuorumConfiguration ensemble) =>

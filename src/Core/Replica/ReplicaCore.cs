@@ -590,7 +590,7 @@ public sealed class ReplicaCore : IZabApplication
                 break;
             case ReplicaInput.ConnectionOpened opened:
                 var isNative = opened.Address.Equals(IPAddress.None);
-                _connections.Open(opened.Connection, CredentialsOf(opened), _now.Monotonic, Math.Clamp(opened.ReplyCacheSize, 0, TxnReader.MaxReplyCacheSize), isNative);
+                _connections.Open(opened.Connection, CredentialsOf(opened), _now.Monotonic, Math.Clamp(opened.ReplyCacheSize, 0, CachedReplies.MaxCount), isNative);
                 _connections.Find(opened.Connection)!.Name = opened.Name;
                 break;
             case ReplicaInput.ClientFrames frames:

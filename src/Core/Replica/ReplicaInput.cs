@@ -31,7 +31,7 @@ public abstract record ReplicaInput
     /// </param>
     /// <param name="ReplyCacheSize">
     /// The number of replies to cache for a session that this client creates, so that the client can resend its writes. Such a client numbers its writes
-    /// without gaps. At most <see cref="Tree.TxnReader.MaxReplyCacheSize"/>. 0 disables the cache, as for all of ZooKeeper's own clients.
+    /// without gaps. At most <see cref="CachedReplies.MaxCount"/>. 0 disables the cache, as for all of ZooKeeper's own clients.
     /// </param>
     /// <param name="Credentials">The credentials that the host has determined; null when only address and certificate are known.</param>
     public sealed record ConnectionOpened(

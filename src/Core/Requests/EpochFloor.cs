@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Requests;
 
 /// <summary>
 /// The lowest epoch in which a tree may be led. A restore raises it, so that new zxids, which are fencing tokens,
-/// exceed those of the original. It is stored in an ordinary node, which servers of earlier versions keep and ignore.
+/// exceed those of the original. It is stored in an ordinary node.
 /// </summary>
 /// <remarks>
 /// An ordinary client that raises the floor of the root tree must not raise other trees' tokens. So the leader marks
@@ -20,7 +20,7 @@ public static class EpochFloor
     public const string Path = "/zookeeper/config/epoch";
 
     /// <summary>The highest floor. It leaves enough epochs for elections and pairs.</summary>
-    public const int Max = LossEpoch.Max;
+    public const int Max = 2_000_000_000;
 
     /// <summary>The highest floor that a client other than the administrator may write.</summary>
     internal const int MaxOfClient = 1 << 30;
@@ -30,14 +30,8 @@ public static class EpochFloor
     /// <summary>Returns the data of the node.</summary>
     public static byte[] Encode(Epoch floor) => Encoding.ASCII.GetBytes(floor.ToString());
 
-    /// <summary>Returns the floor of a tree; <see cref="Epoch.None"/> if it has no valid one.</summary>
-    internal static Epoch Read(DataTree tree) => tree.TryFind(Utf8Path, out var node) ? Decode(node.Data) : default;
-
     /// <summary>Marks a floor that other trees do not follow by a leading zero, which all versions can read.</summary>
     internal static byte[] KeepLocal(ReadOnlySpan<byte> data) => [(byte)'0', .. data];
-
-    /// <summary>Whether the floor of a tree has that mark.</summary>
-    internal static bool IsLocal(DataTree tree) => tree.TryFind(Utf8Path, out var node) && node.Data is [(byte)'0', ..];
 
     internal static Epoch Decode(ReadOnlySpan<byte> data) =>
         int.TryParse(data, NumberStyles.None, CultureInfo.InvariantCulture, out var value) && value <= Max

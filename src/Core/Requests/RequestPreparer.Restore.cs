@@ -124,7 +124,7 @@ internal sealed partial class RequestPreparer
         && (!changes.TryGet(path, out var floor) || Math.Abs(wall - floor.Mtime) >= FloorInterval)
         && changes.TryGet(RootPath.Span, out var root)
         && (root.Children == 1 || !HasAdministrator)
-        && EpochFloor.Decode(data) >= EpochFloor.Read(changes.AppliedTree)
+        && EpochFloor.Decode(data) >= StoredEpochFloor.Read(changes.AppliedTree)
         && !(ListsProtectedTrees() && AffectsOtherTrees(EpochFloor.Decode(data), wall))
         && Allows(root.Acl, Permissions.Admin, caller);
 
@@ -135,7 +135,7 @@ internal sealed partial class RequestPreparer
     private bool AffectsOtherTrees(Epoch floor, long wall) =>
         IsPaired()
         || LossEpoch.TimeOf(floor) > wall + LossEpoch.ClockTolerance
-        || (EpochFloor.Read(changes.AppliedTree) != Epoch.None && !EpochFloor.IsLocal(changes.AppliedTree));
+        || (StoredEpochFloor.Read(changes.AppliedTree) != Epoch.None && !StoredEpochFloor.IsLocal(changes.AppliedTree));
 
     private bool ListsProtectedTrees() =>
         HasAdministrator && changes.TryGet(SystemPaths.Trees, out var trees) && trees.Children > 0;

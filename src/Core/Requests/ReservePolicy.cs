@@ -47,7 +47,7 @@ internal static class ReservePolicy
                 && (path[..slash].EndsWith("/silos"u8) || path[..slash].EndsWith("/alive"u8)) => true,
 
             // The barriers and records of transactions, and an item that a cancelled consumer puts back.
-            CreateMode.Persistent => NodeStore.IsBarrierName(name) || path.EndsWith("/grainkeeper"u8)
+            CreateMode.Persistent => LockQueue.IsBarrierName(name) || path.EndsWith("/grainkeeper"u8)
                 || path.IndexOf("/grainkeeper/transactions"u8) >= 0
                 || (path[..slash].EndsWith("/items"u8) && LockQueue.TrySplit(name, out var prefix, out _)
                     && prefix.SequenceEqual("item-"u8)),

@@ -51,26 +51,6 @@ public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, l
     /// <summary>Adds that transactions before an epoch may be missing.</summary>
     public Lineage WithLossBefore(Epoch epoch) => this with { CompleteFrom = Epoch.Max(CompleteFrom, epoch) };
 
-    /// <summary>Adds the events that the record of a pair shows. Adding a record again changes nothing.</summary>
-    public Lineage With(StandbyRecord? record)
-    {
-        if (record is null or { NeedsCopy: true })
-        {
-            return this;
-        }
-
-        var complete = record.IsDetached ? record.FollowingEpoch(record.Generation)
-            : record.LastPromotion > 0 ? record.PromotionEpoch(record.LastPromotion)
-            : default;
-        return new Lineage(
-            Epoch.Max(CompleteFrom, complete),
-            record.IsSecond ? Epoch.Max(AcceptorsFrom, record.ActiveEpoch(1)) : AcceptorsFrom,
-            record.IsDetached ? record.Pair : Copy)
-        {
-            Id = record.IsDetached ? ~record.Pair : Id != 0 ? Id : record.Pair,
-        };
-    }
-
     /// <summary>Returns the data of the node: four decimal numbers.</summary>
     public byte[] Encode() => Encoding.ASCII.GetBytes(
         string.Create(CultureInfo.InvariantCulture, $"{CompleteFrom.Value} {AcceptorsFrom.Value} {Copy} {Id}"));

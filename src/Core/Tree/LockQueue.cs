@@ -16,9 +16,12 @@ internal static class LockQueue
     /// <param name="sequence">Its number. Numbers overflow, so only their differences count.</param>
     public static bool IsEntry(ReadOnlySpan<byte> name, bool isEphemeral, out int sequence) =>
         TrySplit(name, out var prefix, out sequence)
-        && (isEphemeral || prefix.StartsWith("_c_"u8) || NodeStore.IsBarrierName(prefix)
+        && (isEphemeral || prefix.StartsWith("_c_"u8) || IsBarrierName(prefix)
             || prefix.SequenceEqual("lock-"u8) || prefix.EndsWith("lock__"u8)
             || prefix.EndsWith("__READ__"u8) || prefix.EndsWith("__WRIT__"u8));
+
+    /// <summary>Whether a name or its start is that of a commit barrier, which keeps a holder's place.</summary>
+    public static bool IsBarrierName(ReadOnlySpan<byte> name) => name.StartsWith("_tx_"u8);
 
     /// <summary>Parses the number that the servers append. After an overflow, a sign follows the prefix.</summary>
     public static bool TrySplit(ReadOnlySpan<byte> name, out ReadOnlySpan<byte> prefix, out int sequence)

@@ -75,9 +75,6 @@ internal sealed partial class NodeStore
         return slash <= 0 ? "/"u8 : path[..slash];
     }
 
-    /// <summary>Whether a name or its start is that of a commit barrier, which keeps a holder's place.</summary>
-    public static bool IsBarrierName(ReadOnlySpan<byte> name) => name.StartsWith("_tx_"u8);
-
     /// <summary>Whether a path is that of a descendant of a node other than the root.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public static bool IsBelow(ReadOnlySpan<byte> path, ReadOnlySpan<byte> top) => path.Length > top.Length && path[top.Length] == (byte)'/' && path.StartsWith(top);
@@ -355,7 +352,7 @@ internal sealed partial class NodeStore
         _orders?.Added(parent, child);
         _lists?.Forget(parent);
         if (_paths.LengthOf(child) > MinBarrierName && NameOf(child) is { Length: >= MinBarrierName } name
-            && IsBarrierName(name) && name[36] == '-' && Guid.TryParse(name[4..36], out _))
+            && LockQueue.IsBarrierName(name) && name[36] == '-' && Guid.TryParse(name[4..36], out _))
         {
             Barriers.Add(child);
         }

@@ -42,9 +42,12 @@ internal static class Placeholder
     /// <summary>Whether an unwritten node was created while an ordinary one would have been refused.</summary>
     public static bool UsesReserve(long lifetime) => (lifetime & ReserveBit) != 0;
 
+    /// <summary>Whether a placeholder was created with <see cref="AncestorMode"/>.</summary>
+    public static bool IsAncestor(long lifetime) => (lifetime & AncestorBit) != 0;
+
     /// <summary>Whether the search for unused nodes reports it. An ancestor's last child may have been data.</summary>
     public static bool IsFound(long lifetime, in Stat node, long wall) =>
-        IsUnused(NodeKind.Ttl, lifetime, node, wall) && ((lifetime & AncestorBit) == 0 || node.Pzxid == node.Czxid);
+        IsUnused(NodeKind.Ttl, lifetime, node, wall) && (!IsAncestor(lifetime) || node.Pzxid == node.Czxid);
 
     /// <summary>Whether a node with this stored kind and lifetime was created as a placeholder.</summary>
     public static bool Is(NodeKind kind, long lifetime) =>
@@ -62,23 +65,6 @@ internal static class Placeholder
     public static bool IsUnused(NodeKind kind, long lifetime, in Stat node, long wall) =>
         IsUnwritten(kind, lifetime, node) && node.NumChildren == 0
         && (node.Pzxid != node.Czxid || wall - node.Ctime > TimeForFirstChild);
-
-    /// <summary>Whether the leader will delete a node after its present children, so that a copy may omit it.</summary>
-    public static bool IsOnlyForLocks(NodeRef node)
-    {
-        var (lifetime, stat) = (node.StoredKind == NodeKind.Ttl ? node.StoredLifetime : 0, node.Stat);
-        if (!Is(node.StoredKind, lifetime) || !IsUnwritten(node.StoredKind, lifetime, stat)
-            || (HasParentChanged(lifetime, node.Parent.Stat.AVersion) && !node.Parent.Acl.Equals(node.Acl)))
-        {
-            return false;
-        }
-
-        // An ancestor is deleted only together with a lock.
-        var children = node.Children.GetEnumerator();
-        return (lifetime & AncestorBit) == 0 || stat.Pzxid == stat.Czxid
-            || (children.MoveNext() && children.Current is { StoredKind: NodeKind.Ttl } child
-                && Is(child.StoredKind, child.StoredLifetime));
-    }
 
     /// <summary>Whether the parent's ACL may have been set since the creation of an unwritten node.</summary>
     public static bool HasParentChanged(long lifetime, int parentAclVersion) =>

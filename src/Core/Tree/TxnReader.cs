@@ -12,9 +12,6 @@ public ref struct TxnReader
     /// <summary>The maximum number of paths in one closeSession.</summary>
     public const int MaxPaths = 16 * 1024 * 1024;
 
-    /// <summary>The maximum number of replies cached for a session.</summary>
-    public const int MaxReplyCacheSize = 1_024;
-
     private CompactReader _reader;
     private int _read;
 
@@ -134,7 +131,7 @@ public ref struct TxnReader
     private int ReadKeptResults()
     {
         var count = _reader.Unsigned32("number of answers kept");
-        return count is >= 1 and <= MaxReplyCacheSize ? (int)count : throw new FormatException($"a session cannot cache {count} replies; 1 to {MaxReplyCacheSize} are allowed");
+        return count is >= 1 and <= CachedReplies.MaxCount ? (int)count : throw new FormatException($"a session cannot cache {count} replies; 1 to {CachedReplies.MaxCount} are allowed");
     }
 
     private ReadOnlySpan<byte> ReadPath()

@@ -14,7 +14,7 @@ namespace GrainKeeper.Core.Zab;
 internal static class LossEpoch
 {
     /// <summary>The highest epoch of a clock, in 2083. It leaves enough epochs for elections and pairs.</summary>
-    public const int Max = 2_000_000_000;
+    public const int Max = EpochFloor.Max;
 
     /// <summary>The difference in ms from which a clock counts as wrong.</summary>
     public const int ClockTolerance = 60_000;

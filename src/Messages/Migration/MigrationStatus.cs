@@ -5,7 +5,7 @@ namespace GrainKeeper.Contracts.Migration;
 public sealed record MigrationStatus
 {
     /// <summary>The number of epochs that ZooKeeper may use during a migration. The switch raises the epochs of the new servers by at least this number.</summary>
-    public const int EpochsOfMigration = Core.Migration.MigrationRules.EpochsOfMigration;
+    public const int EpochsOfMigration = 1_000_000;
 
     /// <summary>The server that answers.</summary>
     public int Server { get; init; }

@@ -14,30 +14,20 @@ internal sealed record RecoveryOrder(RecoveryStep Step, long Stamp, ServerId Lea
 {
     private const int Length = 28;
 
-    /// <inheritdoc cref="ZabInput.RecoveryOrdered.Lost"/>
+    /// <summary>The highest epoch that a lost history is known to have had.</summary>
     public Epoch Lost { get; init; }
 
-    /// <inheritdoc cref="ZabInput.RecoveryOrdered.AreEmptyVotersNew"/>
+    /// <summary>Whether the operator states that the empty voters have never had data.</summary>
     public bool AreEmptyVotersNew { get; init; }
 
-    /// <inheritdoc cref="ZabInput.RecoveryOrdered.Declares"/>
+    /// <summary>The kind of loss, if the tree must continue in the epoch after <see cref="Lost"/>.</summary>
     public LossStage? Declares { get; init; }
 
-    /// <inheritdoc cref="ZabInput.RecoveryOrdered.Replaces"/>
+    /// <summary>With <see cref="LossStage.Restoring"/>: the history of the backup, if it is known.</summary>
     public HistoryId Replaces { get; init; }
 
     /// <summary>Whether the next load of the replica carries the order out. Otherwise its core does.</summary>
     public bool ChangesFiles => Step is RecoveryStep.SetAside or RecoveryStep.Salvage;
-
-    /// <summary>Converts an order for its receiver. Version 0.5.0 would refuse <see cref="Declares"/>.</summary>
-    public static RecoveryOrder Of(PlannedOrder order) =>
-        new(order.Step, order.Replica.Stamp, order.Details.Leader, order.Promised)
-        {
-            Lost = order.Details.Lost,
-            AreEmptyVotersNew = order.Details.AreEmptyVotersNew,
-            Declares = order.Replica.Clock == 0 ? null : order.Details.Declares,
-            Replaces = order.Details.Replaces,
-        };
 
     /// <summary>Decodes an order; null if it is malformed.</summary>
     public static RecoveryOrder? Decode(ReadOnlySpan<byte> bytes)
@@ -66,10 +56,6 @@ internal sealed record RecoveryOrder(RecoveryStep Step, long Stamp, ServerId Lea
     /// <summary>Proves knowledge of the ensemble's secret. The stamp binds the proof to one replica.</summary>
     public static byte[] Sign(ReadOnlySpan<byte> secret, ReadOnlySpan<byte> order) =>
         HMACSHA256.HashData(secret, [.. "GrainKeeper recovery order\n"u8, .. order]);
-
-    /// <summary>Returns the details for the core.</summary>
-    public ZabInput.RecoveryOrdered ToInput() =>
-        new(Leader) { Lost = Lost, Declares = Declares, Replaces = Replaces, AreEmptyVotersNew = AreEmptyVotersNew };
 
     public byte[] Encode()
     {

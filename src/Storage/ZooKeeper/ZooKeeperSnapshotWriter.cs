@@ -140,7 +140,7 @@ public sealed class ZooKeeperSnapshotWriter(ReplicaState state)
             }
 
             due.Add(node);
-            if (!OmitsUnusedLocks || !Placeholder.IsOnlyForLocks(node))
+            if (!OmitsUnusedLocks || !node.IsOnlyForLocks())
             {
                 foreach (var needed in due)
                 {

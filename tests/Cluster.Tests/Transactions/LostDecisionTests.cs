@@ -49,7 +49,7 @@ public sealed class LostDecisionTests
         await cluster.StartAsync(1);
         await cluster.WaitForLeaderAsync();
         await WaitAsync(async () => await bank.LeadersHost(1).Submissions.GetOutcomeAsync(id, 0)
-            is { Status: TransactionStatus.InDoubt, Reason: TwoPhaseCoordinator.LostDecision });
+            is { Status: TransactionStatus.InDoubt, Reason: TransactionReportCodec.LostDecision });
         await WaitAsync(async () => (await GkAsync("list", "--in-doubt")).Contains($"{id}", StringComparison.Ordinal));
         var replica = cluster[1].Services.GetRequiredService<TreeHosts>().Find(TreeName.Root)!.Replica!;
         await WaitAsync(() => Task.FromResult(replica.Latest?.OldestInDoubt is not null));

@@ -40,7 +40,7 @@ public sealed class ClientDescriptionTests
     public void Client_without_an_address_has_none_after_its_description_was_stored()
     {
         var (client, bytes) =
-            (SessionClient.Of(7, Name, Credentials.OfAddress(IPAddress.None)), new ArrayBufferWriter<byte>());
+            (SessionClients.Of(7, Name, Credentials.OfAddress(IPAddress.None)), new ArrayBufferWriter<byte>());
 
         client.Encode(bytes);
 

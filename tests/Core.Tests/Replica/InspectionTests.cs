@@ -146,7 +146,7 @@ public class InspectionTests
     [InlineData(3)]
     public void Sample_of_fixed_size_estimates_frequent_operations_and_rare_large_ones(int seed)
     {
-        var (sampler, client) = (new TrafficSampler(seed), SessionClient.Of(1, ClientName.None, Credentials.None));
+        var (sampler, client) = (new TrafficSampler(seed), SessionClients.Of(1, ClientName.None, Credentials.None));
         var added = 0;
         for (var i = 0; i < 1_000_000; i++)
         {
@@ -171,7 +171,7 @@ public class InspectionTests
         var name = new ClientName("a\e\n\u202e\ud800", new string('h', 1_000), -1, string.Empty);
         var who = Credentials.None.Authenticate("digest", "ann, super:password"u8, null)!;
         var record = new ArrayBufferWriter<byte>();
-        SessionClient.Of(1, name, who).Encode(record);
+        SessionClients.Of(1, name, who).Encode(record);
         var client = SessionClient.Decode(record.WrittenSpan);
         Assert.Equal(("a???\ufffd", 64), (client.Claimed.Application, client.Claimed.Host!.Length));
         Assert.Equal((name, "digest:ann??super"), (client.Claimed, Assert.Single(client.Identities)));

@@ -117,7 +117,7 @@ public sealed class RestorePermissionTests
         _leader.Expect(Ok, Create(EpochFloor.Path, "1073741824"));
 
         Assert.Equal(AclList.ReadOnly, _leader.Tree.Get(EpochFloor.Path).Acl);
-        Assert.Equal((1 << 30, false), (EpochFloor.Read(_leader.Tree).Value, EpochFloor.IsLocal(_leader.Tree)));
+        Assert.Equal((1 << 30, false), (StoredEpochFloor.Read(_leader.Tree).Value, StoredEpochFloor.IsLocal(_leader.Tree)));
     }
 
     [Theory]
@@ -132,7 +132,7 @@ public sealed class RestorePermissionTests
 
         _leader.Expect(Ok, SetData(EpochFloor.Path, "6"));
 
-        Assert.Equal((stored, isProtected), (_leader.DataOf(EpochFloor.Path), EpochFloor.IsLocal(_leader.Tree)));
+        Assert.Equal((stored, isProtected), (_leader.DataOf(EpochFloor.Path), StoredEpochFloor.IsLocal(_leader.Tree)));
         Assert.Equal("7", _leader.Given(SetData(EpochFloor.Path, "7")).DataOf(EpochFloor.Path));
     }
 
@@ -154,7 +154,7 @@ public sealed class RestorePermissionTests
     {
         _leader.Given(data is null ? [] : [Create(EpochFloor.Path, data)]);
 
-        Assert.Equal((floor, false), (EpochFloor.Read(_leader.Tree).Value, EpochFloor.IsLocal(_leader.Tree)));
+        Assert.Equal((floor, false), (StoredEpochFloor.Read(_leader.Tree).Value, StoredEpochFloor.IsLocal(_leader.Tree)));
     }
 
     [Fact]

@@ -40,7 +40,7 @@ public class DeletedTreeFloorTests
 
         Recreate(start + deleted);
 
-        Assert.Equal((start + first, movesPair), (FirstEpoch(), EpochFloor.Read(_root.State.Tree) != Epoch.None));
+        Assert.Equal((start + first, movesPair), (FirstEpoch(), StoredEpochFloor.Read(_root.State.Tree) != Epoch.None));
     }
 
     [Theory]

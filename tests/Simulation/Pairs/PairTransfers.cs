@@ -313,7 +313,7 @@ public sealed class PairTransfers(PairSimulation world, SimRandom random)
                 home?.Deliver(() =>
                 {
                     var isLost = home.Roles.Current?.Find(new(id, TransactionRole.Coordinator))?.Outcome
-                        is SubmissionOutcome.InDoubt { Reason: TwoPhaseCoordinator.LostDecision };
+                        is SubmissionOutcome.InDoubt { Reason: TransactionReportCodec.LostDecision };
                     if ((isLost || LacksState(listed.Terms!, transaction)) && !EndsByItself(listed.Terms!))
                     {
                         transaction.CheckedUntil = 0;

@@ -11,9 +11,9 @@ namespace GrainKeeper.Client.Sessions;
 /// <summary>Writes the bodies of requests.</summary>
 internal static class RequestBodies
 {
-    /// <summary>See <see cref="ReplyCache.ReceiptPath"/>.</summary>
+    /// <summary>See <see cref="CachedReplies.ReceiptPath"/>.</summary>
     internal static ReadOnlyMemory<byte> Receipt { get; } = Multi(
-        [.. Enumerable.Repeat(new TreeOperation.Check(Encoding.UTF8.GetString(ReplyCache.ReceiptPath), -1), 2)],
+        [.. Enumerable.Repeat(new TreeOperation.Check(Encoding.UTF8.GetString(CachedReplies.ReceiptPath), -1), 2)],
         new Chroot(string.Empty));
 
     internal static OpCode TypeOf(CreateMode mode) => mode switch

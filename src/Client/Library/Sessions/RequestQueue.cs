@@ -465,7 +465,7 @@ internal sealed class WriteWindow
     /// <summary>Whether the request may be sent now.</summary>
     internal bool CanSend(PendingRequest request) =>
         !HasReplyCache || !request.IsWrite || _writes == 0
-        || (_writes < _replyCacheSize && _bytes + request.MaxReplySize <= ReplyCache.MaxSessionBytes
+        || (_writes < _replyCacheSize && _bytes + request.MaxReplySize <= CachedReplies.MaxBytes
             && (_writes < MaxLargeWrites || _requestBytes < MaxRequestBytes));
 
     /// <summary>Whether a <see cref="RequestBodies.Receipt"/> is due, and all earlier writes are answered.</summary>

@@ -227,7 +227,8 @@ public sealed class PaxosLeader : CoordinatorStateMachine
         {
             Clear(TransactionTimer.Inquiry);
             Emit(
-                new TransactionEffect.Completed(new SubmissionOutcome.InDoubt(Id, TwoPhaseCoordinator.LostDecision)),
+                new TransactionEffect.Completed(
+                    new SubmissionOutcome.InDoubt(Id, TransactionReportCodec.LostDecision)),
                 TimelineKind.Noted,
                 "in doubt: a majority of the acceptors may have lost its votes");
         }

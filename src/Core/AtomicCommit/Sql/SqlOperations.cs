@@ -165,7 +165,7 @@ public sealed record SqlOperations(IReadOnlyList<SqlStatement> Statements, SqlIs
         Tag.BigInt => new SqlValue.BigInt(r.Long("bigint")),
         Tag.Double => new SqlValue.Double(BitConverter.Int64BitsToDouble(r.Long("double"))),
         Tag.Bool => new SqlValue.Bool(r.Bool("bool")),
-        Tag.Bytes => new SqlValue.Bytes(r.Payload("bytes")),
+        Tag.Bytes => new SqlValue.Bytes(r.Bytes("bytes", TransactionRequest.MaxPayload)),
         Tag.Numeric => new SqlValue.Numeric(r.Text("numeric", 64)),
         Tag.Literal => new SqlValue.Literal(r.LongText("literal", TransactionRequest.MaxPayload)),
         var other => throw r.CreateError("type of a parameter", $"{(int)other} is unknown"),

@@ -11,10 +11,6 @@ namespace GrainKeeper.Core.AtomicCommit.TwoPhase;
 public sealed class TwoPhaseCoordinator(TransactionId id, CommitOptions options, IReadOnlyList<TransactionRecord> records, bool mayBegin)
     : CoordinatorStateMachine(id, TransactionRole.Coordinator, options, mayBegin)
 {
-    /// <summary>The reason of an outcome that stays in doubt because records may be lost.</summary>
-    public const string LostDecision = "it began in another ensemble, or before a promotion, a restore or the loss of "
-        + "disks, so its decision may be missing here: compare the participants' data";
-
     /// <summary>Whether its records were deleted with their tree, while the other trees kept their commits.</summary>
     internal bool IsOfDeletedTree { get; set; }
 

@@ -101,7 +101,7 @@ internal sealed class ChildSelector(ReplicaState state, bool skipAcl)
             var name = store.NameOf(child);
             if (LockQueue.IsEntry(name, isEphemeral: false, out var number) && number >= 0)
             {
-                _entries.Add(new(child, number, name.IndexOf(wanted.Text) >= 0, NodeStore.IsBarrierName(name)));
+                _entries.Add(new(child, number, name.IndexOf(wanted.Text) >= 0, LockQueue.IsBarrierName(name)));
                 if (store[child].Czxid >= wanted.From && store[child].Czxid <= wanted.To
                     && new NodeRef(store, child).EphemeralOwner == session)
                 {

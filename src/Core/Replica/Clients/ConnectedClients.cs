@@ -137,7 +137,7 @@ internal sealed class ConnectedClients : IWatchSink
     /// <summary>Updates the description of a client that has opened its session or has authenticated.</summary>
     public void Identify(ConnectedClient client, Zxid applied)
     {
-        var next = SessionClient.Of(client.SessionId, client.Name ?? ClientName.None, client.Credentials);
+        var next = SessionClients.Of(client.SessionId, client.Name ?? ClientName.None, client.Credentials);
         if (client.Description?.Identities.SequenceEqual(next.Identities) == true)
         {
             return;

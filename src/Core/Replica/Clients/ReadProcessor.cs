@@ -244,7 +244,7 @@ internal sealed class ReadProcessor(
 
         if (error == ErrorCode.NoNode && SettingsNode.IsPath(request.Path))
         {
-            var data = SettingsNode.Encode(options, state);
+            var data = SettingsText.Encode(options, state);
             new GetDataResponse(data, false, default(Stat) with { DataLength = data.Length }).Write(writer);
             return ErrorCode.Ok;
         }
@@ -372,7 +372,7 @@ internal sealed class ReadProcessor(
         writer.WriteLong(node.Ttl);
         writer.WriteInt(node.InternalCVersion);
         writer.WriteBool(Allows(client, node.Acl, Permissions.Admin));
-        writer.WriteBool(Placeholder.IsOnlyForLocks(node));
+        writer.WriteBool(node.IsOnlyForLocks());
         return ErrorCode.Ok;
     }
 

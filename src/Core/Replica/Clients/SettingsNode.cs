@@ -1,4 +1,3 @@
-using System.Globalization;
 using System.Text;
 using GrainKeeper.Core.Replica.State;
 
@@ -29,22 +28,4 @@ public static class SettingsNode
     }
 
     internal static bool IsPath(ReadOnlySpan<byte> path) => path.SequenceEqual("/zookeeper/settings"u8);
-
-    internal static byte[] Encode(ReplicaOptions options, ReplicaState state) => Encoding.UTF8.GetBytes(string.Create(
-        CultureInfo.InvariantCulture,
-        $"""
-        jute.maxbuffer={options.MaxFrame}
-        minSessionTimeout={options.MinSessionTimeout ?? options.TickTime * 2}
-        skipACL={Text(options.SkipAcl)}
-        extendedTypesEnabled={Text(options.TtlNodes)}
-        enforceQuota={Text(options.EnforceQuota)}
-        readonlymode.enabled={Text(options.ReadOnlyMode)}
-        enforce.auth.schemes={string.Join(',', options.RequiredSchemes)}
-        sasl={Text(options.Sasl)}
-        paired={Text(state.Standby is not null)}
-        reconfigured={Text(state.LatestMembership is not null)}
-        {options.HostSettings}
-        """));
-
-    private static string Text(bool value) => value ? "true" : "false";
 }

@@ -59,9 +59,9 @@ internal static class ForwardingMessageCodec
                     throw new FormatException("a session is created without a timeout");
                 }
 
-                if (body.Length > sizeof(int) && BinaryPrimitives.ReadInt32BigEndian(body[sizeof(int)..]) is < 1 or > TxnReader.MaxReplyCacheSize)
+                if (body.Length > sizeof(int) && BinaryPrimitives.ReadInt32BigEndian(body[sizeof(int)..]) is < 1 or > CachedReplies.MaxCount)
                 {
-                    throw new FormatException($"a session is created that caches fewer than 1 or more than {TxnReader.MaxReplyCacheSize} replies");
+                    throw new FormatException($"a session is created that caches fewer than 1 or more than {CachedReplies.MaxCount} replies");
                 }
 
                 break;

@@ -68,7 +68,7 @@ internal readonly record struct LockLayout(int Top, int Queue, int Leases = Node
         name.Length == 32 && !name.ContainsAnyExcept(Hexadecimal);
 
     /// <summary>Whether a name is that of a commit barrier, which keeps the place of a holder.</summary>
-    public static bool IsBarrier(ReadOnlySpan<byte> name) => NodeStore.IsBarrierName(name);
+    public static bool IsBarrier(ReadOnlySpan<byte> name) => LockQueue.IsBarrierName(name);
 
     /// <summary>Returns what an entry requests; null if no known recipe uses such a name.</summary>
     public static LockEntryMode? ModeOf(ReadOnlySpan<byte> name) =>

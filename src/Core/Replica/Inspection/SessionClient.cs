@@ -19,8 +19,7 @@ public sealed record SessionClient(
     string? Address,
     string[] Identities)
 {
-    private const int MaxIdentities = 8;
-    private const int MaxIdentityLength = 200;
+    private const int MaxStoredIdentities = 64;
 
     /// <summary>The last zxid that its server had applied when the connection got the session.</summary>
     [JsonConverter(typeof(HexadecimalConverter))]
@@ -34,33 +33,6 @@ public sealed record SessionClient(
     [JsonIgnore]
     public (long Opened, long Since, int Identities) Order => (Opened, Since, Identities.Length);
 
-    /// <summary>Describes the client of a session.</summary>
-    public static SessionClient Of(long session, ClientName name, Credentials credentials)
-    {
-        string? address = null;
-        var identities = new List<string>();
-        foreach (var (scheme, id) in credentials.Identities)
-        {
-            if (scheme == AuthSchemes.Ip)
-            {
-                address = id == "255.255.255.255" ? null : id;
-            }
-            else if (scheme != AuthSchemes.Super)
-            {
-                // A client chooses this name freely. It must not look like a list of identities.
-                var user = scheme != AuthSchemes.Digest ? id
-                    : string.Concat(id.Split(':')[0].Select(c => c == ',' || char.IsWhiteSpace(c) ? '?' : c));
-                identities.Add(ClientName.Printable($"{scheme}:{user}", MaxIdentityLength)!);
-            }
-        }
-
-        // A client can add any number of digests, which must not displace its other identities.
-        var kept = identities.Count <= MaxIdentities ? identities
-            : identities.OrderBy(i => i.StartsWith(AuthSchemes.Digest, StringComparison.Ordinal))
-                .Take(MaxIdentities).Append("…");
-        return new(session, name, address, credentials.IsSuper ? [.. kept, AuthSchemes.Super] : [.. kept]);
-    }
-
     /// <summary>Decodes only the session of a record.</summary>
     public static long DecodeSession(ReadOnlySpan<byte> bytes) => new CompactReader(bytes).Fixed64("session");
 
@@ -73,7 +45,7 @@ public sealed record SessionClient(
         var name = new ClientName(
             reader.Text("application"), reader.Text("host"), reader.Signed32("process"), reader.Text("version"));
         var address = reader.Text("address");
-        var identities = new string[reader.Count(smallest: 1, Credentials.MaxIdentities, "identities")];
+        var identities = new string[reader.Count(smallest: 1, MaxStoredIdentities, "identities")];
         for (var i = 0; i < identities.Length; i++)
         {
             identities[i] = reader.Text("identity");

@@ -28,7 +28,7 @@ public sealed class TransactionAuthors(string tree)
         if (reader.Header.Type == OpCode.CommitFinish)
         {
             return _prepared.Remove(TransactionRecordCodec.DecodeKey(first.Data.ToArray()), out var caller)
-                ? SessionClient.Of(0, ClientName.None, caller)
+                ? SessionClients.Of(0, ClientName.None, caller)
                 : null;
         }
 

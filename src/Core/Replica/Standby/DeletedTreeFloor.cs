@@ -114,7 +114,7 @@ internal sealed class DeletedTreeFloor(ReplicaState state)
 
         _nextWrite = now + RetryDelay;
         if (state.Standby is { } record && Value > EndOfActiveEpochs(record, state.LastApplied.Epoch)
-            && Value > EpochFloor.Read(state.Tree))
+            && Value > StoredEpochFloor.Read(state.Tree))
         {
             // The pair moves to later epochs before new trees reach the limit of the present ones.
             yield return EpochAlignment.Write(state.Tree, EpochFloor.Utf8Path, EpochFloor.Encode(Value));

@@ -31,7 +31,7 @@ public sealed class EpochAlignment
     internal WriteRequest? Continue(Epoch lowest, Epoch led, DataTree tree, long now)
     {
         _wait = _wait?.Led == led ? _wait : (led, now + Delay);
-        if (now < _wait.Value.Due || lowest <= Epoch.Max(led, EpochFloor.Read(tree)) || lowest.Value > EpochFloor.Max)
+        if (now < _wait.Value.Due || lowest <= Epoch.Max(led, StoredEpochFloor.Read(tree)) || lowest.Value > EpochFloor.Max)
         {
             return null;
         }

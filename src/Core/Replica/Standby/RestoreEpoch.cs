@@ -22,7 +22,7 @@ public static class RestoreEpoch
 
         // A participant's transaction has the epoch of its coordinator's tree, which may be ahead of this one.
         var ofRoles = state.TransactionRecordTable.Unsettled.Select(r => r.Key.Id.Incarnation).DefaultIfEmpty().Max();
-        Epoch[] used = [last, EpochFloor.Read(state.Tree), new((int)Math.Clamp(ofRoles, 0, EpochFloor.Max))];
+        Epoch[] used = [last, StoredEpochFloor.Read(state.Tree), new((int)Math.Clamp(ofRoles, 0, EpochFloor.Max))];
         return Epoch.Max(chosen, used.Max().Next());
     }
 

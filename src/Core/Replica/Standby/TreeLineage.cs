@@ -105,7 +105,7 @@ internal sealed class TreeLineage(
         || peer.CurrentEpoch.Value - ExpectedEpoch.Value >= EpochsOfOldRestore);
 
     private Epoch ExpectedEpoch => Epoch.Max(
-        Epoch.Max(state.LastApplied.Epoch, EpochFloor.Read(state.Tree)), Epoch.Max(Lineage.FirstEpoch, DueLoss.Epoch));
+        Epoch.Max(state.LastApplied.Epoch, StoredEpochFloor.Read(state.Tree)), Epoch.Max(Lineage.FirstEpoch, DueLoss.Epoch));
 
     /// <summary>A new tree has lost nothing, although it begins in a late epoch.</summary>
     private bool HasNewGap => IsDeclared
@@ -323,8 +323,8 @@ internal sealed class TreeLineage(
 
     private Epoch ReadFloor()
     {
-        var floor = EpochFloor.Read(state.Tree);
-        SharedFloor = isRoot && floor != default && !EpochFloor.IsLocal(state.Tree) ? floor : default;
+        var floor = StoredEpochFloor.Read(state.Tree);
+        SharedFloor = isRoot && floor != default && !StoredEpochFloor.IsLocal(state.Tree) ? floor : default;
         return floor;
     }
 

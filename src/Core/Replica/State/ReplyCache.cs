@@ -15,16 +15,7 @@ namespace GrainKeeper.Core.Replica.State;
 /// </remarks>
 public sealed class ReplyCache
 {
-    /// <summary>The maximum size of all cached replies of a session. The newest reply is kept even if it alone is larger.</summary>
-    public const int MaxSessionBytes = 1024 * 1024;
-
     private readonly Dictionary<long, SessionReplyCache> _sessions = [];
-
-    /// <summary>
-    /// A multi of only two checks of this node is a <i>receipt</i>: its client has all earlier replies, so they are
-    /// discarded. For servers before 0.5.0 it is an ordinary write.
-    /// </summary>
-    public static ReadOnlySpan<byte> ReceiptPath => "/zookeeper/quota"u8;
 
     /// <summary>The number of such sessions.</summary>
     public int Count => _sessions.Count;
@@ -97,7 +88,7 @@ public sealed class ReplyCache
         var checks = 0;
         for (; multi.MoveNext(out var operation); checks++)
         {
-            if (operation.Type != OpCode.Check || !operation.Path.SequenceEqual(ReceiptPath))
+            if (operation.Type != OpCode.Check || !operation.Path.SequenceEqual(CachedReplies.ReceiptPath))
             {
                 return false;
             }
@@ -112,24 +103,6 @@ public sealed class ReplyCache
 /// <param name="Error">The result.</param>
 /// <param name="Body">The body of the reply, without its header; empty after an error.</param>
 public readonly record struct CachedReply(Zxid Zxid, ErrorCode Error, ReadOnlyMemory<byte> Body);
-
-/// <summary>
-/// Arithmetic for the numbers of a session's writes: 1, 2, 3, …, and 1 again after <see cref="int.MaxValue"/>. There are no gaps, so the last number
-/// determines the next one. Because the numbers wrap around, a number precedes another one if it is less than half of the range behind it.
-/// </summary>
-public static class WriteSequenceNumber
-{
-    private const int HalfWay = 1 << 30;
-
-    /// <summary>The number after this one. 0 precedes the first number.</summary>
-    /// <param name="number">The number.</param>
-    public static int Next(int number) => number == int.MaxValue ? 1 : number + 1;
-
-    /// <summary>Whether a number is equal to another one or precedes it.</summary>
-    /// <param name="number">The number.</param>
-    /// <param name="last">The other number.</param>
-    public static bool IsUpTo(int number, int last) => number > 0 && last > 0 && ((last - number) & int.MaxValue) < HalfWay;
-}
 
 /// <summary>
 /// The replies to the last writes of one session, by write number. Their number and size are limited. The client keeps its pending writes within the same limits,
@@ -197,7 +170,7 @@ internal sealed class SessionReplyCache(int max)
         LastWrite = number;
         _results.Add(result);
         _bytes += result.Body.Length;
-        while (_results.Count > max || (_bytes > ReplyCache.MaxSessionBytes && _results.Count > 1))
+        while (_results.Count > max || (_bytes > CachedReplies.MaxBytes && _results.Count > 1))
         {
             _bytes -= _results.RemoveFirst().Body.Length;
         }

@@ -62,9 +62,9 @@ internal sealed class ReplyCacheSerializer(ReplyCache table)
 
         while (reader.Unsigned32("size of the reply cache") is not 0 and var max)
         {
-            if (max > TxnReader.MaxReplyCacheSize)
+            if (max > CachedReplies.MaxCount)
             {
-                throw new FormatException($"a session cannot cache {max} replies; 1 to {TxnReader.MaxReplyCacheSize} are possible");
+                throw new FormatException($"a session cannot cache {max} replies; 1 to {CachedReplies.MaxCount} are possible");
             }
 
             var id = reader.Fixed64("session id");

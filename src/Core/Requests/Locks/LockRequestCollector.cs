@@ -94,7 +94,7 @@ internal static class LockRequestCollector
 
     private static void Create(ReadOnlyMemory<byte> path, CreateMode mode, int part, List<LockRequest> needs)
     {
-        var isBarrier = NodeStore.IsBarrierName(path.Span[(path.Span.LastIndexOf((byte)'/') + 1)..]);
+        var isBarrier = LockQueue.IsBarrierName(path.Span[(path.Span.LastIndexOf((byte)'/') + 1)..]);
         if (mode is CreateMode.PersistentSequential or CreateMode.EphemeralSequential or CreateMode.PersistentSequentialTtl)
         {
             // The name of a sequential node depends on every earlier create under the same parent, and may equal a name that another request uses.

@@ -50,10 +50,10 @@ public class SessionReplyCacheTests
         Assert.Equal((3, 5), (results.Count, results.LastWrite));
         Assert.Equal([null, null, 3L, 4L, 5L], Enumerable.Range(1, 5).Select(n => results.Find(n)?.Zxid.Value));
 
-        results.Add(6, Result(6, (ReplyCache.MaxSessionBytes / 2) + 1));
-        results.Add(7, Result(7, ReplyCache.MaxSessionBytes / 2));
+        results.Add(6, Result(6, (CachedReplies.MaxBytes / 2) + 1));
+        results.Add(7, Result(7, CachedReplies.MaxBytes / 2));
         Assert.Equal([7L], Enumerable.Range(0, results.Count).Select(i => results[i].Zxid.Value));
-        results.Add(8, Result(8, ReplyCache.MaxSessionBytes * 2));
+        results.Add(8, Result(8, CachedReplies.MaxBytes * 2));
         Assert.Equal([8L], Enumerable.Range(0, results.Count).Select(i => results[i].Zxid.Value));
     }
 

@@ -104,7 +104,7 @@ public sealed class CoordinatorAdmission(
 
             if (SubmissionRules.MayLackVotes(id, request, incarnation.Lineage))
             {
-                return new(null, new SubmissionOutcome.InDoubt(id, TwoPhaseCoordinator.LostDecision));
+                return new(null, new SubmissionOutcome.InDoubt(id, TransactionReportCodec.LostDecision));
             }
 
             role = incarnation.Add(new HostedTransactionRole(incarnation, key, request.Descriptor.Protocol));
