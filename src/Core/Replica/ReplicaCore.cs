@@ -55,7 +55,7 @@ public sealed class ReplicaCore : IZabApplication
     private readonly ConnectedClients _connections;
     private readonly ClientRequestProcessor _clients;
     private readonly AppliedChangeHandler _changes;
-    private readonly KeeperFeatures _features;
+    private readonly ClickHouseFeatures _features;
     private readonly SnapshotScheduler _snapshots;
     private readonly SoftQuotaMonitor _quotas;
     private readonly AuditTrail? _audit;
@@ -141,11 +141,11 @@ public sealed class ReplicaCore : IZabApplication
         _access = new AccessPolicy(options);
         _changes = new AppliedChangeHandler(
             _connections.Watches, _connections.FirstContender, _listsTrees, _quotas, _audit);
-        _features = new KeeperFeatures(state, _host, options.TtlNodes);
+        _features = new ClickHouseFeatures(state, _host, options.TtlNodes);
         _clients = new ClientRequestProcessor(self, options, state, _peer.History.RecentLog, _connections, _features, _audit, firstChannel << SessionBits);
         _reports = new ReplicaReportBuilder(options.Tree, state, _connections, options.SkipAcl);
         Queries = new ReplicaQueries(state, _connections, _lineage, options.SkipAcl);
-        _followsZooKeeper = options.Standby;
+        _followsZooKeeper = options.FollowsZooKeeper;
         _clients.FindRefusal = () => _standby.ClientRefusal;
         _clients.Service = Service;
         if (_followsZooKeeper)

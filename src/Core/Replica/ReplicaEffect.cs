@@ -74,7 +74,7 @@ public abstract record ReplicaEffect : Effect
     /// <param name="Number">The number of its survey.</param>
     public sealed record DescribeLedTrees(ServerId Asker, long Number) : ReplicaEffect;
 
-    /// <summary>ZooKeeper's hash of the tree after a transaction; only with <see cref="ReplicaOptions.Standby"/>.</summary>
+    /// <summary>ZooKeeper's hash of the tree after a transaction; only with <see cref="ReplicaOptions.FollowsZooKeeper"/>.</summary>
     /// <param name="Zxid">The transaction.</param>
     /// <param name="Hash">The hash.</param>
     public sealed record TreeHashed(Zxid Zxid, ulong Hash) : ReplicaEffect;

@@ -45,7 +45,7 @@ public abstract record ReplicaInput
         public ClientName? Name { get; init; }
     }
 
-    /// <summary>The replica no longer follows a leader outside of this ensemble; see <see cref="ReplicaOptions.Standby"/>.</summary>
+    /// <summary>The replica no longer follows a leader outside of this ensemble; see <see cref="ReplicaOptions.FollowsZooKeeper"/>.</summary>
     public sealed record StandbyEnded : ReplicaInput;
 
     /// <summary>Complete frames of one connection, without their length prefixes, in order. The replica owns the bytes from now on.</summary>

@@ -152,7 +152,7 @@ public sealed record ReplicaOptions
     /// <see cref="ReplicaInput.StandbyEnded"/>. Such a replica serves only new read-only sessions. It refuses other sessions at once, so that clients try
     /// their next address. Default false.
     /// </summary>
-    public bool Standby { get; init; }
+    internal bool FollowsZooKeeper { get; init; }
 
     /// <summary>
     /// Whether clients are refused until the ensemble has joined a pair (<c>standby.required</c>). So an ensemble that

@@ -332,7 +332,7 @@ internal sealed record LoadedReplica(ReplicaStorage Storage, ReplicaState State,
         var largest = tree.Ensemble.Quorum.Members.Count == 1 ? LogFormat.MaxPayload : ZabEnvelopeCodec.MaxTxnPayload;
         var options = tree.Options.Replica with
         {
-            Standby = tree is TreeContext { OutsideLeader.IsActive: true },
+            FollowsZooKeeper = tree is TreeContext { OutsideLeader.IsActive: true },
             MaxTxnBytes = Math.Min(tree.Options.Replica.MaxTxnBytes, largest),
         };
         var newId = HistoryId.From(RandomNumberGenerator.GetBytes(sizeof(long)));

@@ -7,7 +7,7 @@ using GrainKeeper.Lab.World;
 namespace GrainKeeper.Lab.Programs;
 
 /// <summary>
-/// Hosts a <see cref="ProgramCommit"/>. It makes the requests of the client's <c>EnlistedCommit</c>, with
+/// Hosts a <see cref="ProgramCommit"/>. It makes the requests of the client's <c>ProgramCommitHost</c>, with
 /// <c>HostFinisher</c> and connections of Npgsql, in the same order.
 /// </summary>
 internal sealed class ModelCommit

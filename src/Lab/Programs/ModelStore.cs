@@ -2,7 +2,7 @@ using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Lab.Programs;
 
-/// <summary>The requests of the client's <c>EnlistedTransactionStore</c> that take several steps.</summary>
+/// <summary>The requests of the client's <c>RecordStore</c> that take several steps.</summary>
 /// <param name="process">Sends them.</param>
 /// <param name="session">Null for a session that is replaced when it ends.</param>
 internal sealed class ModelStore(ModelProcess process, ModelSession? session)

@@ -6,7 +6,7 @@ namespace GrainKeeper.Lab.Programs;
 
 /// <summary>
 /// A recovery worker, which hosts <see cref="WorkerRound{T}"/> and <see cref="WorkerDecision"/> as the client's
-/// <c>EnlistedTransactionRecovery</c> and <c>PreparedFinisher</c> do. It omits a round that could only repeat the
+/// <c>RecoveryWorker</c> and <c>PreparedFinisher</c> do. It omits a round that could only repeat the
 /// previous one.
 /// </summary>
 internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, ProgramWorld.WorkerName)

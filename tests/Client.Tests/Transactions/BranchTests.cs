@@ -416,7 +416,7 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
     }
 
     private static string Forge(string record, string caller) => record + "." + Base64Url.EncodeToString(
-        EnlistedTransactionStore.EncodeCommitted(new EnlistedTransactionRecord { Caller = caller }));
+        RecordStore.EncodeCommitted(new EnlistedTransactionRecord { Caller = caller }));
 
     private static Task<string> TokenOfAsync(TransactionBuilder transaction) =>
         transaction.RunCallAsync(call => Task.FromResult(call.Token.ToString()), default);

@@ -71,9 +71,9 @@ public sealed class ChangingPasswordTests(ShopDatabases shop) : RecipeTest
         var branch = FormattableString.Invariant($"{id}/{process}");
         await ShopDatabases.RunAsync(
             source, $"BEGIN; INSERT INTO taken VALUES ({order}); PREPARE TRANSACTION '{branch}'");
-        await client.MultiAsync(EnlistedTransactionStore.Commit(id, new()));
+        await client.MultiAsync(RecordStore.Commit(id, new()));
         await using var worker = new NpgsqlRecoverableDatabase(source);
-        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        var recovery = new RecoveryWorker(client, Replica.Clock, NullLogger.Instance);
         await Eventually.Is(
             async () =>
             {

@@ -201,7 +201,7 @@ public sealed class CommitFinishingTests : ScriptedCommitTest
     public async Task Disposal_does_not_prolong_a_short_wait_for_the_outcome()
     {
         await using var commit = await BeginAsync(timeout: 100);
-        await using var slower = new EnlistedCommit(Client, "root:7:2", TimeSpan.FromSeconds(2.5));
+        await using var slower = new ProgramCommitHost(Client, "root:7:2", TimeSpan.FromSeconds(2.5));
         Enlist("a");
         slower.Enlist(new FakeResource());
         await Task.WhenAll(commit.StoreAsync(), slower.StoreAsync());
@@ -231,7 +231,7 @@ public sealed class CommitFinishingTests : ScriptedCommitTest
         {
             Calls.Enqueue("vote");
             var vote = Assert.Single(votes);
-            var write = EnlistedTransactionStore.CommitEncoded(vote.Record, vote.Committed);
+            var write = RecordStore.CommitEncoded(vote.Record, vote.Committed);
             await (commits ? ApplyAsync(write) : Task.CompletedTask);
             return mayBeLocked;
         });

@@ -68,7 +68,7 @@ public sealed class CommitHostFailureTests : ScriptedCommitTest
         options.FilteredLevels.Add(LogLevel.Warning);
         var logger = new FakeLogger(FakeLogCollector.Create(options));
         var client = await ConnectAsync(LoopbackReplica.Options() with { Logger = logger });
-        await using var commit = new EnlistedCommit(client, Ticket, TimeSpan.FromSeconds(60));
+        await using var commit = new ProgramCommitHost(client, Ticket, TimeSpan.FromSeconds(60));
         commit.Enlist(new Participant("a", Calls) { Committing = Fail });
         commit.Enlist(new OrderingParticipant("b", Calls));
 

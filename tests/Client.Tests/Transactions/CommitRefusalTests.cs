@@ -212,7 +212,7 @@ public sealed class CommitRefusalTests : ScriptedCommitTest
     {
         await using var commit = await BeginAsync();
         await Client.CreateAsync("/grainkeeper");
-        await Client.CreateAsync(EnlistedTransactionStore.Root, "foreign"u8.ToArray());
+        await Client.CreateAsync(RecordStore.Root, "foreign"u8.ToArray());
         Enlist("a");
 
         var outcome = await CommitAsync();

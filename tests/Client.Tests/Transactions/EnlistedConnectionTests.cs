@@ -292,7 +292,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
 
         // A failover could undo the rollbacks, so their record stays.
         await RecoverAsync(
-            new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance),
+            new RecoveryWorker(client, Replica.Clock, NullLogger.Instance),
             [new(shop.Orders), new(shop.Stock)],
             async () => await shop.CountPreparedAsync() == 0 && await client.EnlistedTransactions.ListAsync()
                 .SingleAsync() is { State: EnlistedTransactionState.Aborted, IsFinished: true });
@@ -311,7 +311,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         var orders = (NpgsqlConnection)context.Database.GetDbConnection();
         var isScope = way.StartsWith("scope", StringComparison.Ordinal);
         var isCommitted = isScope ? await Task.Run(OrderInScopeAsync) : await OrderWithBuilderAsync();
-        await RecoverAsync(new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance), [new(shop.Orders), new(shop.Stock)], async () => await shop.CountPreparedAsync() == 0);
+        await RecoverAsync(new RecoveryWorker(client, Replica.Clock, NullLogger.Instance), [new(shop.Orders), new(shop.Stock)], async () => await shop.CountPreparedAsync() == 0);
         output.WriteLine($"{way}: {(isCommitted ? "committed" : "aborted")}");
         Assert.Equal((isCommitted, isCommitted), await shop.FindAsync(_order));
 
@@ -535,7 +535,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         {
             ("one prepared", () => resources[0].PrepareAsync(id + "/1", default)),
             ("both prepared", () => resources[1].PrepareAsync(id + "/2", default)),
-            ("decided", () => program.MultiAsync(EnlistedTransactionStore.Commit(id, record))),
+            ("decided", () => program.MultiAsync(RecordStore.Commit(id, record))),
             ("one committed", () => resources[0].CommitAsync(id + "/1", default)),
         };
         foreach (var (_, run) in steps.Take(steps.FindIndex(s => s.Name == step) + 1))
@@ -547,7 +547,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         await orders.CloseAsync();
         await stock.CloseAsync();
         var clock = new AdvanceableTimeProvider();
-        var recovery = new EnlistedTransactionRecovery(client, clock, NullLogger.Instance);
+        var recovery = new RecoveryWorker(client, clock, NullLogger.Instance);
         NpgsqlRecoverableDatabase[] databases = [new(shop.Orders), new(shop.Stock)];
         if (!isCommitted)
         {
@@ -620,7 +620,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         var requests = Enumerable.Range(0, Requests).Select(_ => ShopDatabases.RunAsync(pool, $"INSERT INTO orders VALUES ({_order}) ON CONFLICT DO NOTHING")).ToList();
         await Eventually.Is(async () => await shop.CountConnectionsAsync(id, "wait_event_type = 'Lock'") == Requests, "the requests to wait for the lock");
         using var stop = new CancellationTokenSource();
-        var working = new EnlistedTransactionRecovery(await ConnectAsync(), TimeProvider.System, NullLogger.Instance).RunAsync(new NpgsqlRecoverableDatabase(pool), stop.Token);
+        var working = new RecoveryWorker(await ConnectAsync(), TimeProvider.System, NullLogger.Instance).RunAsync(new NpgsqlRecoverableDatabase(pool), stop.Token);
         await program.DisposeAsync();
         var ended = System.Diagnostics.Stopwatch.GetTimestamp();
         await Task.WhenAll(requests).WaitAsync(TimeSpan.FromSeconds(TestDepth.Of(gate: 60, whole: 5)));
@@ -754,7 +754,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
 
         // If the program's connection is still open, Npgsql commits on another one, which lacks the certificates.
         await using var database = new NpgsqlRecoverableDatabase(source);
-        await RecoverAsync(new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance), [database], async () => (await database.ListAsync(string.Empty, default)).Branches.Count == 0);
+        await RecoverAsync(new RecoveryWorker(client, Replica.Clock, NullLogger.Instance), [database], async () => (await database.ListAsync(string.Empty, default)).Branches.Count == 0);
         await ShopDatabases.RunAsync(source, "INSERT INTO orders VALUES (1)");
     }
 
@@ -836,7 +836,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         }
     }
 
-    private static async Task RecoverAsync(EnlistedTransactionRecovery recovery, NpgsqlRecoverableDatabase[] databases, Func<Task<bool>> isDone)
+    private static async Task RecoverAsync(RecoveryWorker recovery, NpgsqlRecoverableDatabase[] databases, Func<Task<bool>> isDone)
     {
         var ended = databases.Select(_ => new HashSet<string>()).ToArray();
         for (var until = Environment.TickCount64 + 60_000; !await isDone(); await Task.Delay(100))

@@ -15,7 +15,7 @@ public sealed class EnlistedTransactionHistoryTests
         var id = Guid.NewGuid().ToString();
         var history = new EnlistedTransactionHistory(id, null, null);
         var record = new EnlistedTransactionRecord { Program = "shop", Databases = [new EnlistedDatabase("db1:5432/orders", "1/2")] };
-        history.Add(new NodeChange(1, DateTimeOffset.UnixEpoch, 1, NodeChangeType.Created, EnlistedTransactionStore.PathOf(id)) { Data = record.Encode() });
+        history.Add(new NodeChange(1, DateTimeOffset.UnixEpoch, 1, NodeChangeType.Created, RecordStore.PathOf(id)) { Data = record.Encode() });
         history.IsComplete = isComplete;
         Assert.Equal(isComplete, history.Outcome is TransactionOutcome.Aborted);
         Assert.Equal(!isComplete, history.Outcome is null);

@@ -19,7 +19,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         var client = await ConnectAsync();
         var (committed, aborted) = (await EndAsync(client, isCommitted: true), await EndAsync(client, isCommitted: false));
         var database = new FakeDatabase { Prepared = [committed + "/1", aborted + "/1"], CommitFailure = new TimeoutException("no answer") };
-        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        var recovery = new RecoveryWorker(client, Replica.Clock, NullLogger.Instance);
         HashSet<string> ended = [];
         await recovery.RecoverAsync(database, ended, default);
         Assert.Equal([$"roll back {aborted}/1", $"commit {committed}/1"], database.Calls);
@@ -47,7 +47,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         var client = await ConnectAsync();
         var id = await EndAsync(client, isCommitted: false);
         var database = new FakeDatabase { Prepared = [id[..19], id[..19] + "\u0001", id, id + "\n/1", id + "/\u0001", id + "/1'", id + "/1/1", id + "/1"] };
-        await new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance).RecoverAsync(database, [], default);
+        await new RecoveryWorker(client, Replica.Clock, NullLogger.Instance).RecoverAsync(database, [], default);
         Assert.Equal([$"roll back {id}/1"], database.Calls);
     }
 
@@ -58,7 +58,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         var client = await ConnectAsync();
         var branch = await EndAsync(client, isCommitted: true) + "/-2147483648";
         var database = new FakeDatabase { Prepared = [branch] };
-        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        var recovery = new RecoveryWorker(client, Replica.Clock, NullLogger.Instance);
         await recovery.RecoverAsync(database, [], default);
         Assert.Equal([$"commit {branch}"], database.Calls);
     }
@@ -71,7 +71,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         var (first, second) = (Guid.NewGuid() + "/1", Guid.NewGuid() + "/77");
         var database = new FakeDatabase { Prepared = [first, "gk:other:1"] };
         var logger = new FakeLogger();
-        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, logger);
+        var recovery = new RecoveryWorker(client, Replica.Clock, logger);
         await recovery.RecoverAsync(database, [], default);
         await recovery.RecoverAsync(database, [], default);
         Assert.Contains(first, Assert.Single(logger.Collector.GetSnapshot()).Message, StringComparison.Ordinal);
@@ -86,13 +86,13 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
     public async Task Database_that_a_committed_scope_did_not_name_commits()
     {
         var client = await ConnectAsync();
-        await using var scope = new EnlistedCommit(client, null, TimeSpan.FromSeconds(60));
+        await using var scope = new ProgramCommitHost(client, null, TimeSpan.FromSeconds(60));
         scope.Enlist(new FakeResource());
         Assert.IsType<TransactionOutcome.Committed>(await scope.CommitAsync(new MultiDecider([]), default));
         var id = await scope.GetIdAsync();
         await Eventually.Is(async () => (await client.EnlistedTransactions.ReadAsync(id, default))!.IsFinished, "the end in the named database");
         var other = new FakeDatabase { Prepared = [id + "/2"] };
-        await new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance).RecoverAsync(other, [], default);
+        await new RecoveryWorker(client, Replica.Clock, NullLogger.Instance).RecoverAsync(other, [], default);
         Assert.Equal([$"commit {id}/2"], other.Calls);
         Replica.Clock.Advance(TimeSpan.FromSeconds(15));
         await Eventually.Is(async () => await client.EnlistedTransactions.ReadAsync(id, default) is null, "the deletion of the record");
@@ -106,7 +106,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         await client.EnlistedTransactions.DeleteAsync(id, -1, default);
         var database = new FakeDatabase { Prepared = [id + "/2"] };
         var logger = new FakeLogger();
-        await new EnlistedTransactionRecovery(client, Replica.Clock, logger).RecoverAsync(database, [], default);
+        await new RecoveryWorker(client, Replica.Clock, logger).RecoverAsync(database, [], default);
         Assert.Equal([$"roll back {id}/2"], database.Calls);
         Assert.Contains(
             $"{id} was rolled back in db1/orders, because it has no record",
@@ -120,7 +120,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         string id;
         await using (var program = await Replica.ConnectAsync())
         {
-            await using var scope = new EnlistedCommit(program, null, TimeSpan.FromSeconds(60));
+            await using var scope = new ProgramCommitHost(program, null, TimeSpan.FromSeconds(60));
             scope.Enlist(new FakeResource());
             Assert.IsType<TransactionOutcome.Committed>(await scope.CommitAsync(new MultiDecider([]), default));
             id = await scope.GetIdAsync();
@@ -138,7 +138,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         await RunAsync();
         Assert.Equal([recent], await client.EnlistedTransactions.ListAsync().Select(t => t.Id).ToListAsync());
 
-        Task RunAsync() => new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance).RecoverAsync(new FakeDatabase(), [], default);
+        Task RunAsync() => new RecoveryWorker(client, Replica.Clock, NullLogger.Instance).RecoverAsync(new FakeDatabase(), [], default);
     }
 
     [Fact]
@@ -149,7 +149,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         var finished = _record with { Decision = EnlistedTransactionRecord.Commit, Databases = [_record.Databases[0] with { IsFinished = true }] };
         await client.EnlistedTransactions.WriteAsync(id, finished);
         var clock = new AdvanceableTimeProvider();
-        var recovery = new EnlistedTransactionRecovery(client, clock, NullLogger.Instance);
+        var recovery = new RecoveryWorker(client, clock, NullLogger.Instance);
         var database = new FakeDatabase();
         var (first, second) = (await CountAsync(), await CountAsync());
         Assert.Equal(first - 1, second);
@@ -172,7 +172,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         var client = await ConnectAsync();
         var id = await EndAsync(client, isCommitted: true);
         var database = new FakeDatabase { Contradiction = "its transaction 700 was rolled back" };
-        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        var recovery = new RecoveryWorker(client, Replica.Clock, NullLogger.Instance);
         HashSet<string> ended = [];
         for (var round = 0; round < 3; round++)
         {
@@ -188,7 +188,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
     {
         var client = await ConnectAsync();
         FakeDatabase[] databases = [new(), new() { Server = "2" }];
-        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        var recovery = new RecoveryWorker(client, Replica.Clock, NullLogger.Instance);
         HashSet<string> ended = [];
         async Task RunAsync()
         {
@@ -222,7 +222,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         var aborted = await EndAsync(client, isCommitted: false);
         string[] branches = [committed + "/1", undecided + "/1", lost + "/1", aborted + "/1"];
         var database = new FakeDatabase { Prepared = branches };
-        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        var recovery = new RecoveryWorker(client, Replica.Clock, NullLogger.Instance);
         await recovery.RecoverAsync(database, [], default);
         database.Prepared = [undecided + "/1", lost + "/1", late + "/1"];
         HashSet<string> ended = [];
@@ -261,7 +261,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         string[] inDoubt = [lost, ofLostElection];
         var database = new FakeDatabase { Prepared = [.. aborted.Concat(inDoubt).Select(id => id + "/1")] };
 
-        await new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance)
+        await new RecoveryWorker(client, Replica.Clock, NullLogger.Instance)
             .RecoverAsync(database, [], default);
 
         Assert.Equal(aborted.Select(id => $"roll back {id}/1"), database.Calls);
@@ -279,7 +279,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         var client = await ConnectAsync();
         var own = await EndAsync(client, isCommitted: false);
         var database = new FakeDatabase();
-        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        var recovery = new RecoveryWorker(client, Replica.Clock, NullLogger.Instance);
         await recovery.RecoverAsync(database, [], default);
 
         database.Prepared = [copied + "/1", copied[..24] + "000000000001/1", own + "/1"];
@@ -306,7 +306,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
             ? store.DeleteAsync(id, -1, default)
             : store.WriteAsync(id, record with { Decision = decision == "none" ? null : decision }));
         var database = new FakeDatabase { IsRecovered = true };
-        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        var recovery = new RecoveryWorker(client, Replica.Clock, NullLogger.Instance);
         await recovery.RecoverAsync(database, [], default);
 
         database.Prepared = [id + "/1"];
@@ -327,7 +327,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         await store.WriteAsync(id, new() { Decision = EnlistedTransactionRecord.Abort, Databases = [other] });
         var database = new FakeDatabase { IsRecovered = true, Prepared = [id + "/1"] };
 
-        await new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance)
+        await new RecoveryWorker(client, Replica.Clock, NullLogger.Instance)
             .RecoverAsync(database, [], default);
 
         Assert.Empty(database.Calls);
@@ -340,10 +340,10 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         var before = await ConnectAsync();
         var (id, clock) = (await EndAsync(before, isCommitted: false), new AdvanceableTimeProvider());
         var database = new FakeDatabase { IsRecovered = true };
-        await new EnlistedTransactionRecovery(before, clock, NullLogger.Instance).RecoverAsync(database, [id], default);
+        await new RecoveryWorker(before, clock, NullLogger.Instance).RecoverAsync(database, [id], default);
         Replica.BecomeFormerStandby(isPromoted: true);
         var client = await ConnectAsync();
-        var recovery = new EnlistedTransactionRecovery(client, clock, NullLogger.Instance);
+        var recovery = new RecoveryWorker(client, clock, NullLogger.Instance);
 
         // The program has prepared late and died. Then the database has crashed.
         database.Prepared = [id + "/1"];
@@ -364,7 +364,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
         var client = await ConnectAsync();
         var (store, id) = (client.EnlistedTransactions, await EndAsync(client, isCommitted: true));
         var database = new FakeDatabase();
-        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        var recovery = new RecoveryWorker(client, Replica.Clock, NullLogger.Instance);
         await recovery.RecoverAsync(database, [id], default);
         await recovery.RecoverAsync(database, [id], default);
         Assert.Empty(await UnfinishedAsync(client));
@@ -393,7 +393,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
             Replica.Ahead = TimeSpan.FromHours(hours);
             client = await ConnectAsync();
             var id = await client.EnlistedTransactions.CreateAsync(record);
-            Assert.True((await client.MultiAsync(EnlistedTransactionStore.Commit(id, record))).Succeeded);
+            Assert.True((await client.MultiAsync(RecordStore.Commit(id, record))).Succeeded);
         }
 
         Assert.Equal(2, await CountAfterRoundAsync());
@@ -405,7 +405,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
 
         async Task<int> CountAfterRoundAsync()
         {
-            await new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance)
+            await new RecoveryWorker(client, Replica.Clock, NullLogger.Instance)
                 .RecoverAsync(new FakeDatabase(), [], default);
             return await client.EnlistedTransactions.ListAsync().CountAsync();
         }
@@ -419,7 +419,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
     {
         var store = client.EnlistedTransactions;
         var id = await store.CreateAsync(_record);
-        Assert.True(!isCommitted || (await client.MultiAsync(EnlistedTransactionStore.Commit(id, _record))).Succeeded);
+        Assert.True(!isCommitted || (await client.MultiAsync(RecordStore.Commit(id, _record))).Succeeded);
         Assert.Equal(isCommitted ? EnlistedTransactionState.Committed : EnlistedTransactionState.Aborted, await store.EndAsync(id, default));
         return id;
     }

@@ -20,7 +20,7 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
     [Trait("Tier", "Full")]
     public async Task Record_of_a_new_transaction_is_open_and_names_its_program_and_databases()
     {
-        var store = new EnlistedTransactionStore(await ConnectAsync());
+        var store = new RecordStore(await ConnectAsync());
         Assert.Null(await store.ReadIdsAsync(default));
         Assert.Empty(await store.ListAsync().ToListAsync());
 
@@ -37,10 +37,10 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
     public async Task Databases_stay_visible_after_the_session_of_the_program_has_ended()
     {
         var program = await Replica.ConnectAsync();
-        var id = await new EnlistedTransactionStore(program).CreateAsync(_record);
+        var id = await new RecordStore(program).CreateAsync(_record);
         await program.DisposeAsync();
 
-        var found = (await new EnlistedTransactionStore(await ConnectAsync()).ReadAsync(id, default))!;
+        var found = (await new RecordStore(await ConnectAsync()).ReadAsync(id, default))!;
         Assert.Equal((EnlistedTransactionState.Aborted, 2), (found.State, found.Unfinished.Count()));
     }
 
@@ -48,12 +48,12 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
     public async Task Decision_commits_with_other_operations_or_not_at_all()
     {
         var client = await ConnectAsync();
-        var store = new EnlistedTransactionStore(client);
+        var store = new RecordStore(client);
         var id = await store.CreateAsync(_record);
-        Assert.False((await client.MultiAsync([.. EnlistedTransactionStore.Commit(id, _record), new TreeOperation.SetData("/missing", default)])).Succeeded);
+        Assert.False((await client.MultiAsync([.. RecordStore.Commit(id, _record), new TreeOperation.SetData("/missing", default)])).Succeeded);
         Assert.Equal(EnlistedTransactionState.Open, (await store.ReadAsync(id, default))!.State);
 
-        Assert.True((await client.MultiAsync([.. EnlistedTransactionStore.Commit(id, _record), new TreeOperation.Create("/moved", default)])).Succeeded);
+        Assert.True((await client.MultiAsync([.. RecordStore.Commit(id, _record), new TreeOperation.Create("/moved", default)])).Succeeded);
         Assert.Equal(EnlistedTransactionState.Committed, (await store.ReadAsync(id, default))!.State);
         Assert.Equal(EnlistedTransactionState.Committed, await store.EndAsync(id, default));
         await store.RemoveAsync(id);
@@ -64,10 +64,10 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
     public async Task Ended_transaction_cannot_be_committed_later()
     {
         var client = await ConnectAsync();
-        var store = new EnlistedTransactionStore(client);
+        var store = new RecordStore(client);
         var id = await store.CreateAsync(_record);
         Assert.Equal(EnlistedTransactionState.Aborted, await store.EndAsync(id, default));
-        Assert.False((await client.MultiAsync(EnlistedTransactionStore.Commit(id, _record))).Succeeded);
+        Assert.False((await client.MultiAsync(RecordStore.Commit(id, _record))).Succeeded);
         Assert.Equal(EnlistedTransactionState.Aborted, (await store.ReadAsync(id, default))!.State);
         await store.RemoveAsync(id);
         Assert.Null(await store.EndAsync(id, default));
@@ -77,7 +77,7 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
     [Trait("Tier", "Full")]
     public async Task Clients_that_create_the_first_records_at_once_share_one_prefix()
     {
-        var ids = await Task.WhenAll((await ConnectAsync(5)).Select(c => new EnlistedTransactionStore(c).CreateAsync(_record)));
+        var ids = await Task.WhenAll((await ConnectAsync(5)).Select(c => new RecordStore(c).CreateAsync(_record)));
         Assert.Equal(5, ids.Distinct().Count());
         Assert.Single(ids.Select(i => i[..19]).Distinct());
     }
@@ -86,11 +86,11 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
     public async Task Deleted_parent_is_created_again_with_another_prefix()
     {
         var client = await ConnectAsync();
-        var store = new EnlistedTransactionStore(client);
+        var store = new RecordStore(client);
         var first = await store.CreateAsync(_record);
         await store.RemoveAsync(first);
-        await client.DeleteAsync(EnlistedTransactionStore.Root);
-        var other = new EnlistedTransactionStore(await ConnectAsync());
+        await client.DeleteAsync(RecordStore.Root);
+        var other = new RecordStore(await ConnectAsync());
         var second = await other.CreateAsync(_record);
         var third = await store.CreateAsync(_record);
         Assert.NotEqual(first[..19], second[..19]);
@@ -110,10 +110,10 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
         var options = new GrainKeeperClientOptions { Servers = ConnectString.Parse("test:1/shop"), TimeProvider = Replica.Clock };
         var first = await ConnectAsync(options with { Credentials = [ClientCredentials.Parse("digest:alice:a")] });
         var second = await ConnectAsync(options with { Credentials = [ClientCredentials.Parse("digest:bob:b")] });
-        var otherStore = new EnlistedTransactionStore(await ConnectAsync(options));
-        var id = await new EnlistedTransactionStore(first).CreateAsync(_record);
-        await new EnlistedTransactionStore(second).CreateAsync(_record);
-        Assert.Equal(EnlistedTransactionState.Aborted, await new EnlistedTransactionStore(second).EndAsync(id, default));
+        var otherStore = new RecordStore(await ConnectAsync(options));
+        var id = await new RecordStore(first).CreateAsync(_record);
+        await new RecordStore(second).CreateAsync(_record);
+        Assert.Equal(EnlistedTransactionState.Aborted, await new RecordStore(second).EndAsync(id, default));
         await Assert.ThrowsAsync<NoAuthException>(() => otherStore.CreateAsync(_record));
     }
 
@@ -124,12 +124,12 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
         var administrator = await ConnectAsync();
         await administrator.AddAuthAsync("digest", "admin:a"u8.ToArray());
         await administrator.SetAclAsync("/", new AclList([new AclEntry(Permissions.All, "auth", string.Empty), new AclEntry(Permissions.All & ~Permissions.Admin, "world", "anyone")]));
-        var store = new EnlistedTransactionStore(await ConnectAsync());
+        var store = new RecordStore(await ConnectAsync());
         var error = await Assert.ThrowsAsync<NoAuthException>(() => store.CreateAsync(_record));
         Assert.Contains("let an administrator create /grainkeeper/transactions", error.Message, StringComparison.Ordinal);
 
         await administrator.CreateAsync("/grainkeeper");
-        await administrator.CreateAsync(EnlistedTransactionStore.Root);
+        await administrator.CreateAsync(RecordStore.Root);
         Assert.Equal(EnlistedTransactionState.Open, (await store.ReadAsync(await store.CreateAsync(_record), default))!.State);
     }
 
@@ -145,10 +145,10 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
     public async Task Record_of_another_form_has_no_known_state(string data)
     {
         var client = await ConnectAsync();
-        var store = new EnlistedTransactionStore(client);
+        var store = new RecordStore(client);
         var id = await store.CreateAsync(_record);
         await store.EndAsync(id, default);
-        await client.SetDataAsync(EnlistedTransactionStore.PathOf(id), data);
+        await client.SetDataAsync(RecordStore.PathOf(id), data);
         Assert.Equal(EnlistedTransactionState.Unknown, (await store.ReadAsync(id, default))!.State);
     }
 
@@ -157,10 +157,10 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
     {
         var alice = await ConnectAsync();
         await alice.AddAuthAsync("digest", "alice:a"u8.ToArray());
-        var store = new EnlistedTransactionStore(await ConnectAsync());
+        var store = new RecordStore(await ConnectAsync());
         var id = await store.CreateAsync(_record);
         var closed = id[..19] + "0000-000000000000";
-        await alice.CreateAsync(EnlistedTransactionStore.PathOf(closed), _record.Encode(), acl: new AclList([new AclEntry(Permissions.All, "auth", string.Empty)]));
+        await alice.CreateAsync(RecordStore.PathOf(closed), _record.Encode(), acl: new AclList([new AclEntry(Permissions.All, "auth", string.Empty)]));
         Assert.Equal([(closed, EnlistedTransactionState.Unknown), (id, EnlistedTransactionState.Open)], await store.ListAsync().Select(t => (t.Id, t.State)).ToListAsync());
     }
 }

@@ -74,9 +74,9 @@ public sealed class FullPoolerTests(ShopDatabases shop, ShopWorkers workers) : I
         }
     });
 
-    private async Task<EnlistedCommit> BeginSaleAsync(NpgsqlConnection stock)
+    private async Task<ProgramCommitHost> BeginSaleAsync(NpgsqlConnection stock)
     {
-        var transaction = new EnlistedCommit(workers.Client, "root:7:1", TimeSpan.FromSeconds(30));
+        var transaction = new ProgramCommitHost(workers.Client, "root:7:1", TimeSpan.FromSeconds(30));
         transaction.Enlist(await NpgsqlResource.BeginAsync(stock, await stock.BeginTransactionAsync(), default));
         await SellAsync(stock);
         return transaction;

@@ -23,7 +23,7 @@ public sealed class LostDecisionTests : RecipeTest
     {
         var client = await ConnectAsync(LoopbackReplica.Options() with { RenewSession = true });
         await PromoteAsync("record");
-        await using var commit = new EnlistedCommit(client, "root:7:1", TimeSpan.FromSeconds(60));
+        await using var commit = new ProgramCommitHost(client, "root:7:1", TimeSpan.FromSeconds(60));
         commit.Enlist(_resource);
         await commit.GetIdAsync();
         await PromoteAsync("storing");
@@ -70,7 +70,7 @@ public sealed class LostDecisionTests : RecipeTest
     public async Task Decision_of_an_operator_ends_the_doubt(string decision, string call)
     {
         var client = await ConnectAsync(LoopbackReplica.Options() with { RenewSession = true });
-        await using var commit = new EnlistedCommit(client, "root:7:1", TimeSpan.FromSeconds(60));
+        await using var commit = new ProgramCommitHost(client, "root:7:1", TimeSpan.FromSeconds(60));
         commit.Enlist(_resource);
         var decider = new CallerDecider(_ =>
         {
@@ -106,7 +106,7 @@ public sealed class LostDecisionTests : RecipeTest
         await using var client = await GrainKeeperClient.ConnectAsync(
             LoopbackReplica.Options() with { TimeProvider = Replica.Clock }, route, new Random(1), default);
         await client.EnlistedTransactions.CreateAsync(new());
-        await using var commit = new EnlistedCommit(client, "root:7:1", TimeSpan.FromSeconds(60));
+        await using var commit = new ProgramCommitHost(client, "root:7:1", TimeSpan.FromSeconds(60));
         commit.Enlist(_resource);
 
         var outcome = await commit.CommitAsync(
@@ -128,7 +128,7 @@ public sealed class LostDecisionTests : RecipeTest
     public async Task Record_that_is_missing_after_five_minutes_is_in_doubt()
     {
         var client = await ConnectAsync(LoopbackReplica.Options() with { RenewSession = true });
-        await using var commit = new EnlistedCommit(client, "root:7:1", TimeSpan.FromHours(1));
+        await using var commit = new ProgramCommitHost(client, "root:7:1", TimeSpan.FromHours(1));
         commit.Enlist(_resource);
 
         var outcome = await commit.CommitAsync(

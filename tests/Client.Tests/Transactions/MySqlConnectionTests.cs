@@ -300,7 +300,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
             var id = await client.EnlistedTransactions.CreateAsync(new());
             markers.Add(await PrepareAsync(stock, id + "/1", order));
             await (order == _order
-                ? client.MultiAsync(EnlistedTransactionStore.Commit(id, new()))
+                ? client.MultiAsync(RecordStore.Commit(id, new()))
                 : (Task)client.EnlistedTransactions.EndAsync(id, default));
         }
 
@@ -335,7 +335,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         var record = new EnlistedTransactionRecord { Program = "shop", Databases = [database] };
         var id = await client.EnlistedTransactions.CreateAsync(record);
         await PrepareAsync(stock, id + "/2", _order);
-        await client.MultiAsync(EnlistedTransactionStore.Commit(id, record));
+        await client.MultiAsync(RecordStore.Commit(id, record));
         var name = Assert.Single(await _server.QueryAsync("XA RECOVER"))[3]!;
 
         var (listed, shown) = (await Gk.RunAsync(silo, ["tx", "list"]), await Gk.RunAsync(silo, ["tx", "show", name]));
@@ -359,7 +359,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         var id = await client.EnlistedTransactions.CreateAsync(new());
         var marker = await PrepareAsync(stock, id + "/1", _order);
         await (isCommitted
-            ? client.MultiAsync(EnlistedTransactionStore.Commit(id, new()))
+            ? client.MultiAsync(RecordStore.Commit(id, new()))
             : (Task)client.EnlistedTransactions.EndAsync(id, default));
         await using var depot = new MySqlRecoverableDatabase(_server.Depot.CreateConnection());
         Assert.Empty((await depot.ListAsync(string.Empty, default)).Branches);
@@ -471,7 +471,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
 
     private Task RecoverAsync(GrainKeeperClient client, MySqlRecoverableDatabase worker, MySqlServer server)
     {
-        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        var recovery = new RecoveryWorker(client, Replica.Clock, NullLogger.Instance);
         return Eventually.Is(
             async () =>
             {

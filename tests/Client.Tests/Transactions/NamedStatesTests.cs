@@ -60,7 +60,7 @@ public sealed class NamedStatesTests : ScriptedCommitTest
         (grains.Preparing, grains.RollingBack) = (Fail, Fail);
         await CommitAsync();
         await TreeBecomesAsync("Aborted g");
-        var worker = new EnlistedTransactionRecovery(Client, TimeProvider.System, NullLogger.Instance);
+        var worker = new RecoveryWorker(Client, TimeProvider.System, NullLogger.Instance);
         List<string> aborted = [];
         var database = new InquiringDatabase("g", (_, _) => throw new InvalidOperationException("it has aborted"))
         {

@@ -109,7 +109,7 @@ public sealed class OutcomeInquiryTests : RecipeTest
             "open" => Task.CompletedTask,
             "missing" => store.RemoveAsync(id),
             _ => client.MultiAsync(
-                EnlistedTransactionStore.CommitEncoded(id, (record with { Decision = decision }).Encode())),
+                RecordStore.CommitEncoded(id, (record with { Decision = decision }).Encode())),
         });
         return reference with { Id = id };
     }

@@ -7,14 +7,14 @@ namespace GrainKeeper.Client.Tests.Transactions;
 /// <summary>Tests what a program's commit writes to its record and its barriers.</summary>
 public sealed class RecordContentTests : ScriptedCommitTest
 {
-    private EnlistedTransactionStore Store => Client.EnlistedTransactions;
+    private RecordStore Store => Client.EnlistedTransactions;
 
     [Fact]
     public async Task Repeated_creation_gets_the_database_that_was_added_to_the_first_one()
     {
         await using var commit = await BeginAsync(ticket: null);
         await Store.CreateAsync(new());
-        await Client.SetAclAsync(EnlistedTransactionStore.Root, AclList.Open);
+        await Client.SetAclAsync(RecordStore.Root, AclList.Open);
 
         Client.Session.Scheduler.Run(() => _ = (Enlist("a"), Enlist("b")));
         await commit.StoreAsync();

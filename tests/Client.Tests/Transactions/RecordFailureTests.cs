@@ -9,10 +9,10 @@ namespace GrainKeeper.Client.Tests.Transactions;
 /// <summary>Tests the records of transactions if their nodes are protected, or changed by others.</summary>
 public sealed class RecordFailureTests : ScriptedCommitTest
 {
-    private const string Root = EnlistedTransactionStore.Root;
+    private const string Root = RecordStore.Root;
     private static readonly EnlistedDatabase Rows = new("rows", "rows");
 
-    private EnlistedTransactionStore Store => Client.EnlistedTransactions;
+    private RecordStore Store => Client.EnlistedTransactions;
 
     [Fact]
     public async Task Missing_permission_names_the_operation_and_the_remedy()
@@ -38,7 +38,7 @@ public sealed class RecordFailureTests : ScriptedCommitTest
     {
         await using var commit = await BeginAsync();
         Enlist("a");
-        await Client.CreateAsync(EnlistedTransactionStore.PathOf(await commit.GetIdAsync()) + "/foreign");
+        await Client.CreateAsync(RecordStore.PathOf(await commit.GetIdAsync()) + "/foreign");
 
         await commit.DisposeAsync();
 

@@ -20,7 +20,7 @@ public sealed class RecordWriteTests : ScriptedCommitTest
         await Assert.ThrowsAsync<ConnectionLossException>(() => store.CreateAsync(new()));
 
         await Eventually.Is(
-            async () => (await Client.GetChildrenAsync(EnlistedTransactionStore.Root)).Names.Count == 0, "the removal");
+            async () => (await Client.GetChildrenAsync(RecordStore.Root)).Names.Count == 0, "the removal");
 
         bool Recover()
         {

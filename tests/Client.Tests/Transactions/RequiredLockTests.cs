@@ -222,7 +222,7 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
     public async Task Disposal_of_the_client_waits_for_a_decided_commit_and_deletes_its_barrier()
     {
         var (client, commit) = (await ConnectAsync(), new TaskCompletionSource());
-        await using var scope = new EnlistedCommit(client, null, Limit);
+        await using var scope = new ProgramCommitHost(client, null, Limit);
         scope.Required.Add(await AcquireAsync("lock", client));
         scope.Enlist(new SlowDatabase(() => commit.Task));
         Assert.IsType<TransactionOutcome.Committed>(await scope.CommitAsync(new MultiDecider([]), default));

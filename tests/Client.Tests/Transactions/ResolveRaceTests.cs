@@ -12,7 +12,7 @@ public sealed class ResolveRaceTests(GrainKeeperTestServer server) : IClassFixtu
     public async Task Decision_does_not_overwrite_that_of_another_operator()
     {
         await using var client = await server.ConnectAsync();
-        var store = new EnlistedTransactionStore(client);
+        var store = new RecordStore(client);
         var id = await store.CreateAsync(
             new() { Decision = EnlistedTransactionRecord.Lost, Databases = [new("items", "1")] });
         await store.EndAsync(id, default);

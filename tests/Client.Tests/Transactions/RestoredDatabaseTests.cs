@@ -181,7 +181,7 @@ public sealed class RestoredDatabaseTests(ShopDatabases shop) : RecipeTest
     private async Task AssertOnlyInDoubtRemainAsync(
         GrainKeeperClient client, IRecoverableDatabase database, params string[] doubtful)
     {
-        var recovery = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        var recovery = new RecoveryWorker(client, Replica.Clock, NullLogger.Instance);
         List<string> prepared = [], listed = [];
         await Eventually.Is(
             async () =>

@@ -205,7 +205,7 @@ public sealed class ScopeEnlistmentTests(ShopDatabases shop) : RecipeTest
 
         Replica.Ahead = TimeSpan.FromDays(1);
         await store.CreateAsync(new());
-        var worker = new EnlistedTransactionRecovery(client, Replica.Clock, NullLogger.Instance);
+        var worker = new RecoveryWorker(client, Replica.Clock, NullLogger.Instance);
         await using NpgsqlRecoverableDatabase passed = new(shop.Orders), other = new(source);
         await worker.RecoverAsync(passed, [], default);
         await Eventually.Is(

@@ -42,7 +42,7 @@ public sealed class ScopeInDoubtTests(ShopDatabases shop) : RecipeTest
         Assert.Equal((true, false), await shop.FindAsync(_order));
     }
 
-    private async Task<(Task Scope, EnlistedTransactionStore Store, EnlistedTransaction Found)> BeginAsync()
+    private async Task<(Task Scope, RecordStore Store, EnlistedTransaction Found)> BeginAsync()
     {
         var options = LoopbackReplica.Options() with { RenewSession = true };
         var client = await ConnectAsync(options);

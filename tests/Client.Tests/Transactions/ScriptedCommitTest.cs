@@ -8,7 +8,7 @@ using Microsoft.Extensions.Logging.Testing;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
-/// <summary>The base class of tests that run one <see cref="EnlistedCommit"/> over scripted participants.</summary>
+/// <summary>The base class of tests that run one <see cref="ProgramCommitHost"/> over scripted participants.</summary>
 public abstract class ScriptedCommitTest : RecipeTest
 {
     internal const string Ticket = "root:7:1";
@@ -20,13 +20,13 @@ public abstract class ScriptedCommitTest : RecipeTest
 
     internal GrainKeeperClient Client { get; private set; } = null!;
 
-    internal EnlistedCommit Commit { get; private set; } = null!;
+    internal ProgramCommitHost Commit { get; private set; } = null!;
 
     internal Holding Held { get; private set; } = null!;
 
     internal static Task Fail(CancellationToken token) => Task.FromException(new IOException("it is down"));
 
-    internal async Task<EnlistedCommit> BeginAsync(
+    internal async Task<ProgramCommitHost> BeginAsync(
         bool requiresLock = false, bool waits = false, string? ticket = Ticket, int timeout = 60_000)
     {
         Client = await ConnectAsync(LoopbackReplica.Options() with { Logger = Logger });
@@ -36,7 +36,7 @@ public abstract class ScriptedCommitTest : RecipeTest
             required.Add(Held = await Client.GetLock("/lock").AcquireAsync());
         }
 
-        return Commit = new EnlistedCommit(Client, ticket, TimeSpan.FromMilliseconds(timeout))
+        return Commit = new ProgramCommitHost(Client, ticket, TimeSpan.FromMilliseconds(timeout))
         {
             Required = required, WaitsForParticipants = waits,
         };

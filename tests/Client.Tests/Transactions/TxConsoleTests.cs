@@ -71,26 +71,26 @@ public sealed class TxConsoleTests : IAsyncLifetime
     public async Task Console_shows_transactions_over_own_databases_and_their_locks_after_the_program_has_died()
     {
         await using var client = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions);
-        var (store, transaction) = (new EnlistedTransactionStore(client), (await client.Transactions.BeginAsync()).Id);
+        var (store, transaction) = (new RecordStore(client), (await client.Transactions.BeginAsync()).Id);
         EnlistedDatabase orders = new("db1:5432/orders", "1/1"), stock = new("db2:5432/st\u001bock", "2/1");
         var record = new EnlistedTransactionRecord { Program = "shop", Host = "web-1", Process = 7, Transaction = transaction, Databases = [orders] };
         var committed = await store.CreateAsync(record);
         record = record with { Databases = [orders with { Xids = ["734"] }, stock] };
         await store.WriteAsync(committed, record);
-        Assert.True((await client.MultiAsync(EnlistedTransactionStore.Commit(committed, record))).Succeeded);
+        Assert.True((await client.MultiAsync(RecordStore.Commit(committed, record))).Succeeded);
         await store.WriteAsync(committed, record with { Decision = EnlistedTransactionRecord.Commit, Databases = [orders with { IsFinished = true }, stock] });
         string aborted;
         await using (var program = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions))
         {
             await WaitForLaterTimeAsync(committed);
-            aborted = await new EnlistedTransactionStore(program).CreateAsync(record with { Transaction = null });
+            aborted = await new RecordStore(program).CreateAsync(record with { Transaction = null });
             await WaitForLaterTimeAsync(aborted);
             await store.CreateAsync(record with { Transaction = null });
         }
 
         // Under load most records are finished. They do not count towards the limit.
         await client.CreateAsync(
-            EnlistedTransactionStore.PathOf("00000000-0000-0000-0000-000000000001"), (record with { Transaction = null, Decision = EnlistedTransactionRecord.Commit, Databases = [orders with { IsFinished = true }] }).Encode());
+            RecordStore.PathOf("00000000-0000-0000-0000-000000000001"), (record with { Transaction = null, Decision = EnlistedTransactionRecord.Commit, Databases = [orders with { IsFinished = true }] }).Encode());
         using (var listed = JsonDocument.Parse((await AnsweredAsync("tx", "list", "--limit", "3", "-o", "json")).Output))
         {
             Assert.Equal(
@@ -135,7 +135,7 @@ public sealed class TxConsoleTests : IAsyncLifetime
         var running = await store.CreateAsync(record);
         Assert.Equal(ExitCode.Failed, (await GkAsync(["tx", "resolve", running, "commit", "--yes"])).Code);
         Assert.Equal(ExitCode.Ok, (await GkAsync(["tx", "resolve", running, "abort", "--yes"])).Code);
-        Assert.False((await client.MultiAsync(EnlistedTransactionStore.Commit(running, record))).Succeeded);
+        Assert.False((await client.MultiAsync(RecordStore.Commit(running, record))).Succeeded);
 
         // The list is sorted by the time of creation, in milliseconds.
         async Task WaitForLaterTimeAsync(string id)
@@ -194,13 +194,13 @@ public sealed class TxListPermissionTests
         Assert.Contains("enforce.auth.schemes", error, StringComparison.Ordinal);
 
         string[] alice = ["--server", server.ConnectString, "--auth", "digest:alice:secret"];
-        foreach (var command in new string[][] { ["create", "-p", EnlistedTransactionStore.Root], ["setAcl", EnlistedTransactionStore.Root, "auth::cdrwa"], ["tx", "list"] })
+        foreach (var command in new string[][] { ["create", "-p", RecordStore.Root], ["setAcl", RecordStore.Root, "auth::cdrwa"], ["tx", "list"] })
         {
             (code, _, error) = await Gk.RunAsync([.. alice, .. command]);
             Assert.Equal((ExitCode.Ok, string.Empty), (code, error));
         }
 
         (code, _, error) = await Gk.RunAsync(["--server", server.ConnectString, "--auth", "digest:bob:secret", "tx", "list"]);
-        Assert.True(code == ExitCode.Failed && error.Contains(EnlistedTransactionStore.Root, StringComparison.Ordinal), error);
+        Assert.True(code == ExitCode.Failed && error.Contains(RecordStore.Root, StringComparison.Ordinal), error);
     }
 }

@@ -17,7 +17,7 @@ public sealed class TxResolveBranchesTests : IAsyncLifetime
     private GrainKeeperClient _client = null!;
     private string _caller = null!;
 
-    private EnlistedTransactionStore Store => _client.EnlistedTransactions;
+    private RecordStore Store => _client.EnlistedTransactions;
 
     public async Task InitializeAsync()
     {
@@ -79,8 +79,8 @@ public sealed class TxResolveBranchesTests : IAsyncLifetime
         var (lost, retry) = (await BranchAsync(run: 1), await BranchAsync(run: 2));
         await _client.MultiAsync(
         [
-            .. EnlistedTransactionStore.Commit(_caller, Order),
-            .. EnlistedTransactionStore.Commit(retry, Order with { Caller = _caller }),
+            .. RecordStore.Commit(_caller, Order),
+            .. RecordStore.Commit(retry, Order with { Caller = _caller }),
         ]);
         foreach (var id in new[] { _caller, lost, retry })
         {
@@ -143,7 +143,7 @@ public sealed class TxResolveBranchesTests : IAsyncLifetime
     public async Task Decision_reports_the_records_that_it_cannot_read()
     {
         var hidden = await Store.CreateAsync(Order);
-        await _client.SetDataAsync(EnlistedTransactionStore.PathOf(hidden), "a later form");
+        await _client.SetDataAsync(RecordStore.PathOf(hidden), "a later form");
         await DoubtAsync(_caller);
 
         var (code, _, error) = await ResolveAsync(_caller, "abort", "--yes");

@@ -15,7 +15,7 @@ public sealed class TxShowBranchesTests
         await using var server = await GrainKeeperTestServer.StartAsync();
         await using var client = await server.ConnectAsync();
         await using var transaction = await client.Transactions.BeginAsync();
-        var store = new EnlistedTransactionStore(client);
+        var store = new RecordStore(client);
         var order = new EnlistedTransactionRecord { Program = "shop", Host = "a", Transaction = transaction.Id };
         var caller = await store.CreateAsync(order);
         var stock = order with { Program = "stock\u001b", Caller = caller, Databases = [new("items", "1")] };
@@ -33,7 +33,7 @@ public sealed class TxShowBranchesTests
         await store.EndAsync(dropped, default);
         await store.WriteAsync(dropped, stock with { Caller = null, Databases = [] });
         await client.MultiAsync(
-            [.. EnlistedTransactionStore.Commit(caller, order), .. EnlistedTransactionStore.Commit(kept, stock)]);
+            [.. RecordStore.Commit(caller, order), .. RecordStore.Commit(kept, stock)]);
         await store.DeleteAsync(caller, -1, default);
         string[] committed = [$"{caller} committed", Branch(1, dropped, "aborted"), Branch(2, kept, "committed")];
         var locked = $"    items has not finished, and may hold locks: its prepared transactions are named {kept}/…";

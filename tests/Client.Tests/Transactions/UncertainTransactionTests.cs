@@ -23,7 +23,7 @@ public sealed class UncertainTransactionTests : RecipeTest
     {
         var client = await ConnectAsync();
         var resource = new FakeResource();
-        await using var transaction = new EnlistedCommit(client, "root:7:1", TimeSpan.FromSeconds(60));
+        await using var transaction = new ProgramCommitHost(client, "root:7:1", TimeSpan.FromSeconds(60));
         transaction.Enlist(resource);
         var doubt = await transaction.CommitAsync(
             Servers(async operations =>
@@ -46,7 +46,7 @@ public sealed class UncertainTransactionTests : RecipeTest
     {
         var client = await ConnectAsync();
         var resource = new FakeResource();
-        await using var transaction = new EnlistedCommit(client, "root:7:1", TimeSpan.FromSeconds(60));
+        await using var transaction = new ProgramCommitHost(client, "root:7:1", TimeSpan.FromSeconds(60));
         transaction.Enlist(resource);
         await transaction.GetIdAsync();
         var connections = Replica.Dialled.Count;
@@ -62,7 +62,7 @@ public sealed class UncertainTransactionTests : RecipeTest
     {
         var client = await ConnectAsync();
         var rollingBack = new TaskCompletionSource();
-        var transaction = new EnlistedCommit(client, "root:7:1", TimeSpan.FromSeconds(60));
+        var transaction = new ProgramCommitHost(client, "root:7:1", TimeSpan.FromSeconds(60));
         transaction.Enlist(new FakeResource { RollingBack = Task.FromException(new TimeoutException("no answer")) });
         transaction.Enlist(new FakeResource { RollingBack = rollingBack.Task });
         var id = await transaction.GetIdAsync();
@@ -91,9 +91,9 @@ public sealed class UncertainTransactionTests : RecipeTest
         Replica.RegainQuorum();
         await Eventually.Is(async () => (await client.EnlistedTransactions.ReadAsync(id, default))?.State == EnlistedTransactionState.Aborted, "the end of the transaction");
 
-        async Task<EnlistedCommit> CommitInDoubtAsync(string ticket, TimeSpan limit)
+        async Task<ProgramCommitHost> CommitInDoubtAsync(string ticket, TimeSpan limit)
         {
-            var coordinator = new EnlistedCommit(client, ticket, limit);
+            var coordinator = new ProgramCommitHost(client, ticket, limit);
             coordinator.Enlist(new FakeResource());
             await coordinator.GetIdAsync();
             var doubt = Task.FromResult<TransactionOutcome>(new TransactionOutcome.InDoubt(ticket, "no leader"));
@@ -107,15 +107,15 @@ public sealed class UncertainTransactionTests : RecipeTest
     public async Task Scope_whose_outcome_cannot_be_read_pauses_between_its_attempts()
     {
         var client = await ConnectAsync(LoopbackReplica.Options() with { MaxFrame = 4_096 });
-        var coordinator = new EnlistedCommit(client, null, TimeSpan.FromSeconds(60));
+        var coordinator = new ProgramCommitHost(client, null, TimeSpan.FromSeconds(60));
 
         // The long xid makes the decision too large to be sent. The record is then overwritten with an unknown format, so that the outcome cannot be read.
         var resource = new FakeResource { Xid = new string('7', 8_192) };
         coordinator.Enlist(resource);
         var id = await coordinator.GetIdAsync();
-        var record = (await client.GetDataAsync(EnlistedTransactionStore.PathOf(id))).Data;
+        var record = (await client.GetDataAsync(RecordStore.PathOf(id))).Data;
         await client.EnlistedTransactions.EndAsync(id, default);
-        await client.SetDataAsync(EnlistedTransactionStore.PathOf(id), "later");
+        await client.SetDataAsync(RecordStore.PathOf(id), "later");
         var (requests, began) = (Replica.Requests, Stopwatch.GetTimestamp());
         var committing = Task.Run(async () =>
         {
@@ -128,7 +128,7 @@ public sealed class UncertainTransactionTests : RecipeTest
         // Each attempt needs two requests.
         await Eventually.Is(() => Replica.Requests >= requests + 6, "the third attempt");
         Assert.InRange(Stopwatch.GetElapsedTime(began).TotalSeconds, 1.5, 60);
-        await client.SetDataAsync(EnlistedTransactionStore.PathOf(id), record);
+        await client.SetDataAsync(RecordStore.PathOf(id), record);
         await Assert.ThrowsAsync<TransactionAbortedException>(() => committing);
     }
 
@@ -142,7 +142,7 @@ public sealed class UncertainTransactionTests : RecipeTest
         var limit = TimeSpan.FromSeconds(30);
         using var cancellation = new CancellationTokenSource();
         using var scope = new CommittableTransaction();
-        await using var coordinator = new EnlistedCommit(client, ticket, limit);
+        await using var coordinator = new ProgramCommitHost(client, ticket, limit);
         Task<TransactionOutcome?> program = null!;
 
         // No answer arrives in here, so the program waits for the record before the write of the second database does.

@@ -16,7 +16,7 @@ public sealed class VoteRecordTests : RecipeTest
     private CallToken _token = null!;
     private OutgoingCalls _calls = null!;
 
-    private EnlistedTransactionStore Store => _client.EnlistedTransactions;
+    private RecordStore Store => _client.EnlistedTransactions;
 
     [Fact]
     public async Task Vote_of_a_branch_that_has_ended_fails_its_call_temporarily()
@@ -96,7 +96,7 @@ public sealed class VoteRecordTests : RecipeTest
     }
 
     private string VoteOf(string record) =>
-        new BranchVote(record, EnlistedTransactionStore.EncodeCommitted(new() { Caller = _token.Record })).ToString();
+        new BranchVote(record, RecordStore.EncodeCommitted(new() { Caller = _token.Record })).ToString();
 
     private Task<int> CallAsync(string votes, Exception? failure = null) => _calls.RunAsync(
         _token,

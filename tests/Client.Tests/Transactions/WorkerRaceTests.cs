@@ -17,12 +17,12 @@ public sealed class WorkerRaceTests : RecipeTest
     private readonly AdvanceableTimeProvider _clock = new();
     private GrainKeeperClient _client = null!;
     private Interceptor _server = null!;
-    private EnlistedTransactionRecovery _worker = null!;
+    private RecoveryWorker _worker = null!;
     private string _id = "";
 
     private WorkerRoundTests.Database Orders { get; } = new();
 
-    private EnlistedTransactionStore Store => _client.EnlistedTransactions;
+    private RecordStore Store => _client.EnlistedTransactions;
 
     [Fact]
     public async Task Record_that_a_lagging_server_lacks_is_not_taken_for_an_abort()
@@ -33,7 +33,7 @@ public sealed class WorkerRaceTests : RecipeTest
         await RoundAsync();
 
         Assert.Equal([$"commit {_id}/1"], Orders.Calls);
-        var state = await new EnlistedTransactionStore((IGrainKeeperClient)_server).EndAsync(_id, default);
+        var state = await new RecordStore((IGrainKeeperClient)_server).EndAsync(_id, default);
         Assert.Equal(EnlistedTransactionState.Committed, state);
     }
 
@@ -95,7 +95,7 @@ public sealed class WorkerRaceTests : RecipeTest
         _server.BeforeWrite = () => _ = Store.WriteAsync(_id, InDoubt);
 
         await Assert.ThrowsAsync<BadVersionException>(
-            () => new EnlistedTransactionStore((IGrainKeeperClient)_server).MarkFinishedAsync(_id, ["1"], default));
+            () => new RecordStore((IGrainKeeperClient)_server).MarkFinishedAsync(_id, ["1"], default));
 
         Assert.Equal(InDoubt.Encode(), (await Store.ReadAsync(_id, default))?.Record.Encode());
     }
@@ -107,7 +107,7 @@ public sealed class WorkerRaceTests : RecipeTest
         (_server = (Interceptor)proxy).Target = _client;
         _worker = new(proxy, _clock, NullLogger.Instance);
         _id = await Store.CreateAsync(new());
-        await _client.MultiAsync(EnlistedTransactionStore.CommitEncoded(_id, record.Encode()));
+        await _client.MultiAsync(RecordStore.CommitEncoded(_id, record.Encode()));
     }
 
     private Task RoundAsync() => _worker.RecoverAsync(Orders, _known, default);

@@ -15,11 +15,11 @@ public sealed class WorkerRoundTests : RecipeTest
     private readonly HashSet<string> _known = [];
     private readonly AdvanceableTimeProvider _clock = new();
     private GrainKeeperClient _client = null!;
-    private EnlistedTransactionRecovery _worker = null!;
+    private RecoveryWorker _worker = null!;
 
     private Database Orders { get; } = new();
 
-    private EnlistedTransactionStore Store => _client.EnlistedTransactions;
+    private RecordStore Store => _client.EnlistedTransactions;
 
     [Theory]
     [InlineData("young")]
@@ -344,7 +344,7 @@ public sealed class WorkerRoundTests : RecipeTest
         var record = new EnlistedTransactionRecord { Program = "shop", Host = "h", Databases = [new("orders", "1")] };
         var id = await Store.CreateAsync(record);
         var decided = (record with { Decision = decision }).Encode();
-        await _client.MultiAsync(EnlistedTransactionStore.CommitEncoded(id, decided));
+        await _client.MultiAsync(RecordStore.CommitEncoded(id, decided));
         return id;
     }
 

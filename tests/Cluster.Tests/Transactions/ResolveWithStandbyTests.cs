@@ -15,7 +15,7 @@ public sealed class ResolveWithStandbyTests : IAsyncLifetime
     private TestSilo _standby = null!;
     private GrainKeeperClient _client = null!;
 
-    private string Path => EnlistedTransactionStore.PathOf(_id);
+    private string Path => RecordStore.PathOf(_id);
 
     public async Task InitializeAsync()
     {

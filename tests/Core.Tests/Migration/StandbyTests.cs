@@ -14,7 +14,7 @@ public sealed class StandbyTests
     [Fact]
     public void Standby_server_refuses_sessions_without_a_reply_and_serves_only_the_reads_of_administrators()
     {
-        var ensemble = new TestEnsemble(3, new ReplicaOptions { Standby = true }, elect: false);
+        var ensemble = new TestEnsemble(3, new ReplicaOptions { FollowsZooKeeper = true }, elect: false);
         var plain = new TestClient(ensemble[1]).Connect();
         var attaching = new TestClient(ensemble[1]).Connect(
             session: 0x100001e7694000e, password: StandbySession.Password.ToArray(), readOnly: true);
@@ -34,7 +34,7 @@ public sealed class StandbyTests
     [Fact]
     public void Read_only_clients_may_read_a_complete_copy()
     {
-        var ensemble = new TestEnsemble(3, new ReplicaOptions { Standby = true }, elect: false);
+        var ensemble = new TestEnsemble(3, new ReplicaOptions { FollowsZooKeeper = true }, elect: false);
         var early = new TestClient(ensemble[1]).Connect(readOnly: true);
         Assert.Contains("serves no clients yet", early.CloseReason, StringComparison.Ordinal);
 
@@ -49,7 +49,7 @@ public sealed class StandbyTests
     public void ClickHouse_is_sent_to_another_server_although_it_accepts_read_only_sessions(string firstRead)
     {
         const string Address = "192.0.2.7";
-        var ensemble = new TestEnsemble(3, new ReplicaOptions { Standby = true }, elect: false);
+        var ensemble = new TestEnsemble(3, new ReplicaOptions { FollowsZooKeeper = true }, elect: false);
         ensemble.Servers.ForEach(s => s.State.Replay(new Txn(Zxid.Of(new Epoch(1), 1), TxnKind.Application, TestTransactions.Create(s.State.Tree, "/a"))));
         var first = new TestClient(ensemble[1], Address).Connect(readOnly: true);
         first.Send(OpCode.GetData, Frames.PathWatch(firstRead, watch: false));
@@ -75,7 +75,7 @@ public sealed class StandbyTests
     [Fact]
     public void Servers_serve_all_clients_after_the_standby_has_ended()
     {
-        var ensemble = new TestEnsemble(3, new ReplicaOptions { Standby = true }, elect: false);
+        var ensemble = new TestEnsemble(3, new ReplicaOptions { FollowsZooKeeper = true }, elect: false);
         var reader = new TestClient(ensemble[1]).Connect(password: StandbySession.Password.ToArray(), readOnly: true);
         ensemble.Servers.ForEach(s => s.Step(new ReplicaInput.StandbyEnded()));
         ensemble.Elect(3);

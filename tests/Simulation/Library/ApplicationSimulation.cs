@@ -150,7 +150,7 @@ public sealed class ApplicationSimulation
         if (hasWorker && _worker?.IsUsable != true && used.ToList() is [_, ..] databases)
         {
             _worker = StartProgram();
-            var recovery = new EnlistedTransactionRecovery(_worker.Client, _worker.Threads.Clock, _worker);
+            var recovery = new RecoveryWorker(_worker.Client, _worker.Threads.Clock, _worker);
             databases.ForEach(d => _worker.Threads.RunOnPoolAsync(() => recovery.RunAsync(d, stopWorker)));
         }
     }

@@ -101,7 +101,7 @@ public sealed class CartSimulation
             _programs.Add(program);
             if (program == _running[^1])
             {
-                var recovery = new EnlistedTransactionRecovery(program.Client, program.Threads.Clock, program);
+                var recovery = new RecoveryWorker(program.Client, program.Threads.Clock, program);
                 _carts.Databases.Values.ToList().ForEach(each => program.Run(() => recovery.RunAsync(each, default)));
             }
         }

@@ -191,7 +191,7 @@ public sealed class RestoreSimulation
 
         _worker?.Die();
         _worker = StartProgram();
-        var recovery = new EnlistedTransactionRecovery(_worker.Client, _worker.Threads.Clock, _worker);
+        var recovery = new RecoveryWorker(_worker.Client, _worker.Threads.Clock, _worker);
         Array.ForEach(_databases, d => _worker.Threads.RunOnPoolAsync(() => recovery.RunAsync(d, default)));
         return false;
     }

@@ -251,7 +251,7 @@ internal sealed class MigratingServer : ReplicaHarness
         core = _core = new ReplicaCore(
             Id,
             _world.Configuration,
-            new ReplicaOptions { Secret = Secret, Standby = !_hasEnded, Zab = ShippedOptions.Zab }
+            new ReplicaOptions { Secret = Secret, FollowsZooKeeper = !_hasEnded, Zab = ShippedOptions.Zab }
                 .WithNewHistoryId(SourceId, _starts),
             DiskImageRecovery.Begin(_disk.Image, 1_000),
             _state,

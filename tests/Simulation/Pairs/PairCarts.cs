@@ -23,7 +23,7 @@ internal sealed class PairCarts : IDisposable
     private readonly List<ProgramProcess> _processes = [];
     private readonly ProgramProcess[] _running = new ProgramProcess[3];
     private readonly ProgramProcess _operator;
-    private readonly EnlistedTransactionRecovery _worker;
+    private readonly RecoveryWorker _worker;
     private readonly Carts _carts;
     private EnlistedTransactionIds? _ids;
 
@@ -31,7 +31,7 @@ internal sealed class PairCarts : IDisposable
     {
         (_world, _random, _tree) = (world, random, random.Below(world.Trees.Count));
         _processes.Add(_operator = new ProgramProcess(_tree, world, random.Fork(), renewsSession: true));
-        _worker = new EnlistedTransactionRecovery(_operator.Client, _operator.Client.Time, NullLogger.Instance);
+        _worker = new RecoveryWorker(_operator.Client, _operator.Client.Time, NullLogger.Instance);
         _carts = new Carts(world.Loop, world.Trace, random.Fork(), IsReachable)
         {
             Instance = number => _running[number % _running.Length],

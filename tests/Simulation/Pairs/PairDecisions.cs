@@ -64,6 +64,6 @@ internal sealed class PairDecisions(PairSimulation world, int tree, ProgramProce
         }
 
         bool IsCopied(OperatorVerdict verdict) => verdict.Choice == EnlistedTransactionRecord
-            .Decode(copies.GetValueOrDefault(EnlistedTransactionStore.PathOf(verdict.Found.Id)))?.Chosen;
+            .Decode(copies.GetValueOrDefault(RecordStore.PathOf(verdict.Found.Id)))?.Chosen;
     }
 }

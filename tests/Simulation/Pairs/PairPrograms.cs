@@ -23,7 +23,7 @@ public sealed class PairPrograms : IDisposable
     private readonly SimRandom _random;
     private readonly int _tree;
     private readonly List<ProgramProcess> _processes = [];
-    private readonly EnlistedTransactionRecovery _worker;
+    private readonly RecoveryWorker _worker;
     private readonly Dictionary<string, CheckedTransaction> _transactions = new(StringComparer.Ordinal);
     private readonly ProgramProcess _operator;
     private readonly Dictionary<string, ModelGrain>? _grains;
@@ -37,7 +37,7 @@ public sealed class PairPrograms : IDisposable
     {
         (_world, _random, _tree) = (world, random, random.Below(world.Trees.Count));
         _processes.Add(_operator = new ProgramProcess(_tree, world, random.Fork(), renewsSession: true));
-        _worker = new EnlistedTransactionRecovery(_operator.Client, _operator.Client.Time, NullLogger.Instance);
+        _worker = new RecoveryWorker(_operator.Client, _operator.Client.Time, NullLogger.Instance);
         _grains = withGrains ? [] : null;
     }
 
@@ -47,7 +47,7 @@ public sealed class PairPrograms : IDisposable
     /// <summary>The number of commits that the programs have seen.</summary>
     public int Committed { get; private set; }
 
-    private EnlistedTransactionStore Records => _operator.Client.EnlistedTransactions;
+    private RecordStore Records => _operator.Client.EnlistedTransactions;
 
     private IEnumerable<KeyValuePair<string, ModelGrain>> Followed =>
         (_grains ?? []).Where(g => g.Value is { IsPredecessor: true, HasAdmitted: false } && !MayHaveLost);
@@ -185,7 +185,7 @@ public sealed class PairPrograms : IDisposable
         var timeout = TimeSpan.FromSeconds(_random.Pick([1, 10]));
         var name = _random.Chance(0.3) ? null : "transaction";
         await using var coordinator =
-            new EnlistedCommit(process.Client, name, timeout) { DetectsRollbacks = name is null };
+            new ProgramCommitHost(process.Client, name, timeout) { DetectsRollbacks = name is null };
         coordinator.Enlist(new Connection(0, process, this));
         var id = await coordinator.GetIdAsync();
         var transaction = _transactions[id] = new CheckedTransaction(id, _world);

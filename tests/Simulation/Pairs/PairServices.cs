@@ -23,7 +23,7 @@ public sealed class PairServices : IDisposable
     private readonly List<ProgramProcess> _processes = [];
     private readonly ProgramProcess[] _running = new ProgramProcess[3];
     private readonly ProgramProcess _operator;
-    private readonly EnlistedTransactionRecovery _worker;
+    private readonly RecoveryWorker _worker;
     private readonly Dictionary<string, Row> _prepared = new(StringComparer.Ordinal);
     private readonly BranchGrains _grains;
 
@@ -37,7 +37,7 @@ public sealed class PairServices : IDisposable
     {
         (_world, _random, _tree) = (world, random, random.Below(world.Trees.Count));
         _processes.Add(_operator = new ProgramProcess(_tree, world, random.Fork(), renewsSession: true));
-        _worker = new EnlistedTransactionRecovery(_operator.Client, _operator.Client.Time, NullLogger.Instance);
+        _worker = new RecoveryWorker(_operator.Client, _operator.Client.Time, NullLogger.Instance);
         _grains = new BranchGrains(world, _operator, random.Fork());
     }
 

@@ -24,7 +24,7 @@ public sealed class RecoveryWorkers : IAsyncDisposable, IDisposable
     private readonly GrainKeeperClient? _session;
     private readonly RecoveryRegistration[] _registered;
     private readonly bool _areEnabled;
-    private EnlistedTransactionRecovery? _recovery;
+    private RecoveryWorker? _recovery;
     private bool _isStopped;
 
     private RecoveryWorkers(IServiceProvider services)
@@ -108,7 +108,7 @@ public sealed class RecoveryWorkers : IAsyncDisposable, IDisposable
         }
     }
 
-    private EnlistedTransactionRecovery CreateRecovery()
+    private RecoveryWorker CreateRecovery()
     {
         var client = _services.GetService<IGrainKeeperClient>() ?? throw new InvalidOperationException(
             "AddGrainKeeperTransactions needs a client: call AddGrainKeeperClient too");

@@ -104,7 +104,7 @@ internal sealed record CommitBarrier(string Path, string? Record, string? Transa
     {
         // A client with another chroot would not find the record, although it exists.
         if (Record is not null && (path != Path
-            || await new EnlistedTransactionStore(client).ReadAsync(Record, token).OnPool()
+            || await new RecordStore(client).ReadAsync(Record, token).OnPool()
                 is { IsFinished: false }))
         {
             return false;

@@ -42,7 +42,7 @@ internal sealed class DeferredDeletions(GrainKeeperClient client)
             return;
         }
 
-        var paths = ids.Select(EnlistedTransactionStore.PathOf);
+        var paths = ids.Select(RecordStore.PathOf);
         var all = client.MultiAsync([.. paths.Select(path => new TreeOperation.Delete(path))]);
         await all.EndedOnPool();
         if (!all.IsCompletedSuccessfully || !(await all.OnPool()).Succeeded)

@@ -29,7 +29,7 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
     /// <param name="store">The records.</param>
     /// <param name="id">The transaction's record.</param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
-    public delegate Task RecordChange(EnlistedTransactionStore store, string id, CancellationToken cancellationToken);
+    public delegate Task RecordChange(RecordStore store, string id, CancellationToken cancellationToken);
 
     /// <summary>The deletions that may wait.</summary>
     public DeferredDeletions Deletions { get; } = new(client);

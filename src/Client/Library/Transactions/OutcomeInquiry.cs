@@ -19,7 +19,7 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed class OutcomeInquiry(IGrainKeeperClient client, string database)
 {
     private static readonly TimeSpan ServerWait = TimeSpan.FromMilliseconds(500);
-    private readonly EnlistedTransactionStore _store = new(client);
+    private readonly RecordStore _store = new(client);
     private ulong _lastOrigin;
 
     /// <summary>Whether a transaction began in this ensemble, tree and chroot. Usually needs no request.</summary>

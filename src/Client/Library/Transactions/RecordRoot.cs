@@ -7,13 +7,13 @@ using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Transactions;
 
-/// <summary>The parent of the records in an <see cref="EnlistedTransactionStore"/>.</summary>
+/// <summary>The parent of the records in an <see cref="RecordStore"/>.</summary>
 /// <param name="Ids">The ids of its records.</param>
 /// <param name="Acl">The ACL of new records.</param>
 /// <param name="Stat">Its stat.</param>
 internal sealed record RecordRoot(EnlistedTransactionIds Ids, AclList Acl, Stat Stat)
 {
-    private const string Root = EnlistedTransactionStore.Root;
+    private const string Root = RecordStore.Root;
     private const int Digits = 16;
     private const int MaxAttempts = 10;
 
@@ -58,7 +58,7 @@ internal sealed record RecordRoot(EnlistedTransactionIds Ids, AclList Acl, Stat 
     public static async Task<EnlistedTransactionIds> IdsOfAsync(
         IGrainKeeperClient client, ReadOnlyMemory<byte> data, CancellationToken token)
     {
-        var lineage = await new EnlistedTransactionStore(client).ReadLineageAsync(token).OnPool();
+        var lineage = await new RecordStore(client).ReadLineageAsync(token).OnPool();
         return data.Length == Digits
             && ulong.TryParse(data.Span, NumberStyles.AllowHexSpecifier, CultureInfo.InvariantCulture, out var stored)
             ? new EnlistedTransactionIds(stored ^ unchecked((ulong)lineage.Copy))

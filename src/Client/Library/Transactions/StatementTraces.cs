@@ -28,7 +28,7 @@ internal sealed partial class StatementTraces
         lock (_lock)
         {
             // At most one statement of each connection has not reported its error yet.
-            while (_recent.Count > EnlistedTransactionStore.MaxDatabases)
+            while (_recent.Count > RecordStore.MaxDatabases)
             {
                 var oldest = _recent.Dequeue();
                 _failure ??= FailureOf(oldest);

@@ -137,7 +137,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
     private static readonly ConcurrentDictionary<Transaction, ScopeCommitter> _active = new();
     private readonly Transaction _transaction;
-    private readonly EnlistedCommit _coordinator;
+    private readonly ProgramCommitHost _coordinator;
     private readonly ConcurrentDictionary<NpgsqlConnection, ScopeConnection> _connections = new();
     private readonly ConcurrentQueue<ScopeConnection> _withNewPasswords = new();
     private readonly ScopeDatabases _named = new();
@@ -150,7 +150,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     // The thread that has begun to prepare; 0 before that. While it runs, the program does not use the connections.
     private volatile int _preparingThread;
 
-    public ScopeCommitter(Transaction transaction, EnlistedCommit coordinator)
+    public ScopeCommitter(Transaction transaction, ProgramCommitHost coordinator)
     {
         (_transaction, _coordinator) = (transaction.Clone(), coordinator);
         coordinator.CheckPrepared = CheckOtherSessionsAsync;

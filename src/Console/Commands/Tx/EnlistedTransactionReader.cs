@@ -31,7 +31,7 @@ internal static class EnlistedTransactionReader
     internal static async Task<(IReadOnlyList<TransactionInfo> Transactions, bool IsCut)> ListAsync(
         GrainKeeperClient client, int limit, bool includesFinished, CancellationToken token, RecordLocation? at = null)
     {
-        var found = await new EnlistedTransactionStore(client).ListAsync(cancellationToken: token).Where(t => includesFinished || !t.IsFinished).Take(limit + 1).ToListAsync(token);
+        var found = await new RecordStore(client).ListAsync(cancellationToken: token).Where(t => includesFinished || !t.IsFinished).Take(limit + 1).ToListAsync(token);
         return (TransactionInfo.Of(found.Take(limit).SelectMany(t => PartiesOf(t, at))), found.Count > limit);
     }
 
@@ -123,10 +123,10 @@ internal static class EnlistedTransactionReader
     /// <returns>Null if it is unknown.</returns>
     internal static async Task<EnlistedTransactionHistory?> FindAsync(Terminal terminal, GrainKeeperClient client, string? id, string? transaction, bool isInHistory, CancellationToken token)
     {
-        var store = new EnlistedTransactionStore(client);
+        var store = new RecordStore(client);
         var current = id is null ? await store.ListAsync(cancellationToken: token).FirstOrDefaultAsync(t => t.Record.Transaction == transaction, token) : await store.ReadAsync(id, token);
         id ??= current?.Id;
-        if (id is null && (!isInHistory || await client.ExistsAsync(EnlistedTransactionStore.Root, cancellationToken: token) is null))
+        if (id is null && (!isInHistory || await client.ExistsAsync(RecordStore.Root, cancellationToken: token) is null))
         {
             return null;
         }
@@ -136,7 +136,7 @@ internal static class EnlistedTransactionReader
         {
             await ConsoleProgressBar.ShowAsync(terminal, $"history of {id ?? transaction}", async progress =>
             {
-                await foreach (var change in new HistoryPageReader(client, id is null ? EnlistedTransactionStore.Root : EnlistedTransactionStore.PathOf(id), recursive: true).ReadAsync(progress.Report, token))
+                await foreach (var change in new HistoryPageReader(client, id is null ? RecordStore.Root : RecordStore.PathOf(id), recursive: true).ReadAsync(progress.Report, token))
                 {
                     history.Add(change);
                 }
@@ -293,7 +293,7 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
             Id = change.Path[(change.Path.LastIndexOf('/') + 1)..];
         }
 
-        if (Id is null || !change.Path.StartsWith(EnlistedTransactionStore.PathOf(Id), StringComparison.Ordinal))
+        if (Id is null || !change.Path.StartsWith(RecordStore.PathOf(Id), StringComparison.Ordinal))
         {
             return;
         }
@@ -303,7 +303,7 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
             Complete();
         }
 
-        if (change.Path != EnlistedTransactionStore.PathOf(Id))
+        if (change.Path != RecordStore.PathOf(Id))
         {
             _ownerDeleted = change.Type == NodeChangeType.Deleted ? change : null;
         }

@@ -36,7 +36,7 @@ internal static class TransactionBranches
         var branches = new Dictionary<string, EnlistedTransactionHistory>(StringComparer.Ordinal);
         try
         {
-            await foreach (var found in new EnlistedTransactionStore(client).ListAsync(cancellationToken: token))
+            await foreach (var found in new RecordStore(client).ListAsync(cancellationToken: token))
             {
                 if (found.Record.Caller == id)
                 {
@@ -46,7 +46,7 @@ internal static class TransactionBranches
 
             if (caller?.Events is [var first, ..])
             {
-                var log = new HistoryPageReader(client, EnlistedTransactionStore.Root, recursive: true, first.Zxid - 1);
+                var log = new HistoryPageReader(client, RecordStore.Root, recursive: true, first.Zxid - 1);
                 await ConsoleProgressBar.ShowAsync(
                     terminal,
                     $"branches of {id}",
@@ -86,7 +86,7 @@ internal static class TransactionBranches
                 break;
             }
 
-            if (change.Path[EnlistedTransactionStore.Root.Length..].Split('/') is not [_, var name, .. var below])
+            if (change.Path[RecordStore.Root.Length..].Split('/') is not [_, var name, .. var below])
             {
                 continue;
             }

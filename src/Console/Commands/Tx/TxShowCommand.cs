@@ -115,7 +115,7 @@ internal static class TxShowCommand
         "- run a program that passes it to Recover in AddGrainKeeperTransactions; for grains, start a silo",
         "- if it has a new identity, as after pg_upgrade, no worker recognizes it. When a record waits only for such",
         "  databases, and none has it prepared, compare their data. Then remove it, in its tree and chroot:",
-        .. waiting.Select(each => $"  gk deleteall {EnlistedTransactionStore.PathOf(each.Id!)}"),
+        .. waiting.Select(each => $"  gk deleteall {RecordStore.PathOf(each.Id!)}"),
     ];
 
     /// <summary>Reads what the servers know, and the record of a transaction over a program's own connections.</summary>

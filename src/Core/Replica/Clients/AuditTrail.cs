@@ -100,8 +100,8 @@ internal sealed class AuditTrail(ReplicaOptions options, ReplicaState state, Rec
             var reader = new JuteReader(request.Body.Span);
             if (request.HasKeeperWrites)
             {
-                done = done && KeeperReplies.ErrorOf(applied.Body.Written) is null;
-                if (!done || KeeperReplies.SkipChanges(ref answer))
+                done = done && ClickHouseReplies.ErrorOf(applied.Body.Written) is null;
+                if (!done || ClickHouseReplies.SkipChanges(ref answer))
                 {
                     Note(caller, request.Type, ref reader, default, done);
                 }
@@ -135,7 +135,7 @@ internal sealed class AuditTrail(ReplicaOptions options, ReplicaState state, Rec
         {
             if (WriteRequestFormat.IsKeeperWrite(type))
             {
-                if (KeeperReplies.SkipChanges(ref answer))
+                if (ClickHouseReplies.SkipChanges(ref answer))
                 {
                     Note(caller, type, ref parts, default, done: true);
                 }

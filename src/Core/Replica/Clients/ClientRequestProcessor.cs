@@ -62,7 +62,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
     /// <param name="features">The nodes that list ClickHouse Keeper's features.</param>
     /// <param name="audit">Records the clients' changes; null when they are not audited.</param>
     /// <param name="firstSession">The number of the first session that is created here.</param>
-    public ClientRequestProcessor(ServerId self, ReplicaOptions options, ReplicaState state, RecentTxnLog recentLog, ConnectedClients connections, KeeperFeatures features, AuditTrail? audit, long firstSession)
+    public ClientRequestProcessor(ServerId self, ReplicaOptions options, ReplicaState state, RecentTxnLog recentLog, ConnectedClients connections, ClickHouseFeatures features, AuditTrail? audit, long firstSession)
     {
         _options = options;
         _state = state;
@@ -606,7 +606,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         var isConditional = ConditionalCreate.TryUnwrap(ref type, ref body);
         var pending = new PendingReply(PendingReplyKind.Leader, xid, type, Body: body)
         {
-            HasKeeperWrites = KeeperReplies.IsNeeded(type, body.Span),
+            HasKeeperWrites = ClickHouseReplies.IsNeeded(type, body.Span),
             Who = who ?? client.Credentials,
             IsConditional = isConditional,
         };
@@ -683,7 +683,7 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         if (pending.HasKeeperWrites && error == ErrorCode.Ok)
         {
             _keeperReply.Clear();
-            if (!KeeperReplies.TryWrite(pending.Type, pending.Body.Span, body, new JuteWriter(_keeperReply), out error))
+            if (!ClickHouseReplies.TryWrite(pending.Type, pending.Body.Span, body, new JuteWriter(_keeperReply), out error))
             {
                 return false;
             }

@@ -49,7 +49,7 @@ internal sealed class ConnectedClient(ConnectionId id, Credentials caller, int k
     /// <summary>Whether its events include their positions, because it has asked to resume watches from a position.</summary>
     public bool SendsEventPositions { get; set; }
 
-    /// <summary>Whether the client is ClickHouse, which is recognized because it has read a node of <see cref="KeeperFeatures"/>. Its multiReads have a different result format, and may set watches.</summary>
+    /// <summary>Whether the client is ClickHouse, which is recognized because it has read a node of <see cref="ClickHouseFeatures"/>. Its multiReads have a different result format, and may set watches.</summary>
     public bool UsesKeeperDialect { get; set; }
 
     /// <summary>Whether it has a read-only session on a standby server, and <see cref="ClickHouseFilter"/> checks its reads.</summary>
@@ -186,7 +186,7 @@ internal enum PendingReplyKind
 /// <param name="Body">The body of the request, if it is still needed; for <see cref="PendingReplyKind.Ready"/> the body of the reply.</param>
 /// <param name="Bytes">The bytes that count for the limits.</param>
 /// <param name="Ticket">The ticket of a <see cref="PendingReplyKind.LinearizableRead"/> in <see cref="LinearizableReads"/>.</param>
-/// <param name="HasKeeperWrites">Whether <see cref="KeeperReplies"/> derives the reply to a write from <paramref name="Body"/>.</param>
+/// <param name="HasKeeperWrites">Whether <see cref="ClickHouseReplies"/> derives the reply to a write from <paramref name="Body"/>.</param>
 internal readonly record struct PendingReply(
     PendingReplyKind Kind, int Xid, OpCode Type, ErrorCode Error = ErrorCode.Ok, ReadOnlyMemory<byte> Body = default,
     int Bytes = 0, long Ticket = 0, bool HasKeeperWrites = false)

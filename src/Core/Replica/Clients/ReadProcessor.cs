@@ -27,7 +27,7 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// </para>
 /// </remarks>
 internal sealed class ReadProcessor(
-    ReplicaState state, ConnectedClients connections, KeeperFeatures features, ReplicaOptions options,
+    ReplicaState state, ConnectedClients connections, ClickHouseFeatures features, ReplicaOptions options,
     RollbackEvidence evidence)
 {
     /// <summary>The maximum number of children that a multiRead visits, even if it does not list them.</summary>
@@ -37,7 +37,7 @@ internal sealed class ReadProcessor(
     private readonly NodePrefetcher _prefetcher = new();
     private readonly PagedNodeReader _pages = new(state, options.SkipAcl);
     private readonly ChildSelector _selector = new(state, options.SkipAcl);
-    private readonly KeeperListReader _keeperLists = new(state, connections, options.SkipAcl);
+    private readonly ClickHouseListReader _keeperLists = new(state, connections, options.SkipAcl);
 
     /// <summary>The content of the virtual node <see cref="Lineage.Path"/>.</summary>
     public Lineage Lineage { get; set; }
@@ -266,7 +266,7 @@ internal sealed class ReadProcessor(
             return ErrorCode.Throttled;
         }
 
-        client.UsesKeeperDialect |= KeeperFeatures.IsPath(request.Path);
+        client.UsesKeeperDialect |= ClickHouseFeatures.IsPath(request.Path);
         writer.WriteBuffer(node.Data, node.DataIsNull);
         StatOf(node, request.Path).Write(writer);
         return ErrorCode.Ok;

@@ -364,7 +364,7 @@ internal sealed class ClickHouseFilter
     /// <exception cref="JuteFormatException">The request is malformed.</exception>
     public bool Recognizes(ConnectedClient client, OpCode type, JuteReader reader)
     {
-        if (type != OpCode.GetData || !KeeperFeatures.IsPath(PathWatchRequest.Read(ref reader).Path))
+        if (type != OpCode.GetData || !ClickHouseFeatures.IsPath(PathWatchRequest.Read(ref reader).Path))
         {
             return false;
         }

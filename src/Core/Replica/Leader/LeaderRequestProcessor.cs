@@ -441,7 +441,7 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
 
         if (held.Refusal == ErrorCode.Ok && !_host.Peers.Allows(PeerFeature.Extensions) && held.Origin is { } origin
             && _host.Peers.Lacking(PeerFeature.Extensions).Contains(origin)
-            && KeeperReplies.IsNeeded(request.Type, request.Body.Span))
+            && ClickHouseReplies.IsNeeded(request.Type, request.Body.Span))
         {
             // The client's server runs an older version, which could not build the reply to a ClickHouse Keeper operation.
             held = held with { Refusal = ErrorCode.MarshallingError };

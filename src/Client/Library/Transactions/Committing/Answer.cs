@@ -16,7 +16,7 @@ internal sealed record Answer(CommitInput Input, string Reason = "")
     /// <summary>The outcome in the servers' words, or null.</summary>
     public TransactionOutcome? Reported { get; init; }
 
-    /// <inheritdoc cref="EnlistedCommit.Cause"/>
+    /// <inheritdoc cref="ProgramCommitHost.Cause"/>
     public Exception? Cause { get; init; }
 
     /// <summary>The exception that the program receives instead of an abort, or null.</summary>
@@ -31,7 +31,7 @@ internal sealed record Answer(CommitInput Input, string Reason = "")
     /// <param name="operations">The operations.</param>
     /// <param name="branches">The branches that they commit.</param>
     public static Answer Refused(
-        EnlistedCommit commit, MultiResult result, TreeOperation[] operations, IEnumerable<CommittedRecord> branches)
+        ProgramCommitHost commit, MultiResult result, TreeOperation[] operations, IEnumerable<CommittedRecord> branches)
     {
         var (error, failed) = (result.Results[result.FailedAt].Error, operations[result.FailedAt]);
         if (error is ErrorCode.NoNode or ErrorCode.BadVersion
@@ -43,7 +43,7 @@ internal sealed record Answer(CommitInput Input, string Reason = "")
         if (error is ErrorCode.NoNode or ErrorCode.NoAuth && FindEndedBranch(branches, failed.NodePath) is { } ended)
         {
             const string Denied = "the caller may not change its record: grant the identities of all services all "
-                + $"permissions on {EnlistedTransactionStore.Root} and in their DefaultAcl";
+                + $"permissions on {RecordStore.Root} and in their DefaultAcl";
             return error == ErrorCode.NoNode ? Refused([ended]) : Of(ended.Participant, Denied);
         }
 
@@ -66,10 +66,10 @@ internal sealed record Answer(CommitInput Input, string Reason = "")
             : null;
 
     /// <summary>Returns the name of the session's tree as a participant.</summary>
-    public static string TreeOf(EnlistedCommit commit) => "tree." + commit.Client.Tree;
+    public static string TreeOf(ProgramCommitHost commit) => "tree." + commit.Client.Tree;
 
     /// <summary>Returns the outcome if the transaction has aborted, or throws <see cref="Rejection"/>.</summary>
-    public TransactionOutcome AsAbort(EnlistedCommit commit)
+    public TransactionOutcome AsAbort(ProgramCommitHost commit)
     {
         if (Rejection is not null)
         {
@@ -83,9 +83,9 @@ internal sealed record Answer(CommitInput Input, string Reason = "")
     }
 
     /// <summary>Returns the outcome if that is unknown.</summary>
-    public TransactionOutcome AsDoubt(EnlistedCommit commit) => Reported ?? new TransactionOutcome.InDoubt(
+    public TransactionOutcome AsDoubt(ProgramCommitHost commit) => Reported ?? new TransactionOutcome.InDoubt(
         commit.Id,
-        $"{Reason}: commit it again, or look at the node {EnlistedTransactionStore.PathOf(commit.Record.Id!)}");
+        $"{Reason}: commit it again, or look at the node {RecordStore.PathOf(commit.Record.Id!)}");
 
     private static string Describe(TreeOperation operation) => operation switch
     {

@@ -5,7 +5,7 @@ using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions.Committing;
 
-/// <summary>A way in which the deciding write of an <see cref="EnlistedCommit"/> reaches the tree.</summary>
+/// <summary>A way in which the deciding write of an <see cref="ProgramCommitHost"/> reaches the tree.</summary>
 internal interface IDecider
 {
     Decider Kind { get; }
@@ -14,10 +14,10 @@ internal interface IDecider
     bool MayChangeNodes => true;
 
     /// <summary>Waits for a good moment to decide. Until then, the disposal still aborts the transaction.</summary>
-    Task WaitForTurnAsync(EnlistedCommit commit) => Task.CompletedTask;
+    Task WaitForTurnAsync(ProgramCommitHost commit) => Task.CompletedTask;
 
     /// <summary>Sends the write, or passes it on, and reports the result. An exception counts as no answer.</summary>
-    Task<Answer> DecideAsync(EnlistedCommit commit, CommitEffect.Decide request);
+    Task<Answer> DecideAsync(ProgramCommitHost commit, CommitEffect.Decide request);
 
     /// <summary>After a commit: returns whether the servers' participants apply it in time.</summary>
     Task<bool> WaitForServersAsync(CancellationToken token) => Task.FromResult(true);
@@ -25,9 +25,9 @@ internal interface IDecider
     /// <summary>Returns the operations of a write: its own record first, and those of the branches last.</summary>
     protected static TreeOperation[] OperationsOf(DecidingWrite write, IEnumerable<TreeOperation> others) =>
     [
-        .. EnlistedTransactionStore.CommitEncoded(write.Id, write.Parts[0].Data),
+        .. RecordStore.CommitEncoded(write.Id, write.Parts[0].Data),
         .. others,
-        .. write.Parts.Skip(1).SelectMany(branch => EnlistedTransactionStore.CommitEncoded(branch.Id, branch.Data)),
+        .. write.Parts.Skip(1).SelectMany(branch => RecordStore.CommitEncoded(branch.Id, branch.Data)),
     ];
 }
 
@@ -39,10 +39,10 @@ internal sealed class MultiDecider(IReadOnlyList<TreeOperation> operations) : ID
 
     public bool MayChangeNodes => operations.Count > 0;
 
-    public Task WaitForTurnAsync(EnlistedCommit commit) =>
+    public Task WaitForTurnAsync(ProgramCommitHost commit) =>
         commit.Groups is { } groups ? groups.Block(groups.Join()) : Task.CompletedTask;
 
-    public async Task<Answer> DecideAsync(EnlistedCommit commit, CommitEffect.Decide request)
+    public async Task<Answer> DecideAsync(ProgramCommitHost commit, CommitEffect.Decide request)
     {
         var all = IDecider.OperationsOf(request.Write, [.. commit.Required.Decide(null), .. operations]);
         try
@@ -70,7 +70,7 @@ internal sealed class ServerDecider(
 {
     public Decider Kind => Decider.Servers;
 
-    public async Task<Answer> DecideAsync(EnlistedCommit commit, CommitEffect.Decide request)
+    public async Task<Answer> DecideAsync(ProgramCommitHost commit, CommitEffect.Decide request)
     {
         var all = IDecider.OperationsOf(request.Write, [.. commit.Required.Decide(commit.Id), .. operations]);
         try
@@ -112,7 +112,7 @@ internal sealed class CallerDecider(Func<IReadOnlyList<BranchVote>, Task<bool>> 
 {
     public Decider Kind => Decider.Caller;
 
-    public async Task<Answer> DecideAsync(EnlistedCommit commit, CommitEffect.Decide request)
+    public async Task<Answer> DecideAsync(ProgramCommitHost commit, CommitEffect.Decide request)
     {
         // A waiting branch sends no write, so groups must not wait for it.
         commit.Groups?.EndCommit();

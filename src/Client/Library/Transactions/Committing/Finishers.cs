@@ -3,13 +3,13 @@ using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions.Committing;
 
-/// <summary>A way in which the participants of an <see cref="EnlistedCommit"/> carry out its outcome.</summary>
+/// <summary>A way in which the participants of an <see cref="ProgramCommitHost"/> carry out its outcome.</summary>
 internal interface IFinisher
 {
     /// <summary>Whether the connections may be prepared before the commit begins.</summary>
     bool IsPreparedByDriver { get; }
 
-    /// <inheritdoc cref="EnlistedCommit.Id"/>
+    /// <inheritdoc cref="ProgramCommitHost.Id"/>
     string Id { get; }
 
     /// <summary>The groups in which the record is written; null if it is written at once.</summary>
@@ -31,7 +31,7 @@ internal interface IFinisher
 /// <summary>Finishes the connections itself, while the program waits.</summary>
 /// <param name="commit">The transaction.</param>
 /// <param name="id">Its <see cref="TransactionBuilder.Id"/>.</param>
-internal sealed class HostFinisher(EnlistedCommit commit, string id) : IFinisher
+internal sealed class HostFinisher(ProgramCommitHost commit, string id) : IFinisher
 {
     private static readonly TimeSpan MinRetryDelay = TimeSpan.FromMilliseconds(50);
     private static readonly TimeSpan MaxRetryDelay = TimeSpan.FromSeconds(1);
@@ -182,7 +182,7 @@ internal sealed class HostFinisher(EnlistedCommit commit, string id) : IFinisher
 /// So the outcome does not wait for the resources, which only observe that, and repeat what has failed.
 /// </summary>
 /// <param name="commit">The transaction.</param>
-internal sealed class DriverFinisher(EnlistedCommit commit) : IFinisher
+internal sealed class DriverFinisher(ProgramCommitHost commit) : IFinisher
 {
     // Long enough for several recovery rounds of the workers.
     private static readonly TimeSpan ScopeLifetime = TimeSpan.FromSeconds(15);

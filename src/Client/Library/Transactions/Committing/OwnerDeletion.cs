@@ -13,7 +13,7 @@ internal static class OwnerDeletion
     private static readonly TimeSpan DisposalWait = TimeSpan.FromSeconds(3);
 
     /// <summary>Answers <see cref="CommitEffect.Resolve"/>. Retries until the transaction's timeout expires.</summary>
-    public static async Task<CommitInput> ResolveAsync(EnlistedCommit commit, bool mayBeLocked)
+    public static async Task<CommitInput> ResolveAsync(ProgramCommitHost commit, bool mayBeLocked)
     {
         // Without the outcome, the connections stay prepared, and a required lock blocked, until a worker runs.
         using var limit = new CancellationTokenSource();
@@ -56,7 +56,7 @@ internal static class OwnerDeletion
     }
 
     private static async Task<CommitInput> ReadAsync(
-        EnlistedTransactionStore store, RecordWriter record, CancellationToken token)
+        RecordStore store, RecordWriter record, CancellationToken token)
     {
         var reads = new OutcomeReads();
         while (reads.Result is null)

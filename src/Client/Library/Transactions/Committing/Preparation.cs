@@ -6,11 +6,11 @@ using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Client.Transactions.Committing;
 
-/// <summary>Collects the votes of an <see cref="EnlistedCommit"/>: those of its resources and open branches.</summary>
+/// <summary>Collects the votes of an <see cref="ProgramCommitHost"/>: those of its resources and open branches.</summary>
 internal static class Preparation
 {
     /// <summary>Answers <see cref="CommitEffect.Prepare"/>.</summary>
-    public static async Task<Answer> RunAsync(EnlistedCommit commit, CommitEffect.Prepare request, IDecider decider)
+    public static async Task<Answer> RunAsync(ProgramCommitHost commit, CommitEffect.Prepare request, IDecider decider)
     {
         var asking = request.Open is [] ? null : AskOpenBranchesAsync(commit, request);
         var votes = await commit.Participants.PrepareAsync(request.Id).OnPool();
@@ -35,7 +35,7 @@ internal static class Preparation
     }
 
     private static async Task<(IReadOnlyList<CommittedRecord> Votes, TransactionNo? No)> AskOpenBranchesAsync(
-        EnlistedCommit commit, CommitEffect.Prepare request)
+        ProgramCommitHost commit, CommitEffect.Prepare request)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(commit.Disposing);
         ProgramContext.CancelAfter(limit, commit.Timeout);
@@ -67,7 +67,7 @@ internal static class Preparation
         }
     }
 
-    private static async Task<string?> FindObjectionAsync(EnlistedCommit commit)
+    private static async Task<string?> FindObjectionAsync(ProgramCommitHost commit)
     {
         if (commit.CheckPrepared is not { } check)
         {

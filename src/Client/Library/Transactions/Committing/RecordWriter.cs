@@ -8,10 +8,10 @@ using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Client.Transactions.Committing;
 
-/// <summary>Writes the record of an <see cref="EnlistedCommit"/> while its program continues.</summary>
+/// <summary>Writes the record of an <see cref="ProgramCommitHost"/> while its program continues.</summary>
 /// <param name="commit">The transaction.</param>
 /// <param name="transaction">See <see cref="EnlistedTransactionRecord.Transaction"/>.</param>
-internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
+internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction)
 {
     // Calls to services may begin concurrently, and each needs the record.
     private readonly Lock _lock = new();
@@ -41,7 +41,7 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
     /// <summary>In an open branch: keeps the record of an abort until its caller has read the reason.</summary>
     public Task? Reported { get; set; }
 
-    private EnlistedTransactionStore Store => commit.Client.EnlistedTransactions;
+    private RecordStore Store => commit.Client.EnlistedTransactions;
 
     /// <summary>Begins to add a database to the record. It may name one that never gets a connection.</summary>
     /// <param name="database">The database.</param>
@@ -140,7 +140,7 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
             Change(EndAsync);
         }
 
-        static Task EndAsync(EnlistedTransactionStore store, string id, CancellationToken token) =>
+        static Task EndAsync(RecordStore store, string id, CancellationToken token) =>
             store.EndAsync(id, token);
     }
 
@@ -185,7 +185,7 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
     /// of the servers then lacks. A branch needs no read: its session has just seen the record of its caller.
     /// </summary>
     private Task CatchUpAsync() => commit is { DetectsRollbacks: true, Caller: null }
-        ? commit.Client.StatWithoutBlockingAsync(EnlistedTransactionStore.Root, ReadConsistency.Linearizable)
+        ? commit.Client.StatWithoutBlockingAsync(RecordStore.Root, ReadConsistency.Linearizable)
         : Task.CompletedTask;
 
     /// <summary>Adds the databases that the stored record lacks.</summary>
@@ -234,7 +234,7 @@ internal sealed class RecordWriter(EnlistedCommit commit, string? transaction)
             if (barriers is not null || states.Count > 0)
             {
                 _record = states.Aggregate(_record, NamedStates.Add);
-                TreeOperation[] all = [.. EnlistedTransactionStore.Amend(id, _record), .. barriers ?? []];
+                TreeOperation[] all = [.. RecordStore.Amend(id, _record), .. barriers ?? []];
                 if (await commit.Client.MultiAsync(all).OnPool() is { Succeeded: false } result)
                 {
                     return Answer.Refused(commit, result, all, []);

@@ -63,7 +63,7 @@ internal static class OwnerMessages
     {
         try
         {
-            await client.SetDataAsync(EnlistedTransactionStore.OwnerOf(id), Encoding.UTF8.GetBytes(text), -1, token)
+            await client.SetDataAsync(RecordStore.OwnerOf(id), Encoding.UTF8.GetBytes(text), -1, token)
                 .OnPool();
             return true;
         }
@@ -77,7 +77,7 @@ internal static class OwnerMessages
     private static Task<string?> ReadAsync(
         GrainKeeperClient client, string id, string[] prefixes, CancellationToken token)
     {
-        var path = EnlistedTransactionStore.OwnerOf(id);
+        var path = RecordStore.OwnerOf(id);
         return RecipeCall.RunAsync(client, null, path, FollowAsync, token);
 
         async Task<string?> FollowAsync(RecipeCall call)

@@ -16,7 +16,7 @@ internal sealed class OperatorDecisions(IGrainKeeperClient client, OperatorDecis
     private const int MaxWrites = 20;
     private static readonly TimeSpan StandbyInterval = TimeSpan.FromMilliseconds(100);
 
-    private readonly EnlistedTransactionStore _store = new(client);
+    private readonly RecordStore _store = new(client);
     private readonly Dictionary<string, string?> _copied = [];
 
     /// <summary>What the tree's log shows about the caller and its branches; empty unless that is complete.</summary>
@@ -61,7 +61,7 @@ internal sealed class OperatorDecisions(IGrainKeeperClient client, OperatorDecis
         throw new GrainKeeperException(
             ErrorCode.BadVersion,
             $"the records of {decision.Id} have changed during {MaxWrites} attempts to decide it: try again",
-            EnlistedTransactionStore.PathOf(decision.Id));
+            RecordStore.PathOf(decision.Id));
     }
 
     private async Task<List<KnownRecord>> ReadAsync(CancellationToken token)
@@ -96,12 +96,12 @@ internal sealed class OperatorDecisions(IGrainKeeperClient client, OperatorDecis
         CancellationToken token)
     {
         var writes = verdicts.Select(v => new TreeOperation.SetData(
-            EnlistedTransactionStore.PathOf(v.Found.Id), content(v).Encode(), v.Found.Version));
+            RecordStore.PathOf(v.Found.Id), content(v).Encode(), v.Found.Version));
         var result = await client.MultiAsync([.. writes], token).OnPool();
         var error = result.Succeeded ? ErrorCode.Ok : result.Results[result.FailedAt].Error;
         return error is ErrorCode.Ok or ErrorCode.BadVersion or ErrorCode.NoNode
             ? result.Succeeded
-            : throw EnlistedTransactionStore.Failure(error, "write a record in");
+            : throw RecordStore.Failure(error, "write a record in");
     }
 
     /// <summary>Waits until the standby has a note, or until that may never happen.</summary>
@@ -123,7 +123,7 @@ internal sealed class OperatorDecisions(IGrainKeeperClient client, OperatorDecis
 
     private async Task<string?> ReadChoiceAsync(string id, CancellationToken token)
     {
-        var data = await ReadCopyAsync!(EnlistedTransactionStore.PathOf(id), token).OnPool();
+        var data = await ReadCopyAsync!(RecordStore.PathOf(id), token).OnPool();
         return _copied[id] = EnlistedTransactionRecord.Decode(data.Span)?.Chosen;
     }
 }

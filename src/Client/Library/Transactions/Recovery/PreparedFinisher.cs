@@ -9,7 +9,7 @@ namespace GrainKeeper.Client.Transactions.Recovery;
 /// <param name="store">The records.</param>
 /// <param name="database">The database.</param>
 /// <param name="logger">Logs finished transactions and errors.</param>
-internal sealed class PreparedFinisher(EnlistedTransactionStore store, IRecoverableDatabase database, ILogger logger)
+internal sealed class PreparedFinisher(RecordStore store, IRecoverableDatabase database, ILogger logger)
 {
     public ListedLineage Listed { get; } = new();
 

@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// of such a request is an ordinary multi. In it, each Keeper operation appears as the creates and deletes that it caused, followed by a check that marks
 /// its end. The reply is derived from the request and from the results of the transaction, which are the same in every server's reply cache.
 /// </summary>
-internal static class KeeperReplies
+internal static class ClickHouseReplies
 {
     /// <summary>Whether a request contains such an operation.</summary>
     /// <param name="type">The request's type.</param>

@@ -18,7 +18,7 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="client">A session in the tree with the records.</param>
 /// <param name="time">The clock.</param>
 /// <param name="logger">Logs finished transactions and errors.</param>
-internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, TimeProvider time, ILogger logger)
+internal sealed class RecoveryWorker(IGrainKeeperClient client, TimeProvider time, ILogger logger)
 {
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1.5);
 
@@ -28,7 +28,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
     private const int DeleteBatchSize = 100;
     private const int DeliveryBatchSize = 100;
 
-    private readonly EnlistedTransactionStore _store = new(client);
+    private readonly RecordStore _store = new(client);
 
     // The transactions that all databases have finished, and when this worker learned this. Their records are read
     // again only if a database lists them, or after their usual lifetime, because under load there are thousands.
@@ -173,7 +173,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
             logger.LogError(
                 "Transaction {Id} cannot be finished: this program may not read {Path}, or a later version has written it. Grant its identities all permissions on this node (gk setAcl), or run a worker of that version",
                 transaction.Id,
-                EnlistedTransactionStore.PathOf(transaction.Id));
+                RecordStore.PathOf(transaction.Id));
         }
 
         return all;
@@ -376,7 +376,7 @@ internal sealed class EnlistedTransactionRecovery(IGrainKeeperClient client, Tim
                 database.Name,
                 contradiction,
                 string.Join(", ", transaction.Record.Databases.Select(d => d.Name)),
-                EnlistedTransactionStore.PathOf(transaction.Id));
+                RecordStore.PathOf(transaction.Id));
             return;
         }
 

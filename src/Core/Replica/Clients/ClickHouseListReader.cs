@@ -9,7 +9,7 @@ using GrainKeeper.Core.Wire;
 namespace GrainKeeper.Core.Replica.Clients;
 
 /// <summary>Executes the list operations that ClickHouse Keeper has added to ZooKeeper's protocol.</summary>
-internal sealed class KeeperListReader(ReplicaState state, ConnectedClients connections, bool skipAcl)
+internal sealed class ClickHouseListReader(ReplicaState state, ConnectedClients connections, bool skipAcl)
 {
     /// <summary>The number of children that <see cref="Children"/> has examined so far.</summary>
     public long VisitedChildren { get; private set; }

@@ -26,7 +26,7 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// 501 to 505 may be in a multi, and the leader gets them only in one. 500, 506, exists and getChildren2 may be in a
 /// multiRead, with watches.
 /// </remarks>
-internal sealed class KeeperFeatures(ReplicaState state, ReplicaHostInfo host, bool ttlNodes)
+internal sealed class ClickHouseFeatures(ReplicaState state, ReplicaHostInfo host, bool ttlNodes)
 {
     private static ReadOnlySpan<byte> Top => "/keeper"u8;
 

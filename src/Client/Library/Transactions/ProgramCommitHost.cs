@@ -11,9 +11,9 @@ namespace GrainKeeper.Client.Transactions;
 /// <summary>
 /// Hosts the <see cref="ProgramCommit"/> of one transaction over the program's own connections, grains and calls. An
 /// <see cref="IDecider"/> sends its decision, and an <see cref="IFinisher"/> carries that out. Databases that it cannot
-/// finish remain in the record for a worker (<see cref="EnlistedTransactionRecovery"/>). Not thread-safe.
+/// finish remain in the record for a worker (<see cref="RecoveryWorker"/>). Not thread-safe.
 /// </summary>
-internal sealed class EnlistedCommit : IAsyncDisposable
+internal sealed class ProgramCommitHost : IAsyncDisposable
 {
     // How long the commit of an IOrderingResource waits for the servers' participants.
     private static readonly TimeSpan OrderingWait = TimeSpan.FromSeconds(1);
@@ -34,7 +34,7 @@ internal sealed class EnlistedCommit : IAsyncDisposable
     /// <param name="client">The session.</param>
     /// <param name="transaction">The id in the outcome; null for a <c>TransactionScope</c>.</param>
     /// <param name="timeout">The maximum duration of each phase.</param>
-    public EnlistedCommit(GrainKeeperClient client, string? transaction, TimeSpan timeout)
+    public ProgramCommitHost(GrainKeeperClient client, string? transaction, TimeSpan timeout)
     {
         (Client, Timeout, _time) = (client, timeout, BootTimeProvider.For(client.Time));
         _began = _time.GetTimestamp();

@@ -17,7 +17,7 @@ namespace GrainKeeper.Client.Transactions;
 /// </summary>
 /// <param name="client">The session.</param>
 /// <param name="cleaner">Removes records whose create request got no reply; null if this store creates no records.</param>
-internal sealed class EnlistedTransactionStore(IGrainKeeperClient client, EnlistedTransactionCleaner? cleaner = null)
+internal sealed class RecordStore(IGrainKeeperClient client, EnlistedTransactionCleaner? cleaner = null)
 {
     /// <summary>The parent of all records, below the client's chroot.</summary>
     public const string Root = EnlistedTransactionRecord.Parent;
