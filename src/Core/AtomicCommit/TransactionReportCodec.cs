@@ -1,5 +1,3 @@
-using GrainKeeper.Core.AtomicCommit.TwoPhase;
-
 namespace GrainKeeper.Core.AtomicCommit;
 
 /// <summary>Reads the facts of outcomes and timelines that released servers report only as text.</summary>

@@ -1,3 +1,4 @@
+using GrainKeeper.Contracts.Migration;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Standby;
 

@@ -1,8 +1,6 @@
 using System.Globalization;
 using System.Text;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Requests;
 

@@ -1,3 +1,6 @@
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Tree;
+
 namespace GrainKeeper.Core.Requests;
 
 /// <summary>Reads the <see cref="EpochFloor"/> of a tree.</summary>

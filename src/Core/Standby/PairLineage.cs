@@ -1,3 +1,5 @@
+using GrainKeeper.Core.Quorum;
+
 namespace GrainKeeper.Core.Standby;
 
 /// <summary>Derives a <see cref="Lineage"/> from the record of a pair.</summary>

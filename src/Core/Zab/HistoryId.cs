@@ -1,5 +1,4 @@
 using System.Globalization;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Zab;
 

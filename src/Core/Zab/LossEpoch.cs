@@ -1,5 +1,6 @@
 using System.Globalization;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Requests;
 
 namespace GrainKeeper.Core.Zab;
 

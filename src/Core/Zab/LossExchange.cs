@@ -1,5 +1,4 @@
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Zab;
 

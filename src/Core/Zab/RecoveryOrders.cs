@@ -1,3 +1,5 @@
+using GrainKeeper.Contracts.Servers;
+
 namespace GrainKeeper.Core.Zab;
 
 /// <summary>Converts between a plan, its orders on the wire, and the input of a core.</summary>

@@ -1,5 +1,4 @@
 using System.Diagnostics;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Zab;
 

@@ -3,7 +3,6 @@ using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.TwoPhase;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Storage;

@@ -1,5 +1,4 @@
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.TwoPhase;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
@@ -7,6 +6,8 @@ using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Replica.Transactions.Hosting;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Zab;
+using GrainKeeper.Lab;
+using GrainKeeper.Lab.World;
 using GrainKeeper.Simulation.Clients;
 
 namespace GrainKeeper.Simulation.Pairs;

@@ -3,7 +3,6 @@ using System.Buffers.Binary;
 using System.Text;
 using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Sessions;

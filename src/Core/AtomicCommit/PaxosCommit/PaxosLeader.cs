@@ -1,5 +1,3 @@
-using GrainKeeper.Core.AtomicCommit.TwoPhase;
-
 namespace GrainKeeper.Core.AtomicCommit.PaxosCommit;
 
 /// <summary>

@@ -1,5 +1,4 @@
 using System.Text;
-using GrainKeeper.Core.Replica.State;
 
 namespace GrainKeeper.Core.Replica.Clients;
 

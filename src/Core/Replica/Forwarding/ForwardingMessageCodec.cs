@@ -2,7 +2,6 @@ using System.Buffers.Binary;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Replica.Forwarding;

@@ -1,9 +1,6 @@
 using System.Collections;
 using System.Text.Json.Serialization;
 using System.Text.Unicode;
-using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Replica.Inspection;
 

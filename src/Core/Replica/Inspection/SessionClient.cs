@@ -3,7 +3,6 @@ using System.Globalization;
 using System.Text.Json;
 using System.Text.Json.Serialization;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Replica.Inspection;

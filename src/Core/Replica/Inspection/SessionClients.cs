@@ -1,3 +1,6 @@
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Requests;
+
 namespace GrainKeeper.Core.Replica.Inspection;
 
 /// <summary>Creates the records of clients, without their secrets.</summary>

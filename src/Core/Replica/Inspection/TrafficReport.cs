@@ -1,6 +1,3 @@
-using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Requests;
-
 namespace GrainKeeper.Core.Replica.Inspection;
 
 /// <summary>The operations of all clients, and the busiest clients and paths in order.</summary>

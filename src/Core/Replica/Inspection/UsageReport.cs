@@ -1,6 +1,3 @@
-using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Tree;
-
 namespace GrainKeeper.Core.Replica.Inspection;
 
 /// <summary>The sizes below a node.</summary>

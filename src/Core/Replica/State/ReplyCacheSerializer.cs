@@ -1,7 +1,6 @@
 using System.Buffers;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Replica.State;

@@ -1,8 +1,3 @@
-using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Tree;
-
 namespace GrainKeeper.Core.Replica.State;
 
 /// <summary>

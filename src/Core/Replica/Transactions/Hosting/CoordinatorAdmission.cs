@@ -1,5 +1,4 @@
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.TwoPhase;
 
 namespace GrainKeeper.Core.Replica.Transactions.Hosting;
 
