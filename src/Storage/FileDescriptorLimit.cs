@@ -19,7 +19,7 @@ public static class FileDescriptorLimit
     /// <summary>At most 1/32 of the limit is reserved, because even a server without clients uses most of a small limit.</summary>
     private const int ReservedDivisor = 32;
 
-    private static int Limit => Platform.MaxOpenFiles;
+    private static int Limit => CurrentPlatform.MaxOpenFiles;
 
     /// <summary>Whether a newly opened descriptor is in the reserved range just below the limit.</summary>
     /// <param name="descriptor">The descriptor's number.</param>

@@ -51,7 +51,7 @@ public sealed class MachineSuspendTests
         var own = new SuspendableTimeProvider();
         Assert.Same(own, BootTimeProvider.For(own));
         var time = BootTimeProvider.For(TimeProvider.System);
-        Assert.Equal(Platform.IsUnix, time is BootTimeProvider);
+        Assert.Equal(CurrentPlatform.IsUnix, time is BootTimeProvider);
         var (watch, span) = (Stopwatch.StartNew(), TimeSpan.FromMilliseconds(20));
         var begun = time.GetTimestamp();
         Assert.True(SpinWait.SpinUntil(() => time.GetElapsedTime(begun) >= span, 30_000), "the clock does not advance");

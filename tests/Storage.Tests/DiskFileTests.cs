@@ -61,8 +61,8 @@ public sealed class DiskFileTests
         // Like ramfs and many FUSE file systems, /proc reports a size of 0. It answers fsync with EINVAL.
         Assert.Null(DiskFileSystem.Instance.FreeSpace("/proc"));
         DiskFileSystem.Instance.FlushDirectory("/proc");
-        Assert.Null(Platform.Plausible(-4096, -4096));
-        Assert.Equal((1L << 56, 1L << 56), Platform.Plausible(long.MaxValue, long.MaxValue));
+        Assert.Null(CurrentPlatform.Plausible(-4096, -4096));
+        Assert.Equal((1L << 56, 1L << 56), CurrentPlatform.Plausible(long.MaxValue, long.MaxValue));
     }
 
     [Theory]

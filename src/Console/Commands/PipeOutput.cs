@@ -25,7 +25,7 @@ internal sealed class PipeOutput(FileStream pipe) : Stream
     }
 
     /// <summary>The standard output; null on Linux, and if it is a terminal or a file.</summary>
-    internal static PipeOutput? Standard { get; } = !Platform.IsLinux && System.Console.IsOutputRedirected
+    internal static PipeOutput? Standard { get; } = !CurrentPlatform.IsLinux && System.Console.IsOutputRedirected
         && new FileStream(StandardHandles.OpenOutput(), FileAccess.Write, bufferSize: 0) is { CanSeek: false } output
         ? new PipeOutput(output)
         : null;

@@ -198,7 +198,7 @@ internal static class StandardOutput
     internal static bool IsClosed()
     {
         var request = new Libc.PollRequest { Descriptor = Descriptor };
-        return Platform.IsLinux
+        return CurrentPlatform.IsLinux
             ? Libc.Poll(ref request, 1, 0) == 1 && (request.Returned & ErrorOrHangUp) != 0
             : PipeOutput.Standard is { IsClosed: true };
     }

@@ -28,7 +28,7 @@ internal sealed class OutputFile : IAsyncDisposable
     /// <summary>Whether the destination is a terminal, which changes line ends and obeys control characters.</summary>
     internal bool IsTerminal => _file is null
         ? _terminal.Interactive
-        : Platform.IsLinux && Libc.IsTerminal(_file.SafeFileHandle) == 1;
+        : CurrentPlatform.IsLinux && Libc.IsTerminal(_file.SafeFileHandle) == 1;
 
     /// <summary>The regular file, which can be read back before it gets its name; otherwise null.</summary>
     internal FileStream? RegularFile => _target is null ? null : _file;

@@ -92,7 +92,7 @@ internal static class HeapTrimmer
     /// <summary>glibc keeps freed blocks, such as the JIT compiler's, in each of its many arenas.</summary>
     private static void TrimNativeHeap()
     {
-        if (!Schedule.LimitsAllGarbage || !Platform.IsLinux || Environment.TickCount64 < _nextNativeTrim)
+        if (!Schedule.LimitsAllGarbage || !CurrentPlatform.IsLinux || Environment.TickCount64 < _nextNativeTrim)
         {
             return;
         }

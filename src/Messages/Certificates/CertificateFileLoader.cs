@@ -42,7 +42,7 @@ public static partial class CertificateFileLoader
         var own = owned.Find(c => CertificateValidator.DescribeExpiry(c) is null) ?? owned.FirstOrDefault()
             ?? throw new CryptographicException($"{path} has no private key: a PEM file must contain the certificate "
                 + "and its key, or be NAME.crt beside NAME.key");
-        if (pem is not null && !Platform.IsUnix)
+        if (pem is not null && !CurrentPlatform.IsUnix)
         {
             // TLS on Windows cannot use a key that exists only in this process's memory. Importing PKCS#12 stores it.
             own = X509CertificateLoader.LoadPkcs12(own.Export(X509ContentType.Pkcs12), password: null);
@@ -68,7 +68,7 @@ public static partial class CertificateFileLoader
 
     /// <summary>Like <see cref="LoadWithChain"/>, but the caller must not dispose of the certificate.</summary>
     internal static CertificateWithChain LoadShared(string path, string? password) =>
-        Platform.IsUnix ? LoadWithChain(path, password) : StoredKeys.Share(LoadWithChain(path, password));
+        CurrentPlatform.IsUnix ? LoadWithChain(path, password) : StoredKeys.Share(LoadWithChain(path, password));
 
     /// <returns>The certificates, and the file's text if private keys must be read from it.</returns>
     private static (X509Certificate2Collection Certificates, string? Pem) Load(

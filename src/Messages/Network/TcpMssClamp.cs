@@ -54,7 +54,7 @@ internal static class TcpMssClamp
     {
         lock (_lock)
         {
-            if (!_isOn && Platform.IsLinux)
+            if (!_isOn && CurrentPlatform.IsLinux)
             {
                 Volatile.Write(ref _isOn, true);
                 foreach (var socket in _listening)

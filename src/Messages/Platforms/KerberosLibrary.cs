@@ -8,7 +8,7 @@ internal static partial class KerberosLibrary
     private const string Name = "libgssapi_krb5.so.2";
 
     /// <summary>Whether the library is installed.</summary>
-    public static bool IsAvailable { get; } = Platform.IsLinux && NativeLibrary.TryLoad(Name, out _);
+    public static bool IsAvailable { get; } = CurrentPlatform.IsLinux && NativeLibrary.TryLoad(Name, out _);
 
     /// <summary>Makes all contexts of this process use the keys of a keytab file.</summary>
     /// <exception cref="InvalidOperationException">The library reports an error.</exception>

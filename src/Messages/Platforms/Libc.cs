@@ -3,7 +3,7 @@ using Microsoft.Win32.SafeHandles;
 
 namespace GrainKeeper.Contracts.Platforms;
 
-/// <summary>The functions of the C library that .NET does not offer. Check <see cref="Platform"/> first.</summary>
+/// <summary>The functions of the C library that .NET does not offer. Check <see cref="CurrentPlatform"/> first.</summary>
 internal static unsafe partial class Libc
 {
     private const string Name = "libc";
@@ -11,7 +11,7 @@ internal static unsafe partial class Libc
     // Makes an unchecked call fail in tests of the portable paths, as it would on Windows.
     static Libc()
     {
-        if (!Platform.IsUnix)
+        if (!CurrentPlatform.IsUnix)
         {
             throw new PlatformNotSupportedException("this system has no C library of Unix");
         }

@@ -1,6 +1,6 @@
 namespace GrainKeeper.Contracts.Platforms;
 
-/// <summary>The paths of Linux' special files. Each property throws unless <see cref="Platform.IsLinux"/>.</summary>
+/// <summary>The paths of Linux' special files. Each property throws unless <see cref="CurrentPlatform.IsLinux"/>.</summary>
 internal static class LinuxFiles
 {
     public static string Null => Require("/dev/null");
@@ -18,5 +18,5 @@ internal static class LinuxFiles
     public static string TimesOfThread => Require("/proc/thread-self/schedstat");
 
     private static string Require(string path) =>
-        Platform.IsLinux ? path : throw new PlatformNotSupportedException($"{path} exists only on Linux");
+        CurrentPlatform.IsLinux ? path : throw new PlatformNotSupportedException($"{path} exists only on Linux");
 }

@@ -157,7 +157,7 @@ internal readonly record struct ThreadPoolStatistics(int Threads, int MinThreads
     /// <summary>Whether most of the pool's threads sleep, rather than run or wait for a processor. True if the system does not report it.</summary>
     public static bool AreAsleep()
     {
-        if (!Platform.IsLinux)
+        if (!CurrentPlatform.IsLinux)
         {
             return true;
         }

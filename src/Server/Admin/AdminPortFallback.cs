@@ -40,7 +40,7 @@ internal sealed class AdminPortFallback : IAsyncDisposable
         var socket = new Socket(AddressFamily.Unix, SocketType.Stream, ProtocolType.Unspecified);
         try
         {
-            if (!Platform.IsLinux)
+            if (!CurrentPlatform.IsLinux)
             {
                 // This process has the port, so a file is that of a killed server.
                 File.Delete(name.ToString());
@@ -89,7 +89,7 @@ internal sealed class AdminPortFallback : IAsyncDisposable
     private static UnixDomainSocketEndPoint? NameOf(int port)
     {
         const int MaxBytes = 100;
-        var prefix = Platform.IsLinux ? "\0grainkeeper/lent/" : Path.Combine(Path.GetTempPath(), "grainkeeper-lent-");
+        var prefix = CurrentPlatform.IsLinux ? "\0grainkeeper/lent/" : Path.Combine(Path.GetTempPath(), "grainkeeper-lent-");
         var name = prefix + port.ToString(CultureInfo.InvariantCulture);
         return Socket.OSSupportsUnixDomainSockets && Encoding.UTF8.GetByteCount(name) <= MaxBytes ? new(name) : null;
     }
@@ -110,7 +110,7 @@ internal sealed class AdminPortFallback : IAsyncDisposable
             {
                 using var requester = await _socket.AcceptAsync(_ended.Token);
                 // Elsewhere the permissions of the file and its directory exclude other users.
-                if (!Platform.IsLinux || IsOfSameUser(requester))
+                if (!CurrentPlatform.IsLinux || IsOfSameUser(requester))
                 {
                     await release();
 

@@ -96,7 +96,7 @@ internal static class ServerKeys
         try
         {
             // Only the innermost mount counts, because a lasting volume can be bound into that directory.
-            return Platform.IsLinux && File.ReadLines(LinuxFiles.Mounts).Select(line => line.Split(' '))
+            return CurrentPlatform.IsLinux && File.ReadLines(LinuxFiles.Mounts).Select(line => line.Split(' '))
                 .Where(fields => fields is [_, _, _, _, var target, ..]
                     && $"{directory}/".StartsWith($"{target}/", StringComparison.Ordinal))
                 .OrderBy(fields => fields[4].Length).LastOrDefault() is [_, _, _, var source, ..]

@@ -233,7 +233,7 @@ internal static class EnvironmentInfo
             ("zookeeper.version", Version),
             ("host.name", Environment.MachineName),
             ("java.version", RuntimeInformation.FrameworkDescription),
-            ("os.name", Platform.IsLinux ? "Linux" : RuntimeInformation.OSDescription),
+            ("os.name", CurrentPlatform.IsLinux ? "Linux" : RuntimeInformation.OSDescription),
             ("os.arch", RuntimeInformation.OSArchitecture == Architecture.X64 ? "amd64" : RuntimeInformation.OSArchitecture.ToString()),
             ("os.version", Environment.OSVersion.Version.ToString()),
             ("user.name", Environment.UserName),

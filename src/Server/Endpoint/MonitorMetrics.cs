@@ -129,7 +129,7 @@ internal static class MonitorMetrics
 
     private static (int Open, long Most)? FileDescriptors()
     {
-        if (!Platform.IsLinux)
+        if (!CurrentPlatform.IsLinux)
         {
             // .NET reports no handles on macOS.
             using var process = System.Diagnostics.Process.GetCurrentProcess();
@@ -138,7 +138,7 @@ internal static class MonitorMetrics
 
         try
         {
-            var limit = Platform.MaxOpenFiles;
+            var limit = CurrentPlatform.MaxOpenFiles;
             return (Directory.GetFiles(LinuxFiles.Descriptors).Length, limit == int.MaxValue ? -1 : limit);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)

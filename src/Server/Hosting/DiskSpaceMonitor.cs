@@ -34,7 +34,7 @@ internal sealed partial class DiskSpaceMonitor(
     public Problem? Problem => _problem;
 
     /// <summary>The free bytes for this server, and the size of the disk in bytes; null if the system does not report them.</summary>
-    public (long Free, long Size)? Space => Platform.SpaceOf(configuration.LogDirectory);
+    public (long Free, long Size)? Space => CurrentPlatform.SpaceOf(configuration.LogDirectory);
 
     /// <summary>The bytes that the server's data uses.</summary>
     public long Used => trees.Trees.Sum(t => trees.GetLatestSample(t) is { } tree ? tree.Storage.LogBytes + (tree.Storage.Snapshots * tree.Status.DataBytes) : 0);

@@ -23,7 +23,7 @@ internal static class ProcessExit
     /// </summary>
     public static void Now(int exitCode, string message)
     {
-        if (!Platform.IsUnix)
+        if (!CurrentPlatform.IsUnix)
         {
             Console.Error.WriteLine(message);
             Console.Error.Flush();

@@ -112,7 +112,7 @@ internal sealed class DirectListenerFactory(
     /// <exception cref="SocketException">The connection has already ended.</exception>
     internal static void LimitUnsentBytes(Socket socket)
     {
-        if (Platform.IsLinux)
+        if (CurrentPlatform.IsLinux)
         {
             socket.SetRawSocketOption(Tcp, NotSentLowWater, BitConverter.GetBytes(MaxUnsentBytes));
         }

@@ -50,7 +50,7 @@ internal sealed partial class ListeningSocket : IDisposable
                 Socket.DualMode = true;
             }
 
-            if (Platform.IsLinux)
+            if (CurrentPlatform.IsLinux)
             {
                 // Accepted sockets inherit the options of the listening socket, which saves system calls for each of them.
                 Prepare(Socket);
@@ -106,7 +106,7 @@ internal sealed partial class ListeningSocket : IDisposable
 
         try
         {
-            if (!Platform.IsLinux)
+            if (!CurrentPlatform.IsLinux)
             {
                 Prepare(socket);
             }

@@ -45,7 +45,7 @@ internal sealed partial class ReserveKeepingListenerFactory(
                 var isInReserve = FileDescriptorLimit.IsNearLimit(socket.DangerousGetHandle());
 
                 // The share is small, because requests need descriptors too: they start threads and load assemblies.
-                var limit = Math.Min(MaxConnections, Platform.MaxOpenFiles / OpenFilesPerConnection);
+                var limit = Math.Min(MaxConnections, CurrentPlatform.MaxOpenFiles / OpenFilesPerConnection);
                 _accepted.RemoveAll(accepted => accepted.IsClosed);
                 if (!isInReserve && _accepted.Count < limit)
                 {

@@ -59,7 +59,7 @@ internal sealed class SocketPoller
     public static SocketPoller Senders => SenderPoller.Value;
 
     /// <summary>Whether the system supports polling.</summary>
-    public static bool IsSupported => Platform.IsLinux;
+    public static bool IsSupported => CurrentPlatform.IsLinux;
 
     /// <summary>Returns one of the process's pollers for clients, in rotation.</summary>
     public static SocketPoller Next() => All.Value[(int)((uint)Interlocked.Increment(ref _last) % (uint)All.Value.Length)];

@@ -50,7 +50,7 @@ internal static class DevCommand
         using var hangUp = PosixSignalRegistration.Create(PosixSignal.SIGHUP, Stop);
 
         // After SIGCONT, .NET would configure the terminal. In a background job, that suspends all child processes.
-        using var resume = Platform.IsUnix
+        using var resume = CurrentPlatform.IsUnix
             ? PosixSignalRegistration.Create(PosixSignal.SIGCONT, context => context.Cancel = true)
             : null;
         try

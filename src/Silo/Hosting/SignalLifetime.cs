@@ -28,7 +28,7 @@ internal sealed class SignalLifetime(IHostApplicationLifetime lifetime, bool isS
         _registrations.Add(PosixSignalRegistration.Create(PosixSignal.SIGTERM, Stop));
         _registrations.Add(PosixSignalRegistration.Create(PosixSignal.SIGQUIT, Stop));
         _registrations.Add(PosixSignalRegistration.Create(PosixSignal.SIGINT, isSupervised ? Ignore : Stop));
-        if (Platform.IsUnix)
+        if (CurrentPlatform.IsUnix)
         {
             // Has no effect on a process that nohup has started: it continues to ignore the signal.
             _registrations.Add(PosixSignalRegistration.Create(PosixSignal.SIGHUP, isSupervised ? Ignore : Stop));

@@ -42,7 +42,7 @@ internal static class WitnessRuntime
     /// </summary>
     public static void Apply(ServerConfiguration configuration)
     {
-        if (!Platform.IsLinux || Assembly.GetEntryAssembly() != typeof(WitnessRuntime).Assembly
+        if (!CurrentPlatform.IsLinux || Assembly.GetEntryAssembly() != typeof(WitnessRuntime).Assembly
             || !File.Exists(LinuxFiles.CommandLine))
         {
             return;

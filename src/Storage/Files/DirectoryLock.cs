@@ -19,7 +19,7 @@ internal sealed class DirectoryLock : IDisposable
     public static DirectoryLock Take(string directory)
     {
         var path = Path.Combine(directory, FileNames.Lock);
-        var handle = Platform.IsLinux ? TakeOnLinux(directory, path) : TakeElsewhere(directory, path);
+        var handle = CurrentPlatform.IsLinux ? TakeOnLinux(directory, path) : TakeElsewhere(directory, path);
         try
         {
             RandomAccess.SetLength(handle, 0);
@@ -36,7 +36,7 @@ internal sealed class DirectoryLock : IDisposable
     public void Dispose()
     {
         // Closing the file is not enough: a child process that is being started shares the lock until it executes its program.
-        if (Platform.IsLinux && !_handle.IsClosed)
+        if (CurrentPlatform.IsLinux && !_handle.IsClosed)
         {
             _ = Libc.Lock(_handle, NativeMethods.Unlock);
         }

@@ -29,7 +29,7 @@ internal sealed class DiskFile(string path, SafeFileHandle handle) : IStorageFil
     public static void Flush(FileStream stream)
     {
         stream.Flush();
-        if (!Platform.IsUnix)
+        if (!CurrentPlatform.IsUnix)
         {
             RandomAccess.FlushToDisk(stream.SafeFileHandle);
             return;
@@ -45,7 +45,7 @@ internal sealed class DiskFile(string path, SafeFileHandle handle) : IStorageFil
             }
         }
 
-        if (!Platform.IsLinux)
+        if (!CurrentPlatform.IsLinux)
         {
             // On macOS only this call empties the cache of the drive.
             RandomAccess.FlushToDisk(stream.SafeFileHandle);
@@ -103,7 +103,7 @@ internal sealed class DiskFile(string path, SafeFileHandle handle) : IStorageFil
 
     public void FlushData()
     {
-        if (Platform.IsLinux)
+        if (CurrentPlatform.IsLinux)
         {
             FlushOnUnix(Libc.FlushData);
         }
@@ -115,7 +115,7 @@ internal sealed class DiskFile(string path, SafeFileHandle handle) : IStorageFil
 
     public void Flush()
     {
-        if (Platform.IsLinux)
+        if (CurrentPlatform.IsLinux)
         {
             FlushOnUnix(Libc.Flush);
         }
@@ -142,12 +142,12 @@ internal sealed class DiskFile(string path, SafeFileHandle handle) : IStorageFil
 
     private void FlushElsewhere()
     {
-        if (Platform.PrefixOfTestData is { } prefix && path.StartsWith(prefix, StringComparison.Ordinal))
+        if (CurrentPlatform.PrefixOfTestData is { } prefix && path.StartsWith(prefix, StringComparison.Ordinal))
         {
             return;
         }
 
-        if (Platform.IsUnix)
+        if (CurrentPlatform.IsUnix)
         {
             // On macOS this call reports the errors, and the next one empties the cache of the drive.
             FlushOnUnix(Libc.Flush);

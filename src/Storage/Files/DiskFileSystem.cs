@@ -104,7 +104,7 @@ internal sealed class DiskFileSystem : IFileSystem
     public static void FlushDirectory(string path, bool mayBeUnreadable)
     {
         // Windows makes names durable itself and cannot open a directory for this.
-        if (!Platform.IsUnix)
+        if (!CurrentPlatform.IsUnix)
         {
             return;
         }
@@ -148,16 +148,16 @@ internal sealed class DiskFileSystem : IFileSystem
     public void DropFromCache(string path)
     {
         const int DontNeed = 4;
-        if (Platform.IsLinux && Environment.Is64BitProcess && NativeMethods.OpenToRead(path) is >= 0 and var file)
+        if (CurrentPlatform.IsLinux && Environment.Is64BitProcess && NativeMethods.OpenToRead(path) is >= 0 and var file)
         {
             _ = Libc.Advise(file, 0, 0, DontNeed);
             _ = Libc.Close(file);
         }
     }
 
-    public long? FreeSpace(string directory) => Platform.SpaceOf(directory)?.Free;
+    public long? FreeSpace(string directory) => CurrentPlatform.SpaceOf(directory)?.Free;
 
-    public long? VolumeSize(string directory) => Platform.SpaceOf(directory)?.Size;
+    public long? VolumeSize(string directory) => CurrentPlatform.SpaceOf(directory)?.Size;
 
     public IDisposable Lock(string directory) => DirectoryLock.Take(directory);
 
@@ -251,7 +251,7 @@ internal static class NativeMethods
     private const int DirectOnArm64 = 0x10000;
     private const int OwnerOnly = 0x180;
 
-    public static int OpenToRead(string path) => Libc.Open(path, Platform.IsLinux ? CloseOnExec : 0, 0);
+    public static int OpenToRead(string path) => Libc.Open(path, CurrentPlatform.IsLinux ? CloseOnExec : 0, 0);
 
     /// <summary>Opens a lock file on Linux without the shared lock that the framework takes on every file it opens.</summary>
     public static SafeFileHandle OpenLockFile(string path) =>
@@ -262,7 +262,7 @@ internal static class NativeMethods
     public static SafeFileHandle? TryOpenDirect(string path)
     {
         var direct = RuntimeInformation.ProcessArchitecture switch { Architecture.X64 => DirectOnX64, Architecture.Arm64 => DirectOnArm64, _ => 0 };
-        return Platform.IsLinux && direct != 0
+        return CurrentPlatform.IsLinux && direct != 0
             && Libc.Open(path, ReadWrite | direct | CloseOnExec, 0) is >= 0 and var descriptor
             ? new SafeFileHandle(descriptor, ownsHandle: true)
             : null;

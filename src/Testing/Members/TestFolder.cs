@@ -45,7 +45,7 @@ internal sealed class TestFolder : IDisposable
 
     private static string FindParent()
     {
-        var parent = Platform.IsLinux && Platform.SpaceOf(LinuxFiles.SharedMemory)?.Free >= MinFreeBytes
+        var parent = CurrentPlatform.IsLinux && CurrentPlatform.SpaceOf(LinuxFiles.SharedMemory)?.Free >= MinFreeBytes
             ? LinuxFiles.SharedMemory
             : System.IO.Path.GetTempPath();
         foreach (var left in Directory.EnumerateDirectories(parent, Prefix + "*"))
@@ -53,7 +53,7 @@ internal sealed class TestFolder : IDisposable
             DeleteAbandoned(left);
         }
 
-        Platform.PrefixOfTestData = System.IO.Path.Combine(parent, Prefix);
+        CurrentPlatform.PrefixOfTestData = System.IO.Path.Combine(parent, Prefix);
         return parent;
     }
 

@@ -170,7 +170,7 @@ internal static class TcpLiveness
     private const int LaterEnd = 148;
 
     /// <summary>Whether the operating system provides this information.</summary>
-    public static bool IsSupported => Platform.IsLinux;
+    public static bool IsSupported => CurrentPlatform.IsLinux;
 
     /// <summary>Whether the kernel has retransmitted data several times, and the peer has acknowledged nothing for <see cref="LossTimeout"/>.</summary>
     /// <exception cref="SocketException">The connection has ended.</exception>

@@ -126,9 +126,9 @@ internal sealed class SocketSelector
         try
         {
             // An abstract address needs neither a file nor a loopback interface.
-            return Platform.IsLinux ? Open(new UnixDomainSocketEndPoint($"\0grainkeeper-{Guid.NewGuid():N}")) : Udp();
+            return CurrentPlatform.IsLinux ? Open(new UnixDomainSocketEndPoint($"\0grainkeeper-{Guid.NewGuid():N}")) : Udp();
         }
-        catch (SocketException) when (Platform.IsLinux)
+        catch (SocketException) when (CurrentPlatform.IsLinux)
         {
             return Udp();
         }

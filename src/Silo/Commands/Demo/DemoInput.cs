@@ -19,7 +19,7 @@ internal sealed class DemoInput
 
     public static bool IsTerminal => !Console.IsInputRedirected;
 
-    private static bool HasJobControl => IsTerminal && Platform.IsUnix;
+    private static bool HasJobControl => IsTerminal && CurrentPlatform.IsUnix;
 
     /// <summary>Shows the prompt, and reads a line. A line from a pipe or file is printed after the prompt.</summary>
     /// <returns>Null at the end of the input, and if the input cannot be used.</returns>

@@ -6,7 +6,7 @@ namespace GrainKeeper.Contracts.Platforms;
 /// Selects between native and portable code. <see cref="Libc"/> and <see cref="LinuxFiles"/> contain all native calls
 /// and special files, and each of their users also has a portable path that needs only .NET. Windows takes that path.
 /// </summary>
-internal static class Platform
+internal static class CurrentPlatform
 {
     /// <summary>
     /// The environment variable with which tests select the portable paths on any system, by the value 1. Native calls
