@@ -1,7 +1,7 @@
 using GrainKeeper.Console;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Contracts.Certificates;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Certificates;
+using GrainKeeper.Platform.Native;
 
 HomeDirectory.Ensure();
 Utf8Console.Prepare();

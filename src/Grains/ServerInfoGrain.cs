@@ -1,4 +1,5 @@
 using System.Reflection;
+using GrainKeeper.Common.Servers;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;

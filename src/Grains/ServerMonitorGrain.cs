@@ -1,5 +1,5 @@
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;

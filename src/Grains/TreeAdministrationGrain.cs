@@ -1,7 +1,7 @@
 using System.Text;
+using GrainKeeper.Common.Migration;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Administration;
-using GrainKeeper.Contracts.Migration;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;

@@ -1,8 +1,8 @@
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Trees;
-using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;

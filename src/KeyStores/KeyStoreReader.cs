@@ -1,6 +1,6 @@
 using System.Security.Cryptography;
 using System.Text;
-using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Platform.Certificates;
 using Org.BouncyCastle.Crypto;
 using Org.BouncyCastle.OpenSsl;
 using Org.BouncyCastle.Pkcs;

@@ -2,8 +2,8 @@ using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using System.Text.RegularExpressions;
-using GrainKeeper.Contracts.Certificates;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Certificates;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.KeyStores;
 

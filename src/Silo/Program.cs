@@ -1,5 +1,5 @@
-using GrainKeeper.Contracts.Certificates;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Certificates;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Silo.Commands;
 using GrainKeeper.Silo.Hosting;
 

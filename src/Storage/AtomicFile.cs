@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Text;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Storage;

@@ -1,8 +1,8 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.Globalization;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Inspection;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Quorum;
 
 namespace GrainKeeper.Storage;
 

@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Text;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;
 

@@ -1,5 +1,5 @@
 using System.Globalization;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 
 namespace GrainKeeper.Storage;
 

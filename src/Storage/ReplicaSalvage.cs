@@ -1,4 +1,5 @@
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;
 using GrainKeeper.Storage.Log;

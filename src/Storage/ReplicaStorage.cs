@@ -1,5 +1,5 @@
-using GrainKeeper.Core;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;
 using GrainKeeper.Storage.Log;

@@ -1,5 +1,6 @@
-using GrainKeeper.Core;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;

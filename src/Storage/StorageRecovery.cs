@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;

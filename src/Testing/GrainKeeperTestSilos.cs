@@ -1,6 +1,7 @@
 using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Hosting;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Trees;

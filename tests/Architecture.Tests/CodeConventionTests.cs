@@ -25,7 +25,7 @@ public sealed partial class CodeConventionTests
     [Fact]
     public void Native_calls_and_special_files_are_only_in_the_folder_Platforms() => Assert.Empty(
         from file in Repository.SourceFiles("src")
-        where !Repository.Relative(file).StartsWith("src/Messages/Platforms/", StringComparison.Ordinal)
+        where !Repository.Relative(file).StartsWith("src/Platform/Native/", StringComparison.Ordinal)
         from line in File.ReadLines(file)
         where PlatformSpecific().IsMatch(line)
         select $"{Repository.Relative(file)}: {line.Trim()}");
@@ -98,11 +98,11 @@ public sealed partial class CodeConventionTests
     [Fact]
     public void Exceptions_of_Core_are_sealed_or_abstract()
     {
-        var open = typeof(Core.Now).Assembly.GetExportedTypes()
+        var open = typeof(Common.Now).Assembly.GetExportedTypes()
             .Where(t => typeof(Exception).IsAssignableFrom(t) && !t.IsSealed && !t.IsAbstract)
             .Select(t => t.FullName);
         Assert.Empty(open);
-        Assert.NotEmpty(typeof(Core.Now).Assembly.GetCustomAttributes<AssemblyProductAttribute>());
+        Assert.NotEmpty(typeof(Common.Now).Assembly.GetCustomAttributes<AssemblyProductAttribute>());
     }
 
     /// <summary>Returns the folder of a file's project, and its root namespace.</summary>

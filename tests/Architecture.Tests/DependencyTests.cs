@@ -91,7 +91,7 @@ public sealed partial class DependencyTests
     public void Core_depends_only_on_the_base_class_library()
     {
         var allowed = typeof(object).Assembly.GetName().Name;
-        var foreign = typeof(Core.Now).Assembly.GetReferencedAssemblies()
+        var foreign = typeof(Common.Now).Assembly.GetReferencedAssemblies()
             .Where(a => a.Name != allowed && !a.Name!.StartsWith("System.", StringComparison.Ordinal))
             .Select(a => a.Name);
         Assert.Empty(foreign);
@@ -140,7 +140,7 @@ public sealed partial class DependencyTests
     public void Core_types_do_not_use_tasks_threads_timers_files_or_sockets()
     {
         string[] banned = ["System.Threading.Tasks", "System.Threading.Thread", "System.Threading.Timer", "System.Diagnostics.Stopwatch", "System.IO.File", "System.Net.Sockets"];
-        var members = typeof(Core.Now).Assembly.GetTypes()
+        var members = typeof(Common.Now).Assembly.GetTypes()
             .SelectMany(t => t.GetMembers(BindingFlags.Instance | BindingFlags.Static | BindingFlags.Public | BindingFlags.NonPublic | BindingFlags.DeclaredOnly)
                 .SelectMany(TypesOf)
                 .Where(used => used.FullName is { } name && banned.Any(b => name.StartsWith(b, StringComparison.Ordinal)))

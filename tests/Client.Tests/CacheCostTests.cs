@@ -3,6 +3,7 @@ using GrainKeeper.Client.Configuration;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Tests.Recipes;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 

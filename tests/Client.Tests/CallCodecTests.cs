@@ -1,11 +1,13 @@
 using System.Collections;
 using System.Reflection;
 using System.Text.Json;
-using GrainKeeper.Contracts.Calls;
-using GrainKeeper.Contracts.Migration;
+using GrainKeeper.Common.Calls;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Migration;
+using GrainKeeper.Common.Servers;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Tests;
 

@@ -1,7 +1,5 @@
 using GrainKeeper.Client.Bulk;
 using GrainKeeper.Client.Recipes;
-using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Watches;
 
 namespace GrainKeeper.Client.Tests;
 

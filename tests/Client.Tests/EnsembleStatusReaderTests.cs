@@ -2,8 +2,8 @@ using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Status;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.Servers;
 using GrainKeeper.Contracts.Servers;
-using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Client.Tests;
 

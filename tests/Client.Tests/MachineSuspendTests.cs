@@ -1,7 +1,7 @@
 using System.Diagnostics;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Sessions;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Client.Tests;
 

@@ -1,7 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
 using GrainKeeper.Client.Connections;
-using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Platform.Certificates;
 
 namespace GrainKeeper.Client.Tests;
 

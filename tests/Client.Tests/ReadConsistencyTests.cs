@@ -4,6 +4,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 

@@ -1,5 +1,6 @@
 using GrainKeeper.Client.Sessions;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Watches;
 using GrainKeeper.Core.Watches;
 
 namespace GrainKeeper.Client.Tests;

@@ -2,7 +2,7 @@ using System.Buffers.Binary;
 using System.Collections.Concurrent;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Sessions;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Watches;
 
 namespace GrainKeeper.Client.Tests;

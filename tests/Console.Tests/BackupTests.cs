@@ -2,10 +2,10 @@ using System.Globalization;
 using System.Text.Json;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Console.Backups;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Console.Tests;
 

@@ -1,7 +1,7 @@
 using System.Security.Cryptography.Pkcs;
 using System.Security.Cryptography.X509Certificates;
 using System.Text.Json;
-using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Platform.Certificates;
 
 namespace GrainKeeper.Console.Tests;
 

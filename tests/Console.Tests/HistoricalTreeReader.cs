@@ -1,5 +1,6 @@
 using System.Text;
 using System.Text.Json;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Console.DataDirectory;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;

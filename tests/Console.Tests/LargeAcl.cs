@@ -1,5 +1,4 @@
 using System.Security.Cryptography;
-using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Tests;

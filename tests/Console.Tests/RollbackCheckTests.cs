@@ -1,7 +1,8 @@
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Console.Tests;
 

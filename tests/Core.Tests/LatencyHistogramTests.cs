@@ -1,3 +1,5 @@
+using GrainKeeper.Common;
+
 namespace GrainKeeper.Core.Tests;
 
 public sealed class LatencyHistogramTests

@@ -1,7 +1,7 @@
 using System.Buffers;
 using System.IO.Pipelines;
 using System.Net;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Endpoint.Tests.Hosting;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Limits;

@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Net;
 using System.Net.Sockets;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Endpoint.Tests.Hosting;
 using Xunit.Abstractions;

@@ -1,7 +1,6 @@
 using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Status;
-using GrainKeeper.Core.Jute;
 using GrainKeeper.Endpoint.Tests.Hosting;
 
 namespace GrainKeeper.Endpoint.Tests;

@@ -1,7 +1,7 @@
 using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Endpoint.Tests.Hosting;
 

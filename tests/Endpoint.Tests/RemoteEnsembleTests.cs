@@ -2,7 +2,7 @@ using System.Buffers;
 using System.Buffers.Binary;
 using System.Net;
 using System.Net.Sockets;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Silo.Hosting;
@@ -113,7 +113,7 @@ public sealed class RemoteEnsembleTests : IDisposable
         var xid = BinaryPrimitives.ReadInt32BigEndian(await ReadAsync());
         return (stream, Frame(writer =>
         {
-            var body = new Contracts.Calls.CallWriter();
+            var body = new Common.Calls.CallWriter();
             body.Bytes(Answer);
             new ReplyHeader(xid, 0, ErrorCode.Ok).Write(writer);
             writer.WriteRaw(body.Written.Span);

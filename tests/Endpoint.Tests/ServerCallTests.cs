@@ -1,4 +1,6 @@
-using GrainKeeper.Contracts.Calls;
+using GrainKeeper.Common.Calls;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Jute;

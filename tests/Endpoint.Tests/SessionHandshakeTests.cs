@@ -1,4 +1,3 @@
-using GrainKeeper.Core.Jute;
 using GrainKeeper.Endpoint.Tests.Hosting;
 
 namespace GrainKeeper.Endpoint.Tests;

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Endpoint.Tests.Hosting;
 using GrainKeeper.Silo.Configuration;

@@ -5,6 +5,7 @@ using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Endpoint.Tests.Hosting;
 using GrainKeeper.Grains.Limits;

@@ -1,5 +1,5 @@
 using System.Text;
-using GrainKeeper.Core.Tree;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Orleans.Nodes;
 
 namespace GrainKeeper.Orleans.Tests;

@@ -1,7 +1,7 @@
 using System.Net;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
-using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Platform.Certificates;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Endpoint;
 using Microsoft.Extensions.Logging;

@@ -1,3 +1,5 @@
+using GrainKeeper.Common.Servers;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 

@@ -1,4 +1,4 @@
-using GrainKeeper.Core;
+using GrainKeeper.Common;
 using GrainKeeper.Silo.Hosting;
 
 namespace GrainKeeper.Silo.Tests;

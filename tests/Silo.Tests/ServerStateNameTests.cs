@@ -1,5 +1,7 @@
 using System.Text.RegularExpressions;
+using GrainKeeper.Common.Servers;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Core.Inspection;
 
 namespace GrainKeeper.Silo.Tests;
 

@@ -1,5 +1,5 @@
 using System.Net;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Silo.Endpoint;
 using GrainKeeper.Silo.Transport;
 

@@ -1,7 +1,7 @@
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
-using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Platform.Certificates;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Membership;
 

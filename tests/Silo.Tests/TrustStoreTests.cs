@@ -1,10 +1,10 @@
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
-using GrainKeeper.Contracts.Certificates;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Inspection;
 using GrainKeeper.KeyStores;
+using GrainKeeper.Platform.Certificates;
 using GrainKeeper.Silo.Commands;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;

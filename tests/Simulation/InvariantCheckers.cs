@@ -1,6 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
-using GrainKeeper.Core;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;

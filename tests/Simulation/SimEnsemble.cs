@@ -1,5 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Simulation.Channels;
 using GrainKeeper.Simulation.Checking;

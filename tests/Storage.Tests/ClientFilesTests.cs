@@ -1,5 +1,6 @@
-using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
 

@@ -1,4 +1,3 @@
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Log;
 using GrainKeeper.Storage.Tests.Fakes;

@@ -1,4 +1,4 @@
-using GrainKeeper.Core;
+using GrainKeeper.Common;
 using GrainKeeper.Storage.Files;
 using GrainKeeper.Storage.Tests.Fakes;
 

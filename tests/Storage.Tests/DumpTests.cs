@@ -3,7 +3,6 @@ using System.Globalization;
 using System.Text;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;

@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Log;

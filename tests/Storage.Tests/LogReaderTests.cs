@@ -1,4 +1,4 @@
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Log;
 using GrainKeeper.Storage.Tests.Fakes;

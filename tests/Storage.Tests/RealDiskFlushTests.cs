@@ -1,6 +1,5 @@
-using GrainKeeper.Contracts.Migration;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Migration;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Migration;

@@ -1,5 +1,5 @@
 using System.Diagnostics;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;

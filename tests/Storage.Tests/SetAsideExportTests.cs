@@ -1,5 +1,5 @@
 using System.Text;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Log;

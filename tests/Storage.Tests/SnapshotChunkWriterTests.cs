@@ -1,5 +1,5 @@
 using System.Collections.Concurrent;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Replicas;

@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage;

@@ -1,5 +1,5 @@
 using System.Text;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
 using GrainKeeper.Storage.Log;

@@ -1,6 +1,6 @@
 using System.Runtime.InteropServices;
 using System.Text;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Testing.Shared;
 

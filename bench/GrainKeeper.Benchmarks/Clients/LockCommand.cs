@@ -4,7 +4,6 @@ using System.Globalization;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Contracts;
-using GrainKeeper.Core.Watches;
 
 namespace GrainKeeper.Benchmarks.Clients;
 

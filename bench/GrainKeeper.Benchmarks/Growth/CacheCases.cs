@@ -2,7 +2,6 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Caching;
 using GrainKeeper.Client.Configuration;
 using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Watches;
 using Microsoft.Extensions.Configuration;
 
 namespace GrainKeeper.Benchmarks.Growth;

@@ -1,5 +1,6 @@
 using BenchmarkDotNet.Attributes;
 using GrainKeeper.Benchmarks.Restart;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage;

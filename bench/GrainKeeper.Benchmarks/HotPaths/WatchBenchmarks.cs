@@ -1,5 +1,5 @@
 using BenchmarkDotNet.Attributes;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Watches;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Watches;
 

@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Platform.Certificates;
 
 namespace GrainKeeper.Client;
 

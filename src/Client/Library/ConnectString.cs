@@ -1,7 +1,7 @@
 using System.Buffers;
 using System.Globalization;
 using System.Text;
-using GrainKeeper.Core.Tree;
+using GrainKeeper.Common.Tree;
 
 namespace GrainKeeper.Client;
 

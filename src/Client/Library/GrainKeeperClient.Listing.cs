@@ -2,6 +2,7 @@ using System.Runtime.CompilerServices;
 using GrainKeeper.Client.Bulk;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client;

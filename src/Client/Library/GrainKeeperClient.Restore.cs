@@ -3,9 +3,10 @@ using System.Globalization;
 using System.Text;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
-using GrainKeeper.Contracts.Restore;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Restore;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client;

@@ -1,7 +1,7 @@
 using System.Text.Json;
 using GrainKeeper.Client.Connections;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Contracts;
-using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 using Microsoft.Extensions.Logging;
 

@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts.Restore;
+using GrainKeeper.Common.Restore;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 

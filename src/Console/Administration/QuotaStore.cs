@@ -1,8 +1,8 @@
 using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Tree;
+using GrainKeeper.Platform.Calls;
 
 namespace GrainKeeper.Console.Administration;
 

@@ -4,12 +4,12 @@ using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Status;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Standby;
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Contracts.Servers;
-using GrainKeeper.Contracts.Standby;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Console.Administration;
 

@@ -2,13 +2,13 @@ using System.CommandLine;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Bulk;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Restore;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Restore;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Console.Backups;

@@ -1,7 +1,7 @@
 using System.CommandLine;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Recovery;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Console.Backups;

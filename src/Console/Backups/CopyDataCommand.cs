@@ -2,11 +2,11 @@ using System.CommandLine;
 using System.Diagnostics;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.DataDirectory;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Platforms;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
 

@@ -2,14 +2,15 @@ using System.CommandLine;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Restore;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Recovery;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Restore;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
+using GrainKeeper.Platform.Calls;
 
 namespace GrainKeeper.Console.Backups;
 

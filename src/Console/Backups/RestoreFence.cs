@@ -1,12 +1,12 @@
 using System.Globalization;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Restore;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Restore;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Console.Backups;

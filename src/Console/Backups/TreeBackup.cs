@@ -1,9 +1,9 @@
 using System.Text.Json;
 using GrainKeeper.Client;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.History;
 using GrainKeeper.Console.Transfer;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Backups;

@@ -3,8 +3,8 @@ using System.Security.Cryptography.Pkcs;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Contracts.Certificates;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Certificates;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Console.Certificates;

@@ -2,7 +2,7 @@ using System.Net;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Platform.Certificates;
 
 namespace GrainKeeper.Console.Certificates;
 

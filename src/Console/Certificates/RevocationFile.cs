@@ -3,9 +3,9 @@ using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Contracts.Certificates;
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.KeyStores;
+using GrainKeeper.Platform.Certificates;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Console.Certificates;
 

@@ -1,6 +1,6 @@
 using System.CommandLine;
 using System.Text;
-using GrainKeeper.Core;
+using GrainKeeper.Common;
 using GrainKeeper.Lab;
 using GrainKeeper.Lab.Rendering;
 using GrainKeeper.Lab.Running;

@@ -3,9 +3,9 @@ using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Console.Administration;
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Console.Commands;
 

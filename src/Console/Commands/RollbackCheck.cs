@@ -1,7 +1,8 @@
 using System.Globalization;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Console.Commands;
 

@@ -2,12 +2,12 @@ using System.CommandLine;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Status;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Console.Live;
 using GrainKeeper.Console.Standby;
-using GrainKeeper.Contracts.Servers;
-using GrainKeeper.Contracts.Standby;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using Spectre.Console;
 

@@ -1,6 +1,6 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Contracts.Restore;
+using GrainKeeper.Platform.Calls;
 
 namespace GrainKeeper.Console.Commands;
 

@@ -3,7 +3,7 @@ using System.CommandLine;
 using System.IO.Pipelines;
 using System.Text;
 using GrainKeeper.Console.Shell;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 using Spectre.Console;
 using Spectre.Console.Rendering;
 

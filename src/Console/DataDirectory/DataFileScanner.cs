@@ -1,6 +1,6 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
 

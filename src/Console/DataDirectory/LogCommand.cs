@@ -1,7 +1,7 @@
 using System.CommandLine;
 using System.Globalization;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage;
 using Spectre.Console;

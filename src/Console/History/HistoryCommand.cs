@@ -5,12 +5,11 @@ using System.Text;
 using System.Text.Json;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Inspection;
 using GrainKeeper.Console.Live;
 using GrainKeeper.Console.Transfer;
-using GrainKeeper.Contracts.Inspection;
-using GrainKeeper.Core.Replica.Inspection;
 using Spectre.Console;
 
 namespace GrainKeeper.Console.History;
@@ -32,7 +31,7 @@ internal static class HistoryCommand
             parsed,
             async client =>
             {
-                var node = Core.Tree.PathValidator.Check(Encoding.UTF8.GetBytes(context.PathOf(parsed, path))).IsValid ? context.PathOf(parsed, path) : throw new UsageException($"'{context.PathOf(parsed, path)}' is not a valid path");
+                var node = Common.Tree.PathValidator.Check(Encoding.UTF8.GetBytes(context.PathOf(parsed, path))).IsValid ? context.PathOf(parsed, path) : throw new UsageException($"'{context.PathOf(parsed, path)}' is not a valid path");
                 var pages = new HistoryPageReader(client, node, parsed.GetValue(recursive));
                 var (rows, leftOut) = await ReadAsync(context.Terminal, pages, node, parsed.GetValue(maxOption), token);
                 await FindClientsAsync(context, parsed, rows, token);

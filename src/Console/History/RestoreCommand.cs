@@ -1,12 +1,12 @@
 using System.CommandLine;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Console.Backups;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Recovery;
 using GrainKeeper.Console.Transfer;
-using GrainKeeper.Contracts.Restore;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Platform.Calls;
 
 namespace GrainKeeper.Console.History;
 

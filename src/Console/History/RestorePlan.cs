@@ -1,6 +1,6 @@
 using GrainKeeper.Client;
+using GrainKeeper.Common.Restore;
 using GrainKeeper.Console.Transfer;
-using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.History;

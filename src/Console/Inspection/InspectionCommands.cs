@@ -3,9 +3,8 @@ using System.Diagnostics;
 using System.Text.Json;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Contracts.Inspection;
-using GrainKeeper.Core.Replica.Inspection;
 
 namespace GrainKeeper.Console.Inspection;
 

@@ -1,9 +1,8 @@
 using System.Globalization;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Live;
-using GrainKeeper.Contracts.Inspection;
-using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Inspection;
 
 namespace GrainKeeper.Console.Inspection;
 

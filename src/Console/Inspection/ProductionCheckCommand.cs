@@ -1,9 +1,9 @@
 using System.CommandLine;
 using System.Text.Json;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Inspection;
 
 namespace GrainKeeper.Console.Inspection;
 

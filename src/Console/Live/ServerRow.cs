@@ -4,9 +4,11 @@ using System.Globalization;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Status;
+using GrainKeeper.Common.Servers;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Inspection;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Core.Inspection;
 using Spectre.Console;
 
 namespace GrainKeeper.Console.Live;

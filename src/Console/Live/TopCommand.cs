@@ -6,11 +6,10 @@ using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Status;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Inspection;
-using GrainKeeper.Contracts.Inspection;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Inspection;
 using Spectre.Console;
 using Spectre.Console.Rendering;
 

@@ -1,8 +1,8 @@
 using System.CommandLine;
 using GrainKeeper.Client.Administration;
+using GrainKeeper.Common.Migration;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Transfer;
-using GrainKeeper.Contracts.Migration;
 
 namespace GrainKeeper.Console.Migration;
 

@@ -1,11 +1,11 @@
 using System.CommandLine;
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Transfer;
-using GrainKeeper.Contracts;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Storage.ZooKeeper;

@@ -1,6 +1,6 @@
 using System.CommandLine;
+using GrainKeeper.Common.Migration;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Contracts.Migration;
 
 namespace GrainKeeper.Console.Migration;
 

@@ -4,12 +4,12 @@ using System.Globalization;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Migration;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Migration;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Migration;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Console.Migration;
 

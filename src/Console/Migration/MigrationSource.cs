@@ -3,6 +3,7 @@ using System.Buffers.Binary;
 using System.CommandLine;
 using System.Text;
 using GrainKeeper.Client;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Core.Jute;
 

@@ -1,8 +1,9 @@
 using System.Globalization;
 using System.Text;
 using GrainKeeper.Client;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Migration;

@@ -1,10 +1,11 @@
 using System.Text;
 using GrainKeeper.Client.Administration;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Migration;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Contracts.Migration;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Migration;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Clients;
 
 namespace GrainKeeper.Console.Migration;

@@ -4,6 +4,7 @@ using System.Net.Sockets;
 using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Connections;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Clients;
 

@@ -2,9 +2,9 @@ using System.CommandLine;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Console.Backups;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Console.Recovery;
 

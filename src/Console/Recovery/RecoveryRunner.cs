@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Console.Backups;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts.Servers;

@@ -1,8 +1,9 @@
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
+using GrainKeeper.Common.Restore;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Restore;
 using GrainKeeper.Contracts.Servers;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Console.Recovery;

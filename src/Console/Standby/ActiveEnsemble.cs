@@ -1,7 +1,6 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Administration;
-using GrainKeeper.Contracts.Standby;
-using GrainKeeper.Core.Standby;
+using GrainKeeper.Common.Standby;
 
 namespace GrainKeeper.Console.Standby;
 

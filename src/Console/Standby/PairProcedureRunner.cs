@@ -1,7 +1,7 @@
 using System.Buffers;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Contracts.Standby;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.Standby.Procedures;
 using GrainKeeper.Core.Standby;

@@ -2,8 +2,8 @@ using System.CommandLine;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Contracts.Standby;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Standby;
 

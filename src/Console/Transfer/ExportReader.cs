@@ -3,7 +3,7 @@ using System.IO.Pipelines;
 using System.Text;
 using System.Text.Json;
 using System.Text.Unicode;
-using GrainKeeper.Core.Tree;
+using GrainKeeper.Common.Tree;
 
 namespace GrainKeeper.Console.Transfer;
 

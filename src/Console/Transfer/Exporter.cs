@@ -3,8 +3,8 @@ using System.Text.Json;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Transfer;

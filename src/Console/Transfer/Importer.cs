@@ -4,10 +4,11 @@ using System.Runtime.ExceptionServices;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Bulk;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Restore;
 using GrainKeeper.Console.Administration;
-using GrainKeeper.Contracts.Restore;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Tree;
+using GrainKeeper.Platform.Calls;
 
 namespace GrainKeeper.Console.Transfer;
 

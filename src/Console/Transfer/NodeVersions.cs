@@ -1,6 +1,6 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Contracts.Restore;
+using GrainKeeper.Common.Restore;
 using OpCode = GrainKeeper.Core.Jute.OpCode;
 
 namespace GrainKeeper.Console.Transfer;

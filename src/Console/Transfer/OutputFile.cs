@@ -1,6 +1,6 @@
 using System.Security.Cryptography;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Console.Transfer;

@@ -1,7 +1,7 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Bulk;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Contracts.Restore;
+using GrainKeeper.Common.Restore;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Transfer;

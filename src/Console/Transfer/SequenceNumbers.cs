@@ -1,7 +1,7 @@
 using System.Globalization;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Contracts.Restore;
+using GrainKeeper.Common.Restore;
 
 namespace GrainKeeper.Console.Transfer;
 

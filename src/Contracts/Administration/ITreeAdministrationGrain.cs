@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts.Migration;
+using GrainKeeper.Common.Migration;
 using GrainKeeper.Contracts.Transactions;
 using Orleans.Concurrency;
 
@@ -40,8 +40,8 @@ public interface ITreeAdministrationGrain : IGrainWithStringKey
     Task<MigrationStatus> Migrate(MigrationRequest request);
 
     /// <summary>Changes the state of an active/standby pair of ensembles, or returns that state as this server knows it.</summary>
-    /// <param name="request">An encoded <see cref="Standby.StandbyRequest"/>.</param>
-    /// <returns>An encoded <see cref="Standby.StandbyReport"/>.</returns>
+    /// <param name="request">An encoded <see cref="Common.Standby.StandbyRequest"/>.</param>
+    /// <returns>An encoded <see cref="Common.Standby.StandbyReport"/>.</returns>
     [AlwaysInterleave, Alias("ManageStandby")]
     Task<byte[]> ManageStandby(byte[] request);
 

@@ -1,5 +1,6 @@
-// Surrogates by which Orleans sends the migration records of src/Messages; see ServerSurrogates.cs.
-using GrainKeeper.Contracts.Calls;
+// Surrogates by which Orleans sends the migration records of src/Common; see ServerSurrogates.cs.
+using GrainKeeper.Common.Calls;
+using GrainKeeper.Common.Migration;
 
 namespace GrainKeeper.Contracts.Migration;
 

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 using Orleans.Concurrency;
@@ -115,7 +116,7 @@ public sealed record ConnectedSession(
     [property: Id(4)] int Watches,
     [property: Id(5)] string[] Paths);
 
-/// <summary>The client load of a server in an interval of <see cref="ServerLoad.Step"/> milliseconds. The arrays are histograms with the bounds of <see cref="Core.LatencyHistogram"/>; an empty array means that all counts are 0.</summary>
+/// <summary>The client load of a server in an interval of <see cref="ServerLoad.Step"/> milliseconds. The arrays are histograms with the bounds of <see cref="Common.LatencyHistogram"/>; an empty array means that all counts are 0.</summary>
 /// <param name="Reads">Completed reads, by latency.</param>
 /// <param name="Updates">Completed updates, by latency.</param>
 /// <param name="Flushes">Flushes of the log to disk, by latency.</param>

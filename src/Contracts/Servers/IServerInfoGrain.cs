@@ -1,3 +1,5 @@
+using GrainKeeper.Common.Servers;
+
 namespace GrainKeeper.Contracts.Servers;
 
 /// <summary>

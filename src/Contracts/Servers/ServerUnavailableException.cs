@@ -1,3 +1,5 @@
+using GrainKeeper.Common;
+
 namespace GrainKeeper.Contracts.Servers;
 
 /// <summary>Thrown by a call to a grain pinned to a server that is not in the cluster: it has not started yet, or the id does not exist.</summary>

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Peers;
 using Orleans.Concurrency;
 

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Transactions;
 using Orleans.Concurrency;
 
 namespace GrainKeeper.Contracts.Transactions;

@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts.Calls;
+using GrainKeeper.Common.Calls;
 
 namespace GrainKeeper.Contracts.Transactions;
 

@@ -1,7 +1,9 @@
-// Surrogates with which Orleans serializes the transaction records of src/Messages, because its generator cannot create codecs
+// Surrogates with which Orleans serializes the transaction records of src/Common, because its generator cannot create codecs
 // for them outside their project. Field ids never change and are never reused. Fields that an earlier server does not send are
 // empty. Orleans first serializes a record's constructor parameters that have no id, and then writes an end marker. These records
 // have no such parameters, but their wire format includes the marker, so the surrogates set IncludePrimaryConstructorParameters.
+using GrainKeeper.Common.Transactions;
+
 namespace GrainKeeper.Contracts.Transactions;
 
 [GenerateSerializer(IncludePrimaryConstructorParameters = true), Immutable]

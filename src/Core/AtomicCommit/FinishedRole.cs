@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
-using GrainKeeper.Core.Wire;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Wire;
 
 namespace GrainKeeper.Core.AtomicCommit;
 

@@ -1,4 +1,5 @@
 using System.Text;
+using GrainKeeper.Common.AtomicCommit;
 
 namespace GrainKeeper.Core.AtomicCommit;
 

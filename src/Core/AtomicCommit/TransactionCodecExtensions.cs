@@ -1,5 +1,6 @@
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.AtomicCommit.PaxosCommit;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.AtomicCommit;
 

@@ -1,3 +1,5 @@
+using GrainKeeper.Common.AtomicCommit;
+
 namespace GrainKeeper.Core.AtomicCommit;
 
 /// <summary>A message and the protocol of its sender, which a receiver without records needs for its answer.</summary>

@@ -1,4 +1,6 @@
 using System.Diagnostics;
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Core.AtomicCommit.ThreePhase;
 using GrainKeeper.Core.AtomicCommit.TwoPhase;

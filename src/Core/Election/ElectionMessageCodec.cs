@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Buffers.Binary;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Election.Authenticated;
 using GrainKeeper.Core.Election.Fast;
 using GrainKeeper.Core.Election.Polling;

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Election;

@@ -1,5 +1,6 @@
 using System.Text.Json;
 using System.Text.Json.Serialization;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Migration;

@@ -1,4 +1,6 @@
-using GrainKeeper.Contracts.Migration;
+using GrainKeeper.Common.Migration;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Standby;
 

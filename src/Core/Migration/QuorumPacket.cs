@@ -1,5 +1,5 @@
 using System.Buffers;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 
 namespace GrainKeeper.Core.Migration;
 

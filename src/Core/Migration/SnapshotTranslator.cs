@@ -1,9 +1,9 @@
 using System.Buffers;
 using System.Text;
-using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Migration;
 

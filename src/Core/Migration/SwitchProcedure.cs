@@ -1,5 +1,6 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Migration;
 

@@ -1,3 +1,5 @@
+using GrainKeeper.Common.Quorum;
+
 namespace GrainKeeper.Core.Quorum;
 
 /// <summary>The servers of an ensemble with their addresses, and the reconfiguration that activated them.</summary>

@@ -1,4 +1,5 @@
 using System.Globalization;
+using GrainKeeper.Common.Quorum;
 
 namespace GrainKeeper.Core.Quorum;
 

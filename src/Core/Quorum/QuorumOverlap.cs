@@ -1,3 +1,5 @@
+using GrainKeeper.Common.Quorum;
+
 namespace GrainKeeper.Core.Quorum;
 
 /// <summary>Compares the quorums of two server lists.</summary>

@@ -1,3 +1,4 @@
+using GrainKeeper.Common;
 using GrainKeeper.Core.Replica.Transactions;
 
 namespace GrainKeeper.Core.Replica;

@@ -1,4 +1,9 @@
 using System.Net;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;

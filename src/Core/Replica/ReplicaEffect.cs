@@ -1,7 +1,9 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.History;
-using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;

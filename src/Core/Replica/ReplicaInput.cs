@@ -1,5 +1,7 @@
 using System.Net;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Replica.Reconfiguration;

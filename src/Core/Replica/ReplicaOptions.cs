@@ -138,7 +138,7 @@ public sealed record ReplicaOptions
     /// </summary>
     public ReadOnlyMemory<byte> StoredMembership { get; init; }
 
-    /// <summary>Further lines of the <see cref="Clients.SettingsNode"/>, with settings of the host.</summary>
+    /// <summary>Further lines of the <see cref="Common.Tree.SettingsNode"/>, with settings of the host.</summary>
     public string HostSettings { get; init; } = string.Empty;
 
     /// <summary>Whether clients may change the server list (ZooKeeper's reconfigEnabled). Default false.</summary>

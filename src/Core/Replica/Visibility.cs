@@ -1,10 +1,10 @@
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Watches;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Watches;
 
 namespace GrainKeeper.Core.Replica;
 

@@ -1,4 +1,4 @@
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Requests;

@@ -1,6 +1,6 @@
 using System.Buffers;
 using System.Net;
-using GrainKeeper.Core.Wire;
+using GrainKeeper.Common.Wire;
 
 namespace GrainKeeper.Core.Requests;
 

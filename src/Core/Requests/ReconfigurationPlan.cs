@@ -1,4 +1,6 @@
 using System.Text;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 

@@ -1,6 +1,8 @@
 using System.Buffers.Binary;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Requests;

@@ -1,5 +1,7 @@
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Requests;

@@ -1,10 +1,14 @@
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Tree;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Sessions;
 using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Requests;
 

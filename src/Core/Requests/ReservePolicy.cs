@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 

@@ -1,4 +1,5 @@
 using System.Buffers;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Core.Requests;

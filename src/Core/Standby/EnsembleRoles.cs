@@ -1,3 +1,5 @@
+using GrainKeeper.Common.Standby;
+
 namespace GrainKeeper.Core.Standby;
 
 /// <summary>Decides which roles an ensemble may take. Pairs and migrations begin only with its consent.</summary>

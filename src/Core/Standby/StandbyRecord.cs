@@ -1,6 +1,8 @@
 using System.Buffers;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Standby;
 

@@ -1,6 +1,6 @@
 using System.Numerics;
 using System.Runtime.CompilerServices;
-using GrainKeeper.Core.Wire;
+using GrainKeeper.Common.Wire;
 
 namespace GrainKeeper.Core.Tree;
 

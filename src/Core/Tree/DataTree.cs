@@ -1,6 +1,8 @@
 using System.Text;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Tree;
 

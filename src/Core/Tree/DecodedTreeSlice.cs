@@ -1,6 +1,6 @@
 using System.Runtime.CompilerServices;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Wire;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Wire;
 
 namespace GrainKeeper.Core.Tree;
 

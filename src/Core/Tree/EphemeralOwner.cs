@@ -1,4 +1,5 @@
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Migration;
 
 namespace GrainKeeper.Core.Tree;
 

@@ -1,5 +1,6 @@
 using System.Numerics;
 using System.Runtime.CompilerServices;
+using GrainKeeper.Common;
 
 namespace GrainKeeper.Core.Tree;
 

@@ -1,3 +1,5 @@
+using GrainKeeper.Common;
+
 namespace GrainKeeper.Core.Tree;
 
 /// <content>The tables never shrink, so a store with mostly free entries is replaced by a copy.</content>

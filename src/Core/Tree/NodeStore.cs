@@ -1,5 +1,7 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Tree;
 
 namespace GrainKeeper.Core.Tree;
 

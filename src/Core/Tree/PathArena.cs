@@ -1,6 +1,6 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
-using GrainKeeper.Core.Wire;
+using GrainKeeper.Common.Wire;
 
 namespace GrainKeeper.Core.Tree;
 

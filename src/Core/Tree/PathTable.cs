@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
+using GrainKeeper.Common;
 
 namespace GrainKeeper.Core.Tree;
 

@@ -1,3 +1,5 @@
+using GrainKeeper.Common.Tree;
+
 namespace GrainKeeper.Core.Tree;
 
 /// <summary>Applies the rules of <see cref="Placeholder"/> to the nodes of a tree.</summary>

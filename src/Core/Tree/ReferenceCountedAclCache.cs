@@ -1,6 +1,7 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
+using GrainKeeper.Common;
 
 namespace GrainKeeper.Core.Tree;
 

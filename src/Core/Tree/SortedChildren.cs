@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using GrainKeeper.Common;
 
 namespace GrainKeeper.Core.Tree;
 

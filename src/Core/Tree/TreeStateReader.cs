@@ -1,7 +1,8 @@
 using System.Buffers;
 using System.Buffers.Binary;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Wire;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Wire;
 
 namespace GrainKeeper.Core.Tree;
 

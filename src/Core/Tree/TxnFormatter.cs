@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Common;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 

@@ -1,5 +1,6 @@
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Tree;
 

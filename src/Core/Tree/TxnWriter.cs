@@ -1,6 +1,8 @@
 using System.Buffers;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Tree;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Tree;
 

@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
-using GrainKeeper.Core.Wire;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Wire;
 
 namespace GrainKeeper.Core.Tree;
 

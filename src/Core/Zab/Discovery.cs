@@ -1,3 +1,6 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Zab;

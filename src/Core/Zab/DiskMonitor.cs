@@ -1,3 +1,5 @@
+using GrainKeeper.Common;
+
 namespace GrainKeeper.Core.Zab;
 
 /// <summary>Detects that this server's disk hangs: it has confirmed no pending write for a long time.</summary>

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using GrainKeeper.Common;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Zab;

@@ -1,3 +1,5 @@
+using GrainKeeper.Common;
+
 namespace GrainKeeper.Core.Zab;
 
 /// <summary>Sends the leader's heartbeats. It drops learners that are silent or too far behind, and ends the leadership when no quorum forms.</summary>

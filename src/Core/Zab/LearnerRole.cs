@@ -1,4 +1,7 @@
 using System.Diagnostics;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Zab;

@@ -1,4 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Zab;

@@ -1,6 +1,6 @@
 using System.Globalization;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Requests;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Tree;
 
 namespace GrainKeeper.Core.Zab;
 

@@ -1,4 +1,6 @@
 using System.Diagnostics;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Zab;

@@ -1,3 +1,4 @@
+using GrainKeeper.Common;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Zab;

@@ -1,6 +1,7 @@
 using System.Buffers;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Wire;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Wire;
 
 namespace GrainKeeper.Core.Zab;
 

@@ -1,8 +1,9 @@
 using System.Buffers;
 using System.Diagnostics;
 using System.Text;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Wire;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
+using GrainKeeper.Common.Wire;
 
 namespace GrainKeeper.Core.Zab;
 

@@ -1,4 +1,6 @@
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 
 namespace GrainKeeper.Core.Zab;
 

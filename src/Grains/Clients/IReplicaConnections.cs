@@ -1,5 +1,5 @@
 using System.Net;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reports;
 

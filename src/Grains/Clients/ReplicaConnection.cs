@@ -1,6 +1,6 @@
 using System.Net;
 using System.Security.Cryptography;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sasl;

@@ -1,5 +1,6 @@
 using System.Buffers;
-using GrainKeeper.Contracts.Calls;
+using GrainKeeper.Common.Calls;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Grains.Limits;

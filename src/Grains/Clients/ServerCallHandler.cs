@@ -1,10 +1,12 @@
 using System.Diagnostics.CodeAnalysis;
 using System.Net;
+using GrainKeeper.Common.Calls;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Migration;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Administration;
-using GrainKeeper.Contracts.Calls;
-using GrainKeeper.Contracts.Inspection;
-using GrainKeeper.Contracts.Migration;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Contracts.Trees;

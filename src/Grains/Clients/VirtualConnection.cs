@@ -1,6 +1,6 @@
 using System.Buffers.Binary;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Contracts.Trees;
-using GrainKeeper.Core.Jute;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Limits;
 

@@ -1,8 +1,8 @@
 using System.Collections.Concurrent;
 using System.Net;
 using System.Security.Cryptography;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Contracts.Trees;
-using GrainKeeper.Core.Jute;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Replicas;
 

@@ -1,11 +1,12 @@
 using System.Security.Cryptography;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Elections;
 using GrainKeeper.Contracts.Peers;
-using GrainKeeper.Core.Server;
-using GrainKeeper.Core;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Server;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Peers;

@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts.Threads;
+using GrainKeeper.Platform.Threads;
 
 namespace GrainKeeper.Grains.EventLoops;
 

@@ -1,4 +1,4 @@
-using GrainKeeper.Core;
+using GrainKeeper.Common;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.EventLoops;

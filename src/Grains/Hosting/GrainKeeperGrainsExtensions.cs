@@ -1,5 +1,4 @@
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.EventLoops;
@@ -12,6 +11,7 @@ using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Participants;
 using GrainKeeper.Grains.Transactions.Postgres;
 using GrainKeeper.Grains.Trees;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
 using Microsoft.Extensions.DependencyInjection;

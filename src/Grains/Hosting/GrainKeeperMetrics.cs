@@ -1,8 +1,8 @@
 using System.Collections.Concurrent;
 using System.Diagnostics.Metrics;
 using System.Runtime.CompilerServices;
+using GrainKeeper.Common;
 using GrainKeeper.Contracts;
-using GrainKeeper.Core;
 using GrainKeeper.Core.AtomicCommit;
 
 namespace GrainKeeper.Grains.Hosting;

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;

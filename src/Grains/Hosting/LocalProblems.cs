@@ -1,6 +1,6 @@
+using GrainKeeper.Common.Servers;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Monitoring;
-using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Grains.Trees;

@@ -1,7 +1,8 @@
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Replicas;

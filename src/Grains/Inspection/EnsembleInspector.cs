@@ -1,12 +1,11 @@
 using System.Text;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Contracts.Monitoring;
-using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Tree;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Peers;

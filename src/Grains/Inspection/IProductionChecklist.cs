@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts.Inspection;
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Standby;

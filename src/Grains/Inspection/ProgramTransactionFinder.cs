@@ -1,5 +1,5 @@
-using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Hosting;

@@ -1,7 +1,7 @@
 using System.Text;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Inspection;
-using GrainKeeper.Core;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;

@@ -1,5 +1,5 @@
 using System.Globalization;
-using GrainKeeper.Contracts.Inspection;
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Grains.Inspection;

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Core.Quorum;

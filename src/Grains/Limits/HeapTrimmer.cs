@@ -1,7 +1,7 @@
 using System.Diagnostics;
 using System.Runtime;
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Grains.EventLoops;
+using GrainKeeper.Platform.Native;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Grains.Limits;

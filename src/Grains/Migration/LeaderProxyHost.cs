@@ -1,8 +1,9 @@
 using System.Collections.Concurrent;
-using GrainKeeper.Core.Server;
-using GrainKeeper.Core;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Server;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;

@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
+using GrainKeeper.Common.Migration;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Migration;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Quorum;

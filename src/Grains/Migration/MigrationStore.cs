@@ -1,9 +1,9 @@
 using System.Text;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Migration;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Trees;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
 

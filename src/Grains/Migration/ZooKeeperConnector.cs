@@ -4,9 +4,10 @@ using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Migration;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Grains.Migration;
 

@@ -1,4 +1,5 @@
 using System.Security.Cryptography;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Core.Quorum;
 

@@ -1,4 +1,5 @@
 using System.Buffers;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Core.Quorum;
 using Microsoft.Extensions.Logging;

@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using System.Security.Cryptography;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Hosting;

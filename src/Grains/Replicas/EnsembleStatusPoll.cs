@@ -1,3 +1,5 @@
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Elections;
 using GrainKeeper.Contracts.Servers;
@@ -5,7 +7,6 @@ using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Start;
-using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Trees;
 
 namespace GrainKeeper.Grains.Replicas;

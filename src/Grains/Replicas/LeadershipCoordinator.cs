@@ -1,4 +1,4 @@
-using GrainKeeper.Core;
+using GrainKeeper.Common;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Server;

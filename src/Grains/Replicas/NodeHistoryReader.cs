@@ -1,4 +1,5 @@
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Replica.Reports;

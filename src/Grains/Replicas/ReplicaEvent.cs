@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Transactions;

@@ -1,6 +1,7 @@
 using System.Security.Cryptography;
 using System.Text;
-using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Start;

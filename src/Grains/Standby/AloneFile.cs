@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Security.Cryptography;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Storage;

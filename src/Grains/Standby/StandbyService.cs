@@ -1,8 +1,8 @@
 using System.Diagnostics;
 using System.Security.Cryptography;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Administration;
-using GrainKeeper.Contracts.Standby;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Security.Cryptography;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Peers;

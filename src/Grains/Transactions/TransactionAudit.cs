@@ -1,4 +1,5 @@
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Requests;

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;

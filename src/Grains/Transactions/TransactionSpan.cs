@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica.Transactions.Hosting;
 using GrainKeeper.Grains.Hosting;

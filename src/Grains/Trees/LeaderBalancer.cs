@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Trees;

@@ -1,5 +1,5 @@
 using System.Security.Cryptography;
-using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Grains.Hosting;
 

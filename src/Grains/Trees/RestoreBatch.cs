@@ -1,6 +1,8 @@
 using System.Buffers;
-using GrainKeeper.Contracts.Restore;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Restore;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Platform.Calls;
 
 namespace GrainKeeper.Grains.Trees;
 

@@ -1,4 +1,4 @@
-using GrainKeeper.Core.Wire;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Grains.Limits;
 
 namespace GrainKeeper.Grains.Trees;

@@ -1,12 +1,14 @@
 using System.Text;
-using GrainKeeper.Contracts.Restore;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Restore;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
+using GrainKeeper.Platform.Calls;
 using GrainKeeper.Storage.ZooKeeper;
 using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 

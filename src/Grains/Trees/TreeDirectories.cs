@@ -1,6 +1,6 @@
 using System.Globalization;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;

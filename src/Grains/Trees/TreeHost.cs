@@ -1,6 +1,6 @@
+using GrainKeeper.Common;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Servers;
-using GrainKeeper.Core;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;

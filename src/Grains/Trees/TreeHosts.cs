@@ -1,5 +1,7 @@
 using System.Collections.Concurrent;
 using System.Net;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Contracts;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Administration;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Reports;

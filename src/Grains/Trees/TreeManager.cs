@@ -1,8 +1,8 @@
 using System.Diagnostics;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Elections;
 using GrainKeeper.Contracts.Trees;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Replica.Start;
 using GrainKeeper.Core.Replica.State;

@@ -1,5 +1,5 @@
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Zab;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Grains.Replicas;
 
 namespace GrainKeeper.Grains.Trees;

@@ -1,11 +1,13 @@
 using System.Buffers;
 using System.Text;
-using GrainKeeper.Contracts.Restore;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Restore;
+using GrainKeeper.Common.Standby;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Storage.ZooKeeper;
 

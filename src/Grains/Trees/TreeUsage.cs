@@ -1,5 +1,5 @@
 using System.Collections.Immutable;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 
 namespace GrainKeeper.Grains.Trees;
 

@@ -1,6 +1,7 @@
 using System.Globalization;
-using GrainKeeper.Contracts.Servers;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Servers;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Replica.Start;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Storage;

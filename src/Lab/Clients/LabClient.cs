@@ -1,8 +1,9 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.Text;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Tree;
@@ -153,7 +154,7 @@ internal sealed class LabClient(LabContext context, string name) : INetworkEndpo
         var reader = new JuteReader(frame);
         if (connection == _connection && _connecting)
         {
-            var response = Core.Jute.ConnectResponse.Read(ref reader);
+            var response = Common.Jute.ConnectResponse.Read(ref reader);
             return (response.SessionId == 0 ? "the session has expired" : response.ReadOnly == true ? "connected, read-only" : "connected", false);
         }
 
@@ -174,7 +175,7 @@ internal sealed class LabClient(LabContext context, string name) : INetworkEndpo
         var reader = new JuteReader(frame.Span);
         if (_connecting)
         {
-            Opened(Core.Jute.ConnectResponse.Read(ref reader));
+            Opened(Common.Jute.ConnectResponse.Read(ref reader));
             return;
         }
 

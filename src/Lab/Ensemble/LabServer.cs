@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Text;
-using GrainKeeper.Core;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Election.Fast;
 using GrainKeeper.Core.Quorum;

@@ -1,5 +1,5 @@
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Lab.Running;
 using GrainKeeper.Lab.Scenarios;
 using GrainKeeper.Lab.Traces;

@@ -1,6 +1,6 @@
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Lab.Traces;
 using GrainKeeper.Lab.World;
 

@@ -1,5 +1,5 @@
-using GrainKeeper.Core.AtomicCommit.Grains;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Grains;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Lab.World;
 
 namespace GrainKeeper.Lab.Programs;

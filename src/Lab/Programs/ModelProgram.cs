@@ -1,5 +1,5 @@
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Lab.Programs;
 

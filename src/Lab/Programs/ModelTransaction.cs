@@ -1,5 +1,5 @@
-using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Quorum;
 
 namespace GrainKeeper.Lab.Programs;
 

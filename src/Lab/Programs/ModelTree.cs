@@ -1,6 +1,6 @@
-using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Standby;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Lab.Traces;
 using GrainKeeper.Lab.World;
 

@@ -1,6 +1,6 @@
 using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
-using GrainKeeper.Core;
+using GrainKeeper.Common;
 
 namespace GrainKeeper.Lab.Programs;
 

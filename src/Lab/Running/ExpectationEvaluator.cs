@@ -1,3 +1,5 @@
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;

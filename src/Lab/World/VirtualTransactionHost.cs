@@ -1,4 +1,5 @@
-using GrainKeeper.Core;
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 
 namespace GrainKeeper.Lab.World;

@@ -1,7 +1,7 @@
 using System.Globalization;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Sessions;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 
 namespace GrainKeeper.Orleans.Nodes;
 

@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Orleans.Nodes;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;

@@ -1,5 +1,5 @@
-using GrainKeeper.Contracts.Threads;
 using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Platform.Threads;
 using GrainKeeper.Silo.Admin.Dashboard;
 using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Silo.Transport;

@@ -1,6 +1,6 @@
 using System.Collections.Frozen;
 using System.Text.Json;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Silo.Configuration;

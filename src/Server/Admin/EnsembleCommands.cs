@@ -1,4 +1,5 @@
 using System.Globalization;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;
 

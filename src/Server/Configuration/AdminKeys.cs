@@ -1,7 +1,7 @@
 using System.Globalization;
 using System.Text;
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Silo.Configuration;
 

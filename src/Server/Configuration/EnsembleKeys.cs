@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Net;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Standby;
 

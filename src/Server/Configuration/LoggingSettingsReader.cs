@@ -1,5 +1,5 @@
 using System.Text.Json;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Silo.Hosting;
 
 namespace GrainKeeper.Silo.Configuration;

@@ -1,8 +1,8 @@
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Inspection;

@@ -1,6 +1,6 @@
 using System.Text;
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Sasl;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Silo.Configuration;
 

@@ -1,6 +1,6 @@
 using System.Security.Cryptography;
 using System.Text;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Silo.Configuration;

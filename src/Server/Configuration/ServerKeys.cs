@@ -1,7 +1,7 @@
 using System.Globalization;
-using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Common;
 using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Silo.Membership;
 
 namespace GrainKeeper.Silo.Configuration;

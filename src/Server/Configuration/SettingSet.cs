@@ -2,7 +2,7 @@ using System.Collections;
 using System.Globalization;
 using System.Text.Json;
 using System.Text.RegularExpressions;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Silo.Configuration;
 

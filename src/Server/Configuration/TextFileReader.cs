@@ -1,6 +1,6 @@
 using System.Globalization;
 using System.Text;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Silo.Configuration;
 

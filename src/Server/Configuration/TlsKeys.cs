@@ -1,8 +1,8 @@
 using System.Security.Cryptography;
-using GrainKeeper.Contracts.Certificates;
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.KeyStores;
+using GrainKeeper.Platform.Certificates;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Silo.Endpoint;
 
 namespace GrainKeeper.Silo.Configuration;

@@ -1,7 +1,7 @@
 using System.Net.Security;
 using System.Runtime.Versioning;
 using System.Security.Cryptography.X509Certificates;
-using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Platform.Certificates;
 
 namespace GrainKeeper.Silo.Configuration;
 

@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts;
+using GrainKeeper.Common;
 
 namespace GrainKeeper.Silo.Configuration;
 

@@ -1,5 +1,5 @@
 using System.Globalization;
-using GrainKeeper.Contracts;
+using GrainKeeper.Common;
 
 namespace GrainKeeper.Silo.Configuration;
 

@@ -2,7 +2,7 @@ using System.Buffers;
 using System.Buffers.Binary;
 using System.IO.Pipelines;
 using System.Net;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Grains.Clients;

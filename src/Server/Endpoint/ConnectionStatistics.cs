@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using System.Diagnostics;
 using System.Net;
 using System.Text.Json;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 

@@ -1,5 +1,5 @@
 using System.Collections.Concurrent;
-using GrainKeeper.Core;
+using GrainKeeper.Common;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Silo.Endpoint;

@@ -1,11 +1,11 @@
 using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text;
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Ensembles;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Silo.Configuration;
 
 namespace GrainKeeper.Silo.Endpoint;

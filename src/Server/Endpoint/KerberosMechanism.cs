@@ -1,7 +1,7 @@
 using System.Buffers;
 using System.Net.Security;
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Core.Sasl;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Silo.Configuration;
 
 namespace GrainKeeper.Silo.Endpoint;

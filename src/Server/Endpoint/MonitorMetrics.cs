@@ -1,12 +1,12 @@
 using System.Globalization;
 using System.Text;
-using GrainKeeper.Contracts.Platforms;
-using GrainKeeper.Core;
+using GrainKeeper.Common;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Silo.Configuration;
 
 namespace GrainKeeper.Silo.Endpoint;

@@ -1,8 +1,8 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.IO.Pipelines;
-using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Silo.Configuration;

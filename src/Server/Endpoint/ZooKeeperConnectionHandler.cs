@@ -2,7 +2,7 @@ using System.Buffers;
 using System.IO.Pipelines;
 using System.Net;
 using System.Text;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Limits;

@@ -1,9 +1,9 @@
 using System.Globalization;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
-using GrainKeeper.Contracts.Certificates;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.KeyStores;
+using GrainKeeper.Platform.Certificates;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Membership;
 

@@ -1,7 +1,7 @@
 using GrainKeeper.Contracts.Monitoring;
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Trees;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Silo.Configuration;
 
 namespace GrainKeeper.Silo.Hosting;

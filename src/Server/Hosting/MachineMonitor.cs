@@ -1,8 +1,8 @@
 using GrainKeeper.Contracts.Monitoring;
-using GrainKeeper.Contracts.Threads;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Trees;
+using GrainKeeper.Platform.Threads;
 
 namespace GrainKeeper.Silo.Hosting;
 

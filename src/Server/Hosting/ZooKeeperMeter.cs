@@ -1,5 +1,5 @@
 using System.Diagnostics.Metrics;
-using GrainKeeper.Core;
+using GrainKeeper.Common;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;

@@ -1,9 +1,9 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
-using GrainKeeper.Contracts.Network;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;
+using GrainKeeper.Platform.Network;
 using GrainKeeper.Silo.Configuration;
 
 namespace GrainKeeper.Silo.Membership;

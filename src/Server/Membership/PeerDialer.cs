@@ -1,7 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
-using GrainKeeper.Contracts.Network;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Platform.Network;
 using GrainKeeper.Silo.Transport;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.Extensions.Options;

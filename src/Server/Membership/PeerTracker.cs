@@ -1,9 +1,9 @@
 using System.Net;
 using System.Threading.Channels;
-using GrainKeeper.Contracts.Network;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Peers;
+using GrainKeeper.Platform.Network;
 
 namespace GrainKeeper.Silo.Membership;
 

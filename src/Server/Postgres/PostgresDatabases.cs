@@ -1,5 +1,6 @@
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;

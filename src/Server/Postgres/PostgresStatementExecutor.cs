@@ -1,3 +1,4 @@
+using GrainKeeper.Common.AtomicCommit.Sql;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Sql;
 using Npgsql;

@@ -1,5 +1,5 @@
 using System.Buffers.Text;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 using Microsoft.Win32.SafeHandles;
 
 namespace GrainKeeper.Silo.Transport;

@@ -1,5 +1,5 @@
 using System.Security.Cryptography;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Silo.Transport;
 

@@ -1,5 +1,5 @@
 using System.Security.Cryptography.X509Certificates;
-using GrainKeeper.Contracts.Certificates;
+using GrainKeeper.Platform.Certificates;
 
 namespace GrainKeeper.Silo.Transport;
 

@@ -1,8 +1,8 @@
 using System.Net;
 using System.Net.Sockets;
 using System.Runtime.CompilerServices;
-using GrainKeeper.Contracts.Network;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
+using GrainKeeper.Platform.Network;
 using Microsoft.AspNetCore.Connections;
 
 namespace GrainKeeper.Silo.Transport;

@@ -1,6 +1,6 @@
 using System.ComponentModel;
 using System.Runtime.InteropServices;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Silo.Transport;
 

@@ -1,7 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
-using GrainKeeper.Contracts.Network;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
+using GrainKeeper.Platform.Network;
 using GrainKeeper.Storage;
 using Microsoft.AspNetCore.Connections;
 

@@ -1,6 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Silo.Membership;
 using GrainKeeper.Storage;
 using Microsoft.AspNetCore.Connections;

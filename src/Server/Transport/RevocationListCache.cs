@@ -1,8 +1,8 @@
 using System.Collections.Concurrent;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.KeyStores;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Silo.Transport;
 

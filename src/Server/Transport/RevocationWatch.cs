@@ -1,8 +1,8 @@
 using System.Collections.Concurrent;
 using System.Security.Cryptography.X509Certificates;
-using GrainKeeper.Contracts.Certificates;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.KeyStores;
+using GrainKeeper.Platform.Certificates;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.Extensions.Logging.Abstractions;
 

@@ -1,5 +1,5 @@
 using System.Security.Cryptography;
-using GrainKeeper.Contracts.Inspection;
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;

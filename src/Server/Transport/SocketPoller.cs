@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Grains.EventLoops;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Silo.Transport;
 

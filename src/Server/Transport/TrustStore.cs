@@ -2,10 +2,10 @@ using System.Collections.Concurrent;
 using System.Globalization;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
-using GrainKeeper.Contracts.Certificates;
-using GrainKeeper.Contracts.Inspection;
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.KeyStores;
+using GrainKeeper.Platform.Certificates;
 using GrainKeeper.Silo.Configuration;
 using Link = (System.Security.Cryptography.X509Certificates.X509Certificate2 Issued,
     System.Security.Cryptography.X509Certificates.X509Certificate2 Issuer);

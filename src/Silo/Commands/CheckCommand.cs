@@ -1,6 +1,6 @@
 using System.CommandLine;
 using System.Text;
-using GrainKeeper.Contracts.Inspection;
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Silo.Configuration;

@@ -1,9 +1,10 @@
 using System.CommandLine;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Restore;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Platforms;
-using GrainKeeper.Contracts.Restore;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;

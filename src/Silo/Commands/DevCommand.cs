@@ -1,6 +1,6 @@
 using System.CommandLine;
 using System.Runtime.InteropServices;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Silo.Commands.Dev;
 using GrainKeeper.Silo.Hosting;
 

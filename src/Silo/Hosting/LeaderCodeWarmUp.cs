@@ -1,6 +1,8 @@
 using System.Buffers;
 using System.Net;
-using GrainKeeper.Core;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;

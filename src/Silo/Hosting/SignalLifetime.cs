@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Silo.Hosting;
 

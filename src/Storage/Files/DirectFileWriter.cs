@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using GrainKeeper.Core;
+using GrainKeeper.Common;
 using Microsoft.Win32.SafeHandles;
 
 namespace GrainKeeper.Storage.Files;

@@ -1,7 +1,7 @@
 using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 using Microsoft.Win32.SafeHandles;
 
 namespace GrainKeeper.Storage.Files;

@@ -1,5 +1,5 @@
 using System.Runtime.InteropServices;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 using Microsoft.Win32.SafeHandles;
 
 namespace GrainKeeper.Storage.Files;

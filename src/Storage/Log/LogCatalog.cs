@@ -1,5 +1,5 @@
-using GrainKeeper.Core;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 
 namespace GrainKeeper.Storage.Log;
 

@@ -1,5 +1,5 @@
 using System.Buffers.Binary;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;
 

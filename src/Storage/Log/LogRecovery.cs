@@ -1,5 +1,5 @@
 using System.Runtime.CompilerServices;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;
 using Microsoft.Extensions.Logging;

@@ -1,5 +1,5 @@
 using System.Diagnostics;
-using GrainKeeper.Core.Wire;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Storage.Log;

@@ -1,5 +1,5 @@
 using System.Runtime.CompilerServices;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Storage.Log;

@@ -1,6 +1,6 @@
 using System.Buffers;
 using System.Buffers.Binary;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Storage.Snapshots;

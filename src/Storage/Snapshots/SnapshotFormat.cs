@@ -1,5 +1,5 @@
 using System.Buffers.Binary;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 
 namespace GrainKeeper.Storage.Snapshots;
 

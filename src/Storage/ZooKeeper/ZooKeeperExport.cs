@@ -1,9 +1,9 @@
 using System.Globalization;
 using System.Text;
-using GrainKeeper.Contracts.Platforms;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Storage.Files;
 
 namespace GrainKeeper.Storage.ZooKeeper;

@@ -1,5 +1,7 @@
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;

@@ -1,5 +1,7 @@
 using System.Text;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Storage.ZooKeeper;

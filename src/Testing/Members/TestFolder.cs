@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Testing.Members;
 

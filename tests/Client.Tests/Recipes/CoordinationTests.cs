@@ -1,7 +1,6 @@
 using System.Collections.Concurrent;
 using System.Text;
 using GrainKeeper.Client.Recipes;
-using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Tests.Recipes;
 

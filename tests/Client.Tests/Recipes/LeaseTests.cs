@@ -1,6 +1,5 @@
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Sessions;
-using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Watches;
 
 namespace GrainKeeper.Client.Tests.Recipes;

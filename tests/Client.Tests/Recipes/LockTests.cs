@@ -1,7 +1,6 @@
 using System.Text.RegularExpressions;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
-using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Tests.Recipes;
 

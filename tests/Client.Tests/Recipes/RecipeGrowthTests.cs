@@ -1,6 +1,7 @@
 using System.Runtime.InteropServices;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Tests.Recipes;

@@ -1,7 +1,7 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Tests.Transactions;

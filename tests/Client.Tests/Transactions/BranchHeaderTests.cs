@@ -3,7 +3,7 @@ using System.IO.Compression;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Client.Transactions.Continuing;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 

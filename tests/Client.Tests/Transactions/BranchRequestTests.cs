@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Testing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;

@@ -2,7 +2,7 @@ using System.Buffers.Text;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Testing;
 

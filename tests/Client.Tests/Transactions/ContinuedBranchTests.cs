@@ -4,7 +4,7 @@ using System.Net;
 using Dapper;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Testing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;

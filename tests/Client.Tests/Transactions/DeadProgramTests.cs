@@ -2,7 +2,7 @@ using System.Diagnostics;
 using System.Globalization;
 using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Xunit.Abstractions;

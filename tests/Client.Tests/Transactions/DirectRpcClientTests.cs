@@ -2,8 +2,9 @@ using System.Collections.Concurrent;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.Servers;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Servers;
-using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 

@@ -1,6 +1,6 @@
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Console.Commands.Tx;
-using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 

@@ -1,8 +1,7 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 

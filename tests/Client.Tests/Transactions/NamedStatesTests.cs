@@ -1,8 +1,8 @@
 using System.Collections.Concurrent;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Grains;
-using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.AtomicCommit.Grains;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Quorum;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Client.Tests.Transactions;

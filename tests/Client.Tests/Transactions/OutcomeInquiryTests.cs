@@ -1,7 +1,7 @@
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Grains;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Grains;
+using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 

@@ -1,7 +1,6 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Tests.Transactions;

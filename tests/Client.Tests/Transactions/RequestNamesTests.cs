@@ -5,7 +5,7 @@ using System.Text.Json.Nodes;
 using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Testing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Hosting;

@@ -3,7 +3,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Client.Transactions.Committing;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using Xunit.Abstractions;
 
 namespace GrainKeeper.Client.Tests.Transactions;

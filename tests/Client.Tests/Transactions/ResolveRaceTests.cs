@@ -1,6 +1,6 @@
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Testing;
 
 namespace GrainKeeper.Client.Tests.Transactions;

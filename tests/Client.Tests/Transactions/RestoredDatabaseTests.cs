@@ -2,7 +2,7 @@ using System.Transactions;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using Microsoft.Extensions.Logging.Abstractions;
 using MySqlConnector;
 using Npgsql;

@@ -2,6 +2,7 @@ using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;

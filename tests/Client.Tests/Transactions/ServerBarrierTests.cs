@@ -1,7 +1,7 @@
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 
 namespace GrainKeeper.Client.Tests.Transactions;

@@ -1,5 +1,5 @@
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Common.Transactions;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 

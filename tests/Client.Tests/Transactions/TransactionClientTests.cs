@@ -1,6 +1,8 @@
 using System.Text;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;

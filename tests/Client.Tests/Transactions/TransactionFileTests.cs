@@ -1,8 +1,10 @@
 using System.Text;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.AtomicCommit.Sql;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Commands.Tx;
-using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Sql;
 using GrainKeeper.Core.Jute;

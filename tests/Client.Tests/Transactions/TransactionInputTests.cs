@@ -1,10 +1,10 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.AtomicCommit.Sql;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 

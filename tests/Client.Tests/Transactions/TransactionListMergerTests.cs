@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Client.Tests.Transactions;

@@ -2,8 +2,8 @@ using System.Text;
 using System.Text.Json;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Testing;
 

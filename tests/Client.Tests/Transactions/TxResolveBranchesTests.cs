@@ -1,5 +1,5 @@
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Testing;
 
 namespace GrainKeeper.Client.Tests.Transactions;

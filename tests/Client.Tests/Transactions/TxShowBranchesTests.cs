@@ -1,6 +1,6 @@
 using System.Text.Json.Nodes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Testing;
 
 namespace GrainKeeper.Client.Tests.Transactions;

@@ -4,7 +4,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Client.Transactions.Committing;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 

@@ -1,7 +1,7 @@
 using System.Diagnostics.Metrics;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 

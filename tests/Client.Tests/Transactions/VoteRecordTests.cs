@@ -4,8 +4,8 @@ using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Client.Transactions.Continuing;
-using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Jute;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 

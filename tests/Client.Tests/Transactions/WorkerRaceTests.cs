@@ -2,7 +2,7 @@ using System.Reflection;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Client.Tests.Transactions;

@@ -4,7 +4,7 @@ using System.Net;
 using System.Text;
 using System.Text.Json;
 using System.Text.Json.Nodes;
-using GrainKeeper.Contracts.Values;
+using GrainKeeper.Common.Values;
 
 namespace GrainKeeper.Client.Tests.Values;
 

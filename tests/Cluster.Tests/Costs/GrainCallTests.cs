@@ -3,6 +3,7 @@ using System.Diagnostics;
 using System.Net;
 using GrainKeeper.Cluster.Tests.Ensembles;
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Grains.Clients;
 using Microsoft.Extensions.DependencyInjection;

@@ -1,4 +1,5 @@
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Elections;
 using GrainKeeper.Contracts.Peers;

@@ -1,5 +1,6 @@
 using GrainKeeper.Client;
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;

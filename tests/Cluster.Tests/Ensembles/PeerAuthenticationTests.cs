@@ -2,6 +2,7 @@ using System.Diagnostics.Metrics;
 using System.Net;
 using System.Text;
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Elections;
 using GrainKeeper.Contracts.Peers;

@@ -1,5 +1,6 @@
 using System.Text;
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Trees;

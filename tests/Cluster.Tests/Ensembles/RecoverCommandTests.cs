@@ -1,8 +1,9 @@
 using System.Numerics;
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Common.Recovery;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Trees;

@@ -1,10 +1,12 @@
 using GrainKeeper.Client;
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Cluster.Tests.Transactions;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Trees;

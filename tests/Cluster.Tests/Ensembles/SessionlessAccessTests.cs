@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Text;
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Requests;

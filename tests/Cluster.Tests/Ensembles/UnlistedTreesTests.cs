@@ -1,4 +1,4 @@
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Replica.Start;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Grains.Trees;

@@ -4,6 +4,7 @@ using System.Net;
 using System.Text;
 using GrainKeeper.Cluster.Tests.Ensembles;
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.EventLoops;

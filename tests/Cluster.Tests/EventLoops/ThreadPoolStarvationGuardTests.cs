@@ -1,7 +1,7 @@
 using System.Diagnostics;
 using GrainKeeper.Cluster.Tests.Hosting;
-using GrainKeeper.Contracts.Threads;
 using GrainKeeper.Grains.EventLoops;
+using GrainKeeper.Platform.Threads;
 using GrainKeeper.Silo.Hosting;
 using Microsoft.Extensions.Logging.Abstractions;
 

@@ -1,7 +1,7 @@
 using System.Security.Cryptography.X509Certificates;
 using GrainKeeper.Console.Certificates;
 using GrainKeeper.Console.Transfer;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Silo.Membership;

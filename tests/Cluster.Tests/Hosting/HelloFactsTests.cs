@@ -1,8 +1,7 @@
 using System.IO.Pipelines;
 using System.Net;
-using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Standby;
 using GrainKeeper.Grains.Transactions.Participants;

@@ -1,6 +1,7 @@
 using System.IO.Pipelines;
 using System.Net;
-using GrainKeeper.Core;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Ensembles;

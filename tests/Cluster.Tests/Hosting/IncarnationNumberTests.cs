@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Replicas;
 using GrainKeeper.Grains.Transactions.Acceptors;

@@ -2,7 +2,7 @@ using System.IO.Pipelines;
 using System.Net;
 using System.Net.Security;
 using System.Security.Authentication;
-using GrainKeeper.Core;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Peers;

@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica.Standby;

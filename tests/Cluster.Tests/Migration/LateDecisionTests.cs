@@ -1,6 +1,7 @@
 using System.Net;
 using System.Net.Sockets;
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Trees;

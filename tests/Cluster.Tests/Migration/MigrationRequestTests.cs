@@ -1,5 +1,6 @@
 using GrainKeeper.Cluster.Tests.Hosting;
-using GrainKeeper.Contracts.Migration;
+using GrainKeeper.Common.Migration;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Quorum;

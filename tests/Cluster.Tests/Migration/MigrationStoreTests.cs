@@ -1,5 +1,5 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Migration;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Migration;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Storage;

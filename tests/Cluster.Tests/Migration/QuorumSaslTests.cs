@@ -1,7 +1,7 @@
 using System.Buffers;
 using System.IO.Pipelines;
 using System.Text;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Sasl;
 using GrainKeeper.Grains.Migration;
 using GrainKeeper.Silo.Transport;

@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.Collections.Concurrent;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Peers;

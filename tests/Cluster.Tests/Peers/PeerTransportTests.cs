@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.IO.Pipelines;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Streams;
 using GrainKeeper.Core.Zab;

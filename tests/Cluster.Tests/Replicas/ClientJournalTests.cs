@@ -1,10 +1,9 @@
 using System.Collections.Concurrent;
 using GrainKeeper.Cluster.Tests.Ensembles;
 using GrainKeeper.Cluster.Tests.Hosting;
-using GrainKeeper.Contracts.Inspection;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Contracts.Monitoring;
-using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Grains.Trees;

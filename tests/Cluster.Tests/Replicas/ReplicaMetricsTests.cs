@@ -1,8 +1,9 @@
 using System.Buffers;
 using System.Diagnostics.Metrics;
 using System.Net;
-using GrainKeeper.Core;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.State;

@@ -1,9 +1,9 @@
 using System.Collections.Concurrent;
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Cluster.Tests.Transactions;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
 using GrainKeeper.Core.Election;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Replicas;

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.AtomicCommit.Sql;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit.Sql;
 using GrainKeeper.Grains.Transactions.Postgres;

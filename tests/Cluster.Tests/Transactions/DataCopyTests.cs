@@ -2,7 +2,6 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Cluster.Tests.Ensembles;
 using GrainKeeper.Cluster.Tests.Hosting;
-using GrainKeeper.Contracts;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Testing.Members;
 

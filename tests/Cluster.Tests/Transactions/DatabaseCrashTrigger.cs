@@ -1,3 +1,4 @@
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Postgres;

@@ -3,7 +3,6 @@ using System.Text.Json;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Cluster.Tests.Ensembles;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Grains.Transactions;
 using Microsoft.Extensions.DependencyInjection;

@@ -1,5 +1,7 @@
 using System.Diagnostics;
 using GrainKeeper.Cluster.Tests.Ensembles;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Transactions;

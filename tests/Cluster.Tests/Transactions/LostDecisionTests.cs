@@ -1,7 +1,8 @@
 using GrainKeeper.Cluster.Tests.Ensembles;
 using GrainKeeper.Cluster.Tests.Hosting;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Trees;

@@ -1,8 +1,8 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Client.Transactions.Recovery;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Cluster.Tests.Transactions;
 

@@ -1,5 +1,5 @@
 using GrainKeeper.Cluster.Tests.Ensembles;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 
 namespace GrainKeeper.Cluster.Tests.Transactions;

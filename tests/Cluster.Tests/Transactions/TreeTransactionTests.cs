@@ -4,6 +4,7 @@ using System.Text;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Cluster.Tests.Ensembles;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Transactions;

@@ -1,5 +1,6 @@
 using System.Text.Json;
 using GrainKeeper.Cluster.Tests.Ensembles;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Transactions;

@@ -1,4 +1,4 @@
-using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Common.AtomicCommit;
 using Npgsql;
 
 namespace GrainKeeper.Cluster.Tests.Transactions;

@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Net;
 using System.Net.Sockets;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Console.Migration;
 using GrainKeeper.Core.Jute;
 

@@ -1,3 +1,4 @@
+using GrainKeeper.Common;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Core.AtomicCommit.ThreePhase;

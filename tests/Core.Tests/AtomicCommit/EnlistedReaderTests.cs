@@ -1,4 +1,4 @@
-using GrainKeeper.Core.AtomicCommit.Grains;
+using GrainKeeper.Common.AtomicCommit.Grains;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit;
 

@@ -1,5 +1,5 @@
+using GrainKeeper.Common.AtomicCommit.Grains;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Grains;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit;
 

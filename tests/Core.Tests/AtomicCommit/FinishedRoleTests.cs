@@ -1,4 +1,6 @@
 using System.Buffers;
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 

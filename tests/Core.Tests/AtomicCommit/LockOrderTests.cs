@@ -1,4 +1,6 @@
 using System.Buffers;
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using static GrainKeeper.Core.Tests.AtomicCommit.TransactionStateMachineProbe;
 
@@ -125,7 +127,7 @@ public sealed class LockOrderTests
         List<Effect> effects = [];
 
         // The clock of the probe begins at 10 s.
-        machine.Step(new TransactionInput.Tick(), new Core.Now(20_000, 20_000), effects);
+        machine.Step(new TransactionInput.Tick(), new Common.Now(20_000, 20_000), effects);
 
         var outcome = Assert.Single(effects.OfType<TransactionEffect.Completed>()).Outcome;
         Assert.Equal(

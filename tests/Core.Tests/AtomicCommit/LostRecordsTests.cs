@@ -1,3 +1,4 @@
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using static GrainKeeper.Core.Tests.AtomicCommit.TransactionStateMachineProbe;
 

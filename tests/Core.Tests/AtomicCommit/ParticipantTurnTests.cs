@@ -1,3 +1,5 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using static GrainKeeper.Core.AtomicCommit.CommitProtocol;
 using static GrainKeeper.Core.AtomicCommit.TransactionMessage;

@@ -1,3 +1,5 @@
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.AtomicCommit.Sql;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Sql;
 

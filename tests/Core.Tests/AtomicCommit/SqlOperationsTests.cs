@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
-using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.AtomicCommit.Sql;
 using GrainKeeper.Core.AtomicCommit.Sql;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit;

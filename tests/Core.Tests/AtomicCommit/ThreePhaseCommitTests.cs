@@ -1,3 +1,5 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.ThreePhase;
 using static GrainKeeper.Core.Tests.AtomicCommit.TransactionStateMachineProbe;

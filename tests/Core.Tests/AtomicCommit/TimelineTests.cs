@@ -1,3 +1,4 @@
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Lab.World;
 using Xunit.Abstractions;

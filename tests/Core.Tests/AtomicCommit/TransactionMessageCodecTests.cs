@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Buffers.Binary;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 

@@ -1,4 +1,5 @@
 using System.Buffers;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using static GrainKeeper.Core.AtomicCommit.CommitProtocol;

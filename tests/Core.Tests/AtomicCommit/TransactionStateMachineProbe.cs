@@ -1,4 +1,6 @@
 using System.Globalization;
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit;
@@ -113,7 +115,7 @@ internal sealed class TransactionStateMachineProbe
     public string[] Step(TransactionInput input)
     {
         var effects = Effects = [];
-        _machine.Step(input, new Core.Now(_now, _now), effects);
+        _machine.Step(input, new Common.Now(_now, _now), effects);
         return [.. effects.Where(e => e is not TransactionEffect.Trace).Select(Describe)];
     }
 

@@ -1,3 +1,5 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.TwoPhase;
 using static GrainKeeper.Core.Tests.AtomicCommit.TransactionStateMachineProbe;
@@ -15,11 +17,11 @@ public sealed class TransactionTimeoutTests
     {
         var coordinator = new TwoPhaseCoordinator(FailureFreeTransaction.Id, FailureFreeTransaction.Options, [], mayBegin: true);
         var effects = new List<Effect>();
-        coordinator.Step(new TransactionInput.Start(), new Core.Now(0, 0), effects);
-        coordinator.Step(new TransactionInput.Submit(Request(0, wanted)), new Core.Now(0, 0), effects);
-        coordinator.Step(new TransactionInput.Tick(), new Core.Now(waits - 1, 0), effects);
+        coordinator.Step(new TransactionInput.Start(), new Common.Now(0, 0), effects);
+        coordinator.Step(new TransactionInput.Submit(Request(0, wanted)), new Common.Now(0, 0), effects);
+        coordinator.Step(new TransactionInput.Tick(), new Common.Now(waits - 1, 0), effects);
         Assert.Null(coordinator.Decision);
-        coordinator.Step(new TransactionInput.Tick(), new Core.Now(waits, 0), effects);
+        coordinator.Step(new TransactionInput.Tick(), new Common.Now(waits, 0), effects);
         Assert.Equal(Decision.Abort, coordinator.Decision);
         Assert.Contains(effects, e => e is TransactionEffect.Completed { Outcome: SubmissionOutcome.Aborted a } && a.Reason.StartsWith($"no vote within {waits} ms", StringComparison.Ordinal));
     }
@@ -32,8 +34,8 @@ public sealed class TransactionTimeoutTests
     {
         var coordinator = new TwoPhaseCoordinator(FailureFreeTransaction.Id, FailureFreeTransaction.Options, [], mayBegin: true);
         var effects = new List<Effect>();
-        coordinator.Step(new TransactionInput.Start(), new Core.Now(0, 0), effects);
-        coordinator.Step(new TransactionInput.Submit(Request(wanted, 0)), new Core.Now(0, 0), effects);
+        coordinator.Step(new TransactionInput.Start(), new Common.Now(0, 0), effects);
+        coordinator.Step(new TransactionInput.Submit(Request(wanted, 0)), new Common.Now(0, 0), effects);
         var question = effects.OfType<TransactionEffect.Send>().First().Envelope;
         var p = new TransactionStateMachineProbe(new TwoPhaseParticipant(FailureFreeTransaction.Id, A, FailureFreeTransaction.Options, []));
         Assert.Equal([$"prepare 1 bytes, locks {waits} ms"], p.Receive("coordinator", question.Message));

@@ -1,3 +1,5 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.TwoPhase;
 using static GrainKeeper.Core.Tests.AtomicCommit.TransactionStateMachineProbe;
@@ -73,7 +75,7 @@ public sealed class TwoPhaseParticipantTests
     {
         var machine = new TwoPhaseParticipant(FailureFreeTransaction.Id, A, FailureFreeTransaction.Options, []);
         var effects = new List<Effect>();
-        var now = new Core.Now(0, 0);
+        var now = new Common.Now(0, 0);
         machine.Step(new TransactionInput.Start(), now, effects);
         machine.Step(new TransactionInput.MessageReceived(TransactionRole.Coordinator, new TransactionMessage.Prepare(CreateDescriptor(CommitProtocol.TwoPhase), default)), now, effects);
         effects.Clear();

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Balance;
 using GrainKeeper.Core.Quorum;
 

@@ -1,4 +1,5 @@
 using System.Buffers;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Election.Authenticated;
 using GrainKeeper.Core.Election.Fast;

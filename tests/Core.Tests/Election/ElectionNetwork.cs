@@ -1,4 +1,6 @@
 using System.Buffers;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Lab.World;

@@ -1,3 +1,5 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Election.Fast;
 using GrainKeeper.Core.Quorum;

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using static GrainKeeper.Core.Tests.Election.ElectionProbe;

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Election.Fast;
 using GrainKeeper.Core.Election.Polling;

@@ -1,5 +1,5 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Election;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Tests.Election;
 

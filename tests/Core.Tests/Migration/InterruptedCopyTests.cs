@@ -1,4 +1,6 @@
 using System.Buffers.Binary;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;

@@ -1,5 +1,7 @@
 using System.Buffers.Binary;
 using System.Text;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;

@@ -1,4 +1,6 @@
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;

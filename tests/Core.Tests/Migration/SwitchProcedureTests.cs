@@ -1,6 +1,7 @@
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Migration;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Standby;
 using static GrainKeeper.Core.Migration.MigrationStage;
 

@@ -1,6 +1,6 @@
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Migration;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Testing.Shared;

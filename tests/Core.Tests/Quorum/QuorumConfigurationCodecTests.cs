@@ -1,4 +1,5 @@
 using System.Buffers;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Tests.Quorum;

@@ -1,5 +1,6 @@
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Tests.Replica.Transactions;

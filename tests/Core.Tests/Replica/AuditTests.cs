@@ -1,8 +1,9 @@
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Clients;
-using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Tests.Replica.Transactions;
 using GrainKeeper.Core.Tree;
 

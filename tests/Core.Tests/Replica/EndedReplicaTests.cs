@@ -1,4 +1,5 @@
 using System.Net;
+using GrainKeeper.Common;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Tests.Replica.Transactions;

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Core.Tests.Replica;

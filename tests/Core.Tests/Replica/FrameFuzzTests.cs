@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Globalization;
 using CsCheck;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Core.Tests.Replica;

@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Text;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 

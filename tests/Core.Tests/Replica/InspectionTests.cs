@@ -1,5 +1,7 @@
 using System.Buffers;
 using System.Text;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;

@@ -1,5 +1,4 @@
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Tests.Tree;
 using GrainKeeper.Core.Tree;

@@ -1,9 +1,10 @@
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Watches;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Watches;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Replica;

@@ -1,5 +1,5 @@
 using System.Buffers;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Tests.Tree;
 using GrainKeeper.Core.Tree;

@@ -1,6 +1,6 @@
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.State;
 
 namespace GrainKeeper.Core.Tests.Replica;
 

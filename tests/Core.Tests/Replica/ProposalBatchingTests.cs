@@ -1,7 +1,6 @@
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Leader;
-using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Replica;
 

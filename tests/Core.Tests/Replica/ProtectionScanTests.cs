@@ -1,9 +1,9 @@
 using System.Text;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Tree;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;

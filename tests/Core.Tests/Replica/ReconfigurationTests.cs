@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Globalization;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;

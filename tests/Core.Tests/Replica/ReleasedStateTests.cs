@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using GrainKeeper.Common;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Zab;
 

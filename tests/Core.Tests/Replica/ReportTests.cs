@@ -1,10 +1,10 @@
 using System.Net;
 using System.Text;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Requests;

@@ -1,6 +1,7 @@
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tests.Standby;
 using GrainKeeper.Core.Tree;
 
@@ -99,7 +100,7 @@ public class RestoreRequestTests
         _ensemble.Elect(follower.Id.Value);
         Assert.All(_ensemble.Servers, s =>
             Assert.Equal((true, 500_000), (s.Core.Status.Serving, s.Peer.CurrentEpoch.Value)));
-        Assert.Equal(ErrorCode.NoNode, Super().Exists(Core.Standby.Lineage.StoredPath).Error);
+        Assert.Equal(ErrorCode.NoNode, Super().Exists(Common.Standby.Lineage.StoredPath).Error);
     }
 
     [Theory]

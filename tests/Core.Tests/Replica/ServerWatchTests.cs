@@ -1,7 +1,8 @@
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Watches;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Watches;
 using GrainKeeper.Testing.Shared;
 
 namespace GrainKeeper.Core.Tests.Replica;

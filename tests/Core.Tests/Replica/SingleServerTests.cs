@@ -1,5 +1,3 @@
-using GrainKeeper.Core.Jute;
-
 namespace GrainKeeper.Core.Tests.Replica;
 
 public class SingleServerTests

@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using System.Net;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 
@@ -134,7 +135,7 @@ internal sealed class TestClient
                 ExpectsConnectResponse = false;
                 ConnectResponse = frame;
                 var reader = new JuteReader(frame);
-                var response = Core.Jute.ConnectResponse.Read(ref reader);
+                var response = Common.Jute.ConnectResponse.Read(ref reader);
                 SessionId = response.SessionId;
                 Timeout = response.Timeout;
                 Password = response.Password.ToArray();

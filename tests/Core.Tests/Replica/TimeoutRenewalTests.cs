@@ -1,8 +1,7 @@
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Forwarding;
-using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Wire;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Replica;

@@ -1,8 +1,11 @@
 using System.Buffers;
 using System.Text;
 using System.Text.Json;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Watches;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Events;
 using GrainKeeper.Core.Replica.History;
@@ -10,8 +13,6 @@ using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Watches;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Tests.Replica;
 

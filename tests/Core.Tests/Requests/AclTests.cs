@@ -1,6 +1,5 @@
 using System.Net;
 using System.Text;
-using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 

@@ -1,4 +1,5 @@
 using System.Text;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Tree;

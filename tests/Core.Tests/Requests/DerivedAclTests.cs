@@ -1,4 +1,3 @@
-using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tests.Tree;
 using GrainKeeper.Core.Tree;

@@ -1,5 +1,5 @@
 using System.Net;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Tests.Tree;

@@ -1,4 +1,6 @@
 using System.Text;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tests.Tree;

@@ -1,3 +1,5 @@
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tests.Replica;

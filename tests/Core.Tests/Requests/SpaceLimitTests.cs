@@ -1,7 +1,7 @@
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tests.Tree;
-using GrainKeeper.Core.Tree;
 using static GrainKeeper.Core.Jute.ErrorCode;
 using static GrainKeeper.Core.Tests.Requests.Writes;
 

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tests.Replica;

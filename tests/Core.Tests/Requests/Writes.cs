@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Tests.Tree;

@@ -1,7 +1,8 @@
 using System.Buffers;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Tests.Replica;

@@ -1,5 +1,6 @@
 using System.Buffers;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;

@@ -1,4 +1,5 @@
 using System.Text;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;

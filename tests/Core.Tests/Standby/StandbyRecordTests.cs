@@ -1,5 +1,7 @@
 using System.Buffers;
 using System.Text;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;

@@ -1,7 +1,8 @@
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
 
 namespace GrainKeeper.Core.Tests.Standby;

@@ -1,7 +1,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Streams;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Tests.Streams;
 

@@ -1,5 +1,5 @@
 using System.Text;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Tests.Tree;

@@ -1,5 +1,5 @@
 using System.Buffers;
-using GrainKeeper.Core.Wire;
+using GrainKeeper.Common.Wire;
 
 namespace GrainKeeper.Core.Tests.Tree;
 

@@ -1,4 +1,5 @@
 using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Tests.Tree;

@@ -1,4 +1,6 @@
 using System.Buffers;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 

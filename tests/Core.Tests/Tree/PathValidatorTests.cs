@@ -1,6 +1,6 @@
 using System.Text;
 using CsCheck;
-using GrainKeeper.Core.Tree;
+using GrainKeeper.Common.Tree;
 
 namespace GrainKeeper.Core.Tests.Tree;
 

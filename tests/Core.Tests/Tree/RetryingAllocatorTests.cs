@@ -1,4 +1,4 @@
-using GrainKeeper.Core.Wire;
+using GrainKeeper.Common.Wire;
 
 namespace GrainKeeper.Core.Tests.Tree;
 

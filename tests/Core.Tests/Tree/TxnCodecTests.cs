@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Text;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;

@@ -1,7 +1,8 @@
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Watches;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Tests.Tree;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Watches;

@@ -1,6 +1,7 @@
 using System.Globalization;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Watches;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Tests.Tree;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Watches;

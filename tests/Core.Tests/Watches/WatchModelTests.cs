@@ -1,7 +1,7 @@
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Tests.Tree;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Watches;

@@ -1,5 +1,5 @@
 using System.Buffers;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Lab.World;
 

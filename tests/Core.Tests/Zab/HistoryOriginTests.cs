@@ -1,5 +1,6 @@
 using System.Buffers;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Zab;
 using static GrainKeeper.Core.Tests.Zab.TxnText;
 

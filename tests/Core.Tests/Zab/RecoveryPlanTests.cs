@@ -1,3 +1,5 @@
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 

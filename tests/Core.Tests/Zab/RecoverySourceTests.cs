@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using static GrainKeeper.Core.Tests.Zab.TxnText;

@@ -1,5 +1,4 @@
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Zab;
+using GrainKeeper.Common.Quorum;
 using static GrainKeeper.Core.Tests.Zab.TxnText;
 
 namespace GrainKeeper.Core.Tests.Zab;

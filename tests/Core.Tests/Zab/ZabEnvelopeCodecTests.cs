@@ -1,6 +1,6 @@
 using System.Buffers;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Wire;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Zab;

@@ -1,4 +1,5 @@
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 using static GrainKeeper.Core.Tests.Zab.TxnText;
 
 namespace GrainKeeper.Core.Tests.Zab;

@@ -1,4 +1,5 @@
 using System.Buffers;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Zab;
 using static GrainKeeper.Core.Tests.Zab.TxnText;
 using static GrainKeeper.Core.Tests.Zab.ZabSteps;

@@ -1,4 +1,4 @@
-using GrainKeeper.Core.Zab;
+using GrainKeeper.Common;
 using Xunit.Sdk;
 
 namespace GrainKeeper.Core.Tests.Zab;

@@ -3,7 +3,6 @@ using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Contracts.Trees;
-using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sessions;
 using GrainKeeper.Endpoint.Tests.Hosting;

@@ -1,13 +1,15 @@
 using System.Text;
 using GrainKeeper.Client;
-using GrainKeeper.Contracts.Calls;
-using GrainKeeper.Contracts.Inspection;
-using GrainKeeper.Contracts.Migration;
-using GrainKeeper.Contracts.Standby;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Calls;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Migration;
+using GrainKeeper.Common.Standby;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Endpoint.Tests.Hosting;
 

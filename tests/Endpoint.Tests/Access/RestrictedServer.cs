@@ -1,6 +1,7 @@
 using System.Net;
 using System.Text;
-using GrainKeeper.Contracts.Calls;
+using GrainKeeper.Common.Calls;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;

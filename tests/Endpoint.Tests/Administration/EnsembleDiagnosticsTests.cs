@@ -1,5 +1,8 @@
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Servers;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Contracts.Servers;
-using GrainKeeper.Contracts.Standby;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Silo.Admin.Dashboard;
 

@@ -1,5 +1,4 @@
-using GrainKeeper.Contracts.Inspection;
-using GrainKeeper.Core.Replica.Inspection;
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Inspection;
 

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;

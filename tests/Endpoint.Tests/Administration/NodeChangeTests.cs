@@ -99,7 +99,7 @@ public sealed class NodeChangeTests
     [Fact]
     public async Task Transfer_to_a_server_that_has_failed_reports_the_elected_one()
     {
-        var elected = await Contracts.Servers.RepeatedTransfer.CompleteAsync(
+        var elected = await Platform.Calls.RepeatedTransfer.CompleteAsync(
             asked: 3,
             successor: 1,
             async server => server == 1 ? null : await new FakeServerQueries().StatusAsync(new(server), "root"),

@@ -1,6 +1,6 @@
 using System.Text.Json.Nodes;
 using GrainKeeper.Client;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Endpoint.Tests.Hosting;

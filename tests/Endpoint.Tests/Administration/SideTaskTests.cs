@@ -1,4 +1,4 @@
-using GrainKeeper.Core;
+using GrainKeeper.Common;
 using GrainKeeper.Grains.EventLoops;
 
 namespace GrainKeeper.Endpoint.Tests.Administration;

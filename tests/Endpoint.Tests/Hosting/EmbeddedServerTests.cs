@@ -1,7 +1,7 @@
 using System.Globalization;
 using System.Net;
 using GrainKeeper.Client;
-using GrainKeeper.Contracts.Threads;
+using GrainKeeper.Platform.Threads;
 using GrainKeeper.Samples.OwnHost;
 using Microsoft.AspNetCore.Hosting.Server;
 using Microsoft.AspNetCore.Hosting.Server.Features;

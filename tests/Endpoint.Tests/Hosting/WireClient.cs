@@ -5,6 +5,7 @@ using System.Net.Security;
 using System.Net.Sockets;
 using System.Security.Cryptography.X509Certificates;
 using System.Text;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Endpoint.Tests.Hosting;

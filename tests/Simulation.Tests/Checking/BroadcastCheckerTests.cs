@@ -1,4 +1,5 @@
-using GrainKeeper.Core;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Simulation.Checking;

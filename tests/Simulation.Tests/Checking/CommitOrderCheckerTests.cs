@@ -1,4 +1,5 @@
 using System.Buffers;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Tree;

@@ -1,4 +1,5 @@
 using System.Globalization;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 
 namespace GrainKeeper.Simulation.AtomicCommit;

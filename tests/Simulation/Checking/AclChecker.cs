@@ -1,8 +1,9 @@
 using System.Text;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Watches;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Watches;
 using GrainKeeper.Simulation.Clients;
 using GrainKeeper.Simulation.Model;
 

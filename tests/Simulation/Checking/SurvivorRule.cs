@@ -1,4 +1,4 @@
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Simulation.Servers;
 
 namespace GrainKeeper.Simulation.Checking;

@@ -1,6 +1,7 @@
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Simulation.Clients;
 
 namespace GrainKeeper.Simulation.Checking;

@@ -1,4 +1,4 @@
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 
 namespace GrainKeeper.Simulation.Clients;
 

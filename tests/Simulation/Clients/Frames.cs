@@ -1,7 +1,8 @@
 using System.Buffers;
 using System.Buffers.Binary;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Simulation.Clients;

@@ -1,5 +1,5 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Simulation.Clients;
 

@@ -1,4 +1,4 @@
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 
 namespace GrainKeeper.Simulation.Clients;
 

@@ -1,6 +1,7 @@
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Simulation.Disk;
 

@@ -1,9 +1,8 @@
 using System.Text;
-using GrainKeeper.Core;
+using GrainKeeper.Common;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Zab;
 using GrainKeeper.Simulation.Servers;
 
 namespace GrainKeeper.Simulation.Exploration;

@@ -1,4 +1,5 @@
 using System.Collections.Immutable;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Grains;
 using GrainKeeper.Core.Replica.Transactions.Hosting;

@@ -1,9 +1,10 @@
 using System.Buffers;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Grains;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Replica.Transactions.Hosting;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Simulation.Transactions;
 
 namespace GrainKeeper.Simulation.Grains;

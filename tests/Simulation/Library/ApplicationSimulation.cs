@@ -1,6 +1,6 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Simulation.Library;
 

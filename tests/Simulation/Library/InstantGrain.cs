@@ -1,3 +1,4 @@
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Grains;
 using GrainKeeper.Core.Replica.Transactions.Hosting;

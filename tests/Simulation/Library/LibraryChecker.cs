@@ -1,8 +1,8 @@
 using System.Text;
 using GrainKeeper.Client.Caching;
 using GrainKeeper.Client.Recipes;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;

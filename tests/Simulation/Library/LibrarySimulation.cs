@@ -1,4 +1,4 @@
-using GrainKeeper.Core;
+using GrainKeeper.Common;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Simulation.Servers;

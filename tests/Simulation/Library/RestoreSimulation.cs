@@ -2,8 +2,8 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Client.Transactions.Recovery;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Simulation.Library;
 

@@ -1,5 +1,6 @@
 using System.Data.Common;
 using GrainKeeper.Client;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;

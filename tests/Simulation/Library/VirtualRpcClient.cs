@@ -1,6 +1,9 @@
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Servers;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;

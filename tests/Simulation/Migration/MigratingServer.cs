@@ -1,4 +1,4 @@
-using GrainKeeper.Core;
+using GrainKeeper.Common;
 using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;

@@ -1,6 +1,6 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Migration;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Simulation.Migration;
 

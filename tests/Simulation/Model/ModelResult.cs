@@ -1,5 +1,5 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Simulation.Clients;
 
 namespace GrainKeeper.Simulation.Model;

@@ -1,7 +1,8 @@
 using System.Buffers;
 using System.Collections.Immutable;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Replica.Transactions.Hosting;
 using GrainKeeper.Core.Zab;

@@ -1,6 +1,6 @@
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.AtomicCommit.Grains;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Grains;
 
 namespace GrainKeeper.Simulation.Pairs;
 

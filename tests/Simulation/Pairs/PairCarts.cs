@@ -2,8 +2,8 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Simulation.Library;
 using Microsoft.Extensions.Logging.Abstractions;
 

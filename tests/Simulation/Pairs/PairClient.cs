@@ -1,5 +1,6 @@
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Simulation.Clients;
 
 namespace GrainKeeper.Simulation.Pairs;

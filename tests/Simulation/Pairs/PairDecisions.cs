@@ -1,7 +1,7 @@
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Client.Transactions.Recovery;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Simulation.Pairs;
 

@@ -1,6 +1,7 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Simulation.Library;
 

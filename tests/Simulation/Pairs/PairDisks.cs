@@ -1,5 +1,6 @@
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Zab;

@@ -3,8 +3,8 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Client.Transactions.Committing;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Simulation.Pairs;

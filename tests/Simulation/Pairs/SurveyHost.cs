@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Zab;
 

@@ -1,4 +1,5 @@
 using System.Text;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Replica.Transactions.Hosting;

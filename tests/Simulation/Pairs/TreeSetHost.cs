@@ -1,5 +1,6 @@
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Start;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;

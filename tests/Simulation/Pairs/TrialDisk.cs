@@ -1,4 +1,5 @@
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;

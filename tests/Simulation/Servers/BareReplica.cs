@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Buffers.Binary;
-using GrainKeeper.Core;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Zab;

@@ -1,6 +1,6 @@
 using System.Buffers;
 using System.Buffers.Binary;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Simulation.Servers;

@@ -1,5 +1,5 @@
 using System.Text;
-using GrainKeeper.Core;
+using GrainKeeper.Common;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Replica.State;

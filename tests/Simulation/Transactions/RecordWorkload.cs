@@ -1,5 +1,6 @@
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Simulation.Checking;
 using GrainKeeper.Simulation.Servers;

@@ -1,5 +1,5 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Replica.Transactions.Hosting;

@@ -1,4 +1,5 @@
-using GrainKeeper.Core;
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Replica.Transactions.Hosting;

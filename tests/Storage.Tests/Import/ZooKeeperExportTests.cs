@@ -1,7 +1,9 @@
 using System.Buffers;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;

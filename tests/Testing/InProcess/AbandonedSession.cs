@@ -3,6 +3,7 @@ using System.Buffers.Binary;
 using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 

@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Grains.Transactions.Postgres;
 using GrainKeeper.Silo.Postgres;

@@ -1,5 +1,6 @@
 using System.Reflection;
 using System.Threading.Channels;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;

@@ -1,5 +1,5 @@
 using System.Diagnostics.Metrics;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Grains.Hosting;
 

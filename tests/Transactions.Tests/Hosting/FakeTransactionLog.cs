@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Collections.Concurrent;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Standby;

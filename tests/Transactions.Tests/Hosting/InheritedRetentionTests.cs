@@ -1,7 +1,7 @@
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Transactions.Tests.Hosting;
 

@@ -1,9 +1,11 @@
 using System.Buffers;
 using System.Collections.Concurrent;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Standby;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Transactions;

@@ -1,3 +1,5 @@
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Grains.Transactions;

@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Common.Transactions;
 
 namespace GrainKeeper.Transactions.Tests.Hosting;
 

@@ -1,4 +1,7 @@
 using System.Collections.Concurrent;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Standby;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Standby;

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 
 namespace GrainKeeper.Transactions.Tests.Hosting;

@@ -1,10 +1,11 @@
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.Migration;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Migration;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Platform.Calls;
 
 namespace GrainKeeper.Client.Administration;
 

@@ -2,9 +2,11 @@ using System.Runtime.CompilerServices;
 using System.Runtime.ExceptionServices;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
-using GrainKeeper.Contracts.Restore;
+using GrainKeeper.Common.Restore;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
+using GrainKeeper.Platform.Calls;
 
 namespace GrainKeeper.Client.Bulk;
 

@@ -1,4 +1,4 @@
-using GrainKeeper.Contracts.Restore;
+using GrainKeeper.Common.Restore;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Bulk;

@@ -1,6 +1,7 @@
 using System.Buffers;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Watches;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Watches;
 
 namespace GrainKeeper.Client.Caching;
 

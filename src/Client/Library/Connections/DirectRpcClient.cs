@@ -1,7 +1,8 @@
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.Servers;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Servers;
-using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Client.Connections;
 

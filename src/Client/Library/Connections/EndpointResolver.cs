@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
-using GrainKeeper.Contracts.Network;
+using GrainKeeper.Platform.Network;
 
 namespace GrainKeeper.Client.Connections;
 

@@ -1,6 +1,6 @@
 using System.Buffers.Binary;
 using System.Text;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 
 namespace GrainKeeper.Client.Connections;
 

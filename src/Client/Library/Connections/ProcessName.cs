@@ -1,5 +1,5 @@
 using System.Reflection;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 
 namespace GrainKeeper.Client.Connections;
 

@@ -3,8 +3,8 @@ using System.Collections.Concurrent;
 using System.Net.Security;
 using System.Net.Sockets;
 using System.Security.Authentication;
-using GrainKeeper.Contracts.Certificates;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Platform.Certificates;
 
 namespace GrainKeeper.Client.Connections;
 

@@ -1,7 +1,7 @@
 using System.Net.Sockets;
 using System.Runtime.InteropServices;
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Contracts.Platforms;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Client.Connections;
 

@@ -1,7 +1,7 @@
 using System.Data.Common;
 using System.Transactions;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Contracts;
+using GrainKeeper.Common;
 
 namespace GrainKeeper.Client.Errors;
 

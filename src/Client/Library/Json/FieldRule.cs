@@ -8,7 +8,7 @@ using System.Runtime.CompilerServices;
 using System.Text.Json;
 using System.Text.Json.Serialization;
 using System.Text.Json.Serialization.Metadata;
-using GrainKeeper.Contracts.Values;
+using GrainKeeper.Common.Values;
 
 namespace GrainKeeper.Client.Json;
 

@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Text;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Recipes;

@@ -1,5 +1,6 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Recipes;

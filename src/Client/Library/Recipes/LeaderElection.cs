@@ -3,7 +3,7 @@ using GrainKeeper.Client.Caching;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.Tree;
+using GrainKeeper.Common.Tree;
 
 namespace GrainKeeper.Client.Recipes;
 

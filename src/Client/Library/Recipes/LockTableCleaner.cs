@@ -3,7 +3,7 @@ using System.Data.Common;
 using System.Runtime.CompilerServices;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Contracts.Inspection;
+using GrainKeeper.Common.Inspection;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Recipes;

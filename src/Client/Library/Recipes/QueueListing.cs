@@ -2,9 +2,9 @@ using System.Text;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
-using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Tree;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Tree;
 
 namespace GrainKeeper.Client.Recipes;
 

@@ -1,5 +1,7 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 

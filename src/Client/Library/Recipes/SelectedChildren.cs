@@ -1,5 +1,5 @@
 using GrainKeeper.Client.Sessions;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 
 namespace GrainKeeper.Client.Recipes;
 

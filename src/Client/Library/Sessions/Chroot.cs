@@ -1,5 +1,5 @@
 using System.Text;
-using GrainKeeper.Core.Tree;
+using GrainKeeper.Common.Tree;
 
 namespace GrainKeeper.Client.Sessions;
 

@@ -1,6 +1,6 @@
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
 
 namespace GrainKeeper.Client.Sessions;
 

@@ -1,6 +1,8 @@
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Telemetry;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Watches;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Watches;
 

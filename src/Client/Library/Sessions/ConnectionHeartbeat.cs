@@ -1,5 +1,5 @@
 using GrainKeeper.Client.Connections;
-using GrainKeeper.Contracts.Network;
+using GrainKeeper.Platform.Network;
 
 namespace GrainKeeper.Client.Sessions;
 

@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Sessions;

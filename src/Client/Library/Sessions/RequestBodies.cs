@@ -1,7 +1,8 @@
 using System.Buffers;
 using System.Buffers.Binary;
 using System.Text;
-using GrainKeeper.Contracts.Restore;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Restore;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 

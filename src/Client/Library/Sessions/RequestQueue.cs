@@ -1,7 +1,7 @@
 using System.Threading.Channels;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.State;
 
 namespace GrainKeeper.Client.Sessions;
 

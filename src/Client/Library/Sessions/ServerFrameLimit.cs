@@ -1,8 +1,9 @@
 using System.Globalization;
 using System.Text;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Clients;
 
 namespace GrainKeeper.Client.Sessions;
 

@@ -1,6 +1,7 @@
 using System.Buffers;
 using System.Text;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Jute;
 

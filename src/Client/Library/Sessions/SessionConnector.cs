@@ -3,6 +3,7 @@ using System.Net.Sockets;
 using System.Text;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Sessions;

@@ -1,8 +1,10 @@
 using System.Buffers;
 using System.Text;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Watches;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Watches;
 
 namespace GrainKeeper.Client.Sessions;

@@ -1,7 +1,8 @@
 using System.Runtime.InteropServices;
 using System.Threading.Channels;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Watches;
 using GrainKeeper.Core.Watches;
 
 namespace GrainKeeper.Client.Sessions;

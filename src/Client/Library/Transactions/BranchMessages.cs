@@ -1,8 +1,8 @@
 using System.Buffers.Text;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions.Continuing;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;
 

@@ -4,7 +4,7 @@ using System.Text.Json;
 using System.Text.Json.Serialization;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;

@@ -1,4 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Client.Transactions;

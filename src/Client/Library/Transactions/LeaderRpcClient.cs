@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Common.Transactions;
 
 namespace GrainKeeper.Client.Transactions;
 

@@ -1,9 +1,9 @@
 using System.Globalization;
 using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Common.AtomicCommit.Grains;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Grains;
-using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Client.Transactions;
 

@@ -1,9 +1,9 @@
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Transactions.Committing;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;

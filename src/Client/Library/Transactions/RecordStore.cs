@@ -3,10 +3,10 @@ using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Client.Transactions;
 

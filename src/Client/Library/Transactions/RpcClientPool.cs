@@ -1,6 +1,7 @@
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Common.Servers;
 using GrainKeeper.Contracts.Servers;
 
 namespace GrainKeeper.Client.Transactions;

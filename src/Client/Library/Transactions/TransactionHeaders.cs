@@ -11,7 +11,7 @@ internal static class TransactionHeaders
     /// </summary>
     public const string Request = "GrainKeeper-Request";
 
-    /// <summary>In a successful response: one <see cref="Core.AtomicCommit.Programs.BranchVote"/> or more.</summary>
+    /// <summary>In a successful response: one <see cref="Common.AtomicCommit.Programs.BranchVote"/> or more.</summary>
     public const string Vote = "GrainKeeper-Vote";
 
     /// <summary>Beside votes: the <see cref="Continuing.IncomingRequest.Keys"/>.</summary>

@@ -1,9 +1,11 @@
 using System.Net.Sockets;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.Migration;
+using GrainKeeper.Common.Servers;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Administration;
-using GrainKeeper.Contracts.Migration;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Contracts.Trees;

@@ -3,12 +3,12 @@ using System.Globalization;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Console.History;
 using GrainKeeper.Console.Transfer;
-using GrainKeeper.Contracts.Inspection;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Console.Commands.Tx;
 

@@ -1,6 +1,6 @@
-using GrainKeeper.Contracts;
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using static GrainKeeper.Console.Commands.Tx.EnlistedTransactionReader;
 
 namespace GrainKeeper.Console.Commands.Tx;

@@ -1,8 +1,8 @@
 using System.CommandLine;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Console.Inspection;
-using GrainKeeper.Contracts.Inspection;
 
 namespace GrainKeeper.Console.Commands.Tx;
 

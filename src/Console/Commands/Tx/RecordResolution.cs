@@ -2,10 +2,10 @@ using System.CommandLine;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions.Recovery;
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Console.Standby;
-using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Standby;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using static GrainKeeper.Console.Commands.Tx.EnlistedTransactionReader;
 
 namespace GrainKeeper.Console.Commands.Tx;

@@ -1,10 +1,10 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Console.History;
 using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Console.Commands.Tx;
 

@@ -2,6 +2,7 @@ using System.Text.Json;
 using System.Text.Unicode;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Sql;
 using GrainKeeper.Core.Jute;

@@ -2,6 +2,7 @@ using System.Buffers.Binary;
 using System.Numerics;
 using System.Security.Cryptography;
 using System.Text;
+using GrainKeeper.Common.AtomicCommit;
 
 namespace GrainKeeper.Core.AtomicCommit.Grains;
 

@@ -1,4 +1,5 @@
 using System.Globalization;
+using GrainKeeper.Common.AtomicCommit;
 
 namespace GrainKeeper.Core.AtomicCommit.PaxosCommit;
 

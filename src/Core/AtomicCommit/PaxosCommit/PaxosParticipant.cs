@@ -1,3 +1,5 @@
+using GrainKeeper.Common.AtomicCommit;
+
 namespace GrainKeeper.Core.AtomicCommit.PaxosCommit;
 
 /// <summary>

@@ -1,3 +1,6 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit;
+
 namespace GrainKeeper.Core.AtomicCommit.TwoPhase;
 
 /// <summary>

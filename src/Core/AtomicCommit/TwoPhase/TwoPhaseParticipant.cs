@@ -1,3 +1,5 @@
+using GrainKeeper.Common.AtomicCommit;
+
 namespace GrainKeeper.Core.AtomicCommit.TwoPhase;
 
 /// <summary>A 2PC participant. After a Yes vote it never decides alone, however long the coordinator is unavailable. It holds its locks and asks for the decision.</summary>

@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using System.Security.Cryptography;
+using GrainKeeper.Common;
 using GrainKeeper.Core.Election.Fast;
 using GrainKeeper.Core.Quorum;
 

@@ -1,9 +1,12 @@
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;

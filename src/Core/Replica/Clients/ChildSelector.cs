@@ -1,5 +1,7 @@
 using System.Globalization;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;

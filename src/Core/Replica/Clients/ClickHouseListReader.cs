@@ -1,10 +1,11 @@
 using System.Buffers.Binary;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Watches;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Replica.Clients;
 

@@ -1,5 +1,7 @@
 using System.Buffers.Binary;
 using System.Text;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sasl;

@@ -1,4 +1,9 @@
 using System.Buffers.Binary;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Events;
@@ -10,9 +15,7 @@ using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sasl;
 using GrainKeeper.Core.Sessions;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Wire;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Clients;

@@ -1,9 +1,10 @@
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Events;
 using GrainKeeper.Core.Replica.History;
-using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Replica.Clients;
 

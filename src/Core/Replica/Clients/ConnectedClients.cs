@@ -1,12 +1,15 @@
 using System.Buffers.Binary;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Watches;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sessions;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Watches;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Replica.Clients;
 

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Replica.Clients;

@@ -1,3 +1,4 @@
+using GrainKeeper.Common;
 using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Core.Replica.Clients;

@@ -1,6 +1,8 @@
 using System.Buffers.Binary;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Forwarding;
 using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;

@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Replica.State;
 
 namespace GrainKeeper.Core.Replica.Clients;

@@ -1,9 +1,11 @@
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Watches;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Watches;
-using GrainKeeper.Core.Wire;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Events;

@@ -1,8 +1,10 @@
 using System.Buffers.Binary;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Replica.Forwarding;
 

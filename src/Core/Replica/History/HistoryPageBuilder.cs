@@ -1,5 +1,7 @@
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Tree;
+using GrainKeeper.Common.Watches;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Watches;

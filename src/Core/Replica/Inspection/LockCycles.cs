@@ -1,3 +1,5 @@
+using GrainKeeper.Common.Inspection;
+
 namespace GrainKeeper.Core.Replica.Inspection;
 
 /// <summary>

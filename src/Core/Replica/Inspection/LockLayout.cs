@@ -1,4 +1,6 @@
 using System.Buffers;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Replica.Inspection;

@@ -1,6 +1,8 @@
 using System.Collections;
 using System.Text.Json.Serialization;
 using System.Text.Unicode;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;

@@ -1,8 +1,8 @@
 using System.Text;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Replica.Inspection;

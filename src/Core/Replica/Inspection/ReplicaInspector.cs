@@ -1,10 +1,12 @@
 using System.Text;
 using System.Text.Json.Serialization;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Replica.Inspection;

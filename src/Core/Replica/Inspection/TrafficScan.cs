@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 

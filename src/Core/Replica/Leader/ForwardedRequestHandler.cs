@@ -1,9 +1,11 @@
 using System.Runtime.InteropServices;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Forwarding;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Wire;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Leader;

@@ -1,9 +1,11 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Tree;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sessions;
-using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Replica.Leader;
 

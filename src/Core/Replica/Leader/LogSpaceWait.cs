@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;

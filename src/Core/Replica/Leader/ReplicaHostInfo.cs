@@ -1,8 +1,8 @@
 using System.Net;
 using System.Text;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica.Leader;
 

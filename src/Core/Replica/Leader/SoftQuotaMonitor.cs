@@ -1,4 +1,5 @@
 using System.Text;
+using GrainKeeper.Common;
 using GrainKeeper.Core.Replica.State;
 
 namespace GrainKeeper.Core.Replica.Leader;

@@ -1,7 +1,8 @@
 using System.Buffers;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Forwarding;
-using GrainKeeper.Core.Wire;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Reconfiguration;

@@ -1,7 +1,7 @@
 using System.Text;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Replica.Inspection;

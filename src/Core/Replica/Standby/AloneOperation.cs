@@ -1,7 +1,7 @@
 using System.Text;
 using System.Text.Json;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;

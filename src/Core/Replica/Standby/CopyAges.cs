@@ -1,4 +1,5 @@
-using GrainKeeper.Core.Wire;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Wire;
 
 namespace GrainKeeper.Core.Replica.Standby;
 

@@ -1,5 +1,6 @@
 using System.Security.Cryptography;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 

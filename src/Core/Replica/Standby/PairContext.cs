@@ -1,3 +1,5 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;

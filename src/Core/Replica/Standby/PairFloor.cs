@@ -1,5 +1,6 @@
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica.Standby;

@@ -1,8 +1,10 @@
 using System.Buffers;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Replica.Forwarding;
 using GrainKeeper.Core.Standby;
-using GrainKeeper.Core.Wire;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Standby;

@@ -1,4 +1,6 @@
 using System.Text;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Replica.State;

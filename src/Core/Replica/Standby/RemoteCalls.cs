@@ -1,3 +1,4 @@
+using GrainKeeper.Common;
 using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica.Standby;

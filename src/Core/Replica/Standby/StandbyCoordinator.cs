@@ -1,10 +1,13 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Forwarding;
 using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Standby;
-using GrainKeeper.Core.Wire;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Standby;

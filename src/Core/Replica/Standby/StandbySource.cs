@@ -1,5 +1,6 @@
 using System.Buffers;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;

@@ -1,5 +1,5 @@
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Standby;

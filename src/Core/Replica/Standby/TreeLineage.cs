@@ -1,3 +1,8 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
+using GrainKeeper.Common.Standby;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
@@ -7,7 +12,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.Standby;
 
 /// <summary>
-/// Owns the epochs and the <see cref="Core.Standby.Lineage"/> of one tree. It chooses a leader's epoch, and states when
+/// Owns the epochs and the <see cref="Common.Standby.Lineage"/> of one tree. It chooses a leader's epoch, and states when
 /// a leader needs a later one. On the leader it stores what would otherwise be forgotten: a restore, the promotions of
 /// a pair that ends, and the <see cref="OriginNote"/>.
 /// </summary>

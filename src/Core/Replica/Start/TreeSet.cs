@@ -1,4 +1,6 @@
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;

@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Text;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;

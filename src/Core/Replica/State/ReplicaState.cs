@@ -1,6 +1,7 @@
 using System.Text;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Events;
 using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.Transactions;

@@ -1,11 +1,12 @@
 using System.Buffers;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Replica.Events;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Sessions;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Wire;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.State;

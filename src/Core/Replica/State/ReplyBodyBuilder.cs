@@ -1,7 +1,8 @@
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Replica.State;
 

@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Buffers.Binary;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;

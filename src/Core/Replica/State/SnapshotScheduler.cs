@@ -1,6 +1,7 @@
 using System.Buffers;
+using GrainKeeper.Common;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Wire;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.State;

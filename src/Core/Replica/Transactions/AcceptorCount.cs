@@ -1,4 +1,5 @@
-using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Replica.Transactions;

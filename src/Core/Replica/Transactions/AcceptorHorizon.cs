@@ -1,6 +1,6 @@
 using System.Collections.Immutable;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Replica.Transactions;
 

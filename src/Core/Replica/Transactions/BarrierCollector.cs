@@ -1,16 +1,18 @@
 using System.Text;
 using System.Text.Json;
 using System.Text.Json.Serialization;
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Programs;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
-using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Replica.Transactions;
 

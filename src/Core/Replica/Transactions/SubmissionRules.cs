@@ -1,3 +1,5 @@
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.TwoPhase;
 using GrainKeeper.Core.Standby;

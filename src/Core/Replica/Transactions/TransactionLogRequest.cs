@@ -1,5 +1,6 @@
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica.Transactions;

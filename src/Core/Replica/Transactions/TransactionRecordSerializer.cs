@@ -1,6 +1,6 @@
 using System.Buffers;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Replica.Transactions;
 

@@ -1,8 +1,8 @@
 using System.Buffers.Binary;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
-using GrainKeeper.Core.Wire;
 
 namespace GrainKeeper.Core.Replica.Transactions;
 

@@ -1,7 +1,9 @@
 using System.Text;
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;

@@ -1,5 +1,6 @@
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Requests.Locks;
 

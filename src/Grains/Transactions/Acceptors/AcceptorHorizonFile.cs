@@ -1,7 +1,7 @@
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;

@@ -1,7 +1,9 @@
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Recovery;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Trees;

@@ -1,3 +1,4 @@
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 

@@ -1,5 +1,5 @@
-using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Core.Requests;
 
 namespace GrainKeeper.Grains.Transactions.Participants;

@@ -1,3 +1,5 @@
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;

@@ -1,5 +1,6 @@
+using GrainKeeper.Common.Transactions;
+using GrainKeeper.Common.Values;
 using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Contracts.Values;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Grains;
 using Microsoft.Extensions.DependencyInjection;

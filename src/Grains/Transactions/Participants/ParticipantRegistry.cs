@@ -1,8 +1,8 @@
 using System.Collections.Concurrent;
 using System.Text.RegularExpressions;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Placement;
 using GrainKeeper.Grains.Transactions.Postgres;

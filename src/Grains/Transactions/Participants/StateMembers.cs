@@ -1,7 +1,7 @@
 using System.Reflection;
 using System.Runtime.CompilerServices;
-using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Contracts.Values;
+using GrainKeeper.Common.Transactions;
+using GrainKeeper.Common.Values;
 
 namespace GrainKeeper.Grains.Transactions.Participants;
 

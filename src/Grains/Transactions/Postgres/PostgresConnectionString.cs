@@ -1,6 +1,6 @@
-using GrainKeeper.Contracts.Platforms;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Transactions.Participants;
+using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Grains.Transactions.Postgres;
 

@@ -1,5 +1,5 @@
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Contracts;
-using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Requests;
 using Microsoft.Extensions.DependencyInjection;
 

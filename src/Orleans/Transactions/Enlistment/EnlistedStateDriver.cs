@@ -1,7 +1,7 @@
 using System.Collections.Concurrent;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Core.AtomicCommit.Grains;
+using GrainKeeper.Common.AtomicCommit.Grains;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;

@@ -1,4 +1,4 @@
-using GrainKeeper.Core.AtomicCommit.Grains;
+using GrainKeeper.Common.AtomicCommit.Grains;
 using Orleans.Transactions;
 using Orleans.Transactions.Abstractions;
 

@@ -1,7 +1,8 @@
 using System.Collections.Concurrent;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Servers;
-using GrainKeeper.Contracts.Standby;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.EventLoops;

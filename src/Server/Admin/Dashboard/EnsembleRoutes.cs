@@ -1,4 +1,6 @@
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Requests;
 

@@ -1,10 +1,9 @@
 using System.Globalization;
 using System.Text;
-using GrainKeeper.Contracts.Inspection;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.History;
-using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Grains.Trees;

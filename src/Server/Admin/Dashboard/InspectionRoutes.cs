@@ -1,6 +1,5 @@
 using System.Globalization;
-using GrainKeeper.Contracts.Inspection;
-using GrainKeeper.Core.Replica.Inspection;
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Inspection;
 using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;

@@ -1,5 +1,5 @@
+using GrainKeeper.Common;
 using GrainKeeper.Contracts.Monitoring;
-using GrainKeeper.Core;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Trees;

@@ -1,6 +1,6 @@
 using System.Globalization;
+using GrainKeeper.Common;
 using GrainKeeper.Contracts.Monitoring;
-using GrainKeeper.Core;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Hosting;
 

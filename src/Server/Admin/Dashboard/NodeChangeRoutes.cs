@@ -1,7 +1,8 @@
 using System.Buffers;
 using System.Globalization;
+using GrainKeeper.Common.Inspection;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Grains.Trees;

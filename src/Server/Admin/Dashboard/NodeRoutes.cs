@@ -1,5 +1,6 @@
 using System.Text;
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;

@@ -1,6 +1,6 @@
-using GrainKeeper.Contracts.Servers;
-using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Core.Jute;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Transactions;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Grains.Inspection;
 
 namespace GrainKeeper.Silo.Admin.Dashboard;

@@ -1,5 +1,5 @@
 using System.Globalization;
-using GrainKeeper.Core.Replica.Inspection;
+using GrainKeeper.Common.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Inspection;
 

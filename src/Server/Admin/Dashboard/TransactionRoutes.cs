@@ -1,6 +1,7 @@
 using System.Text.Json.Serialization;
-using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Inspection;
 

@@ -3,14 +3,17 @@ using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Globalization;
 using System.Text;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Grains.Trees;
+using GrainKeeper.Platform.Calls;
 using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 
 namespace GrainKeeper.Silo.Admin.Dashboard;

@@ -1,6 +1,6 @@
-using GrainKeeper.Contracts.Platforms;
-using GrainKeeper.Contracts.Servers;
+using GrainKeeper.Common.Servers;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Platform.Native;
 using static GrainKeeper.Silo.Commands.Demo.DemoException;
 using static GrainKeeper.Silo.Commands.Demo.DemoOutput;
 

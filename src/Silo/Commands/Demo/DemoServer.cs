@@ -1,5 +1,6 @@
 using System.CommandLine;
 using System.Diagnostics;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Transactions;

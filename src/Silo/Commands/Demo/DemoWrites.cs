@@ -1,9 +1,9 @@
 using System.Diagnostics;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Monitoring;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Silo.Admin.Dashboard;
 using static GrainKeeper.Silo.Commands.Demo.DemoException;
 using static GrainKeeper.Silo.Commands.Demo.DemoOutput;

@@ -2,7 +2,7 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
-using GrainKeeper.Contracts;
+using GrainKeeper.Common;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Silo.Admin;
 using GrainKeeper.Silo.Hosting;

@@ -1,6 +1,6 @@
 using System.Text;
-using GrainKeeper.Core.AtomicCommit.Programs;
-using State = GrainKeeper.Core.AtomicCommit.Programs.EnlistedTransactionState;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using State = GrainKeeper.Common.AtomicCommit.Programs.EnlistedTransactionState;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit.Programs;
 

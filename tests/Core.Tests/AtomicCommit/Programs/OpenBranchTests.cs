@@ -1,4 +1,5 @@
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit.Programs;
 

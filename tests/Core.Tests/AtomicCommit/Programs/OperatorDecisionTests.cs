@@ -1,6 +1,6 @@
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Programs;
-using static GrainKeeper.Core.AtomicCommit.Programs.EnlistedTransactionState;
+using static GrainKeeper.Common.AtomicCommit.Programs.EnlistedTransactionState;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit.Programs;
 

@@ -1,11 +1,12 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Standby;
-using static GrainKeeper.Core.AtomicCommit.Programs.ProgramCommitState;
+using static GrainKeeper.Common.AtomicCommit.Programs.ProgramCommitState;
 using static GrainKeeper.Core.Tests.AtomicCommit.Programs.ProgramCommitProbe;
-using Input = GrainKeeper.Core.AtomicCommit.Programs.CommitInput;
-using Output = GrainKeeper.Core.AtomicCommit.Programs.CommitEffect;
+using Input = GrainKeeper.Common.AtomicCommit.Programs.CommitInput;
+using Output = GrainKeeper.Common.AtomicCommit.Programs.CommitEffect;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit.Programs;
 

@@ -1,5 +1,5 @@
-using GrainKeeper.Core.AtomicCommit.Programs;
-using State = GrainKeeper.Core.AtomicCommit.Programs.EnlistedTransactionState;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using State = GrainKeeper.Common.AtomicCommit.Programs.EnlistedTransactionState;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit.Programs;
 

@@ -1,4 +1,4 @@
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit.Programs;
 

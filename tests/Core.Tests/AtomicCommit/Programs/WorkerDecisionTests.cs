@@ -1,8 +1,9 @@
-using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Standby;
-using static GrainKeeper.Core.AtomicCommit.Programs.WorkerState;
-using State = GrainKeeper.Core.AtomicCommit.Programs.EnlistedTransactionState;
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
+using static GrainKeeper.Common.AtomicCommit.Programs.WorkerState;
+using State = GrainKeeper.Common.AtomicCommit.Programs.EnlistedTransactionState;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit.Programs;
 

@@ -1,7 +1,8 @@
-using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Standby;
-using State = GrainKeeper.Core.AtomicCommit.Programs.EnlistedTransactionState;
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
+using State = GrainKeeper.Common.AtomicCommit.Programs.EnlistedTransactionState;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit.Programs;
 

@@ -1,5 +1,7 @@
 using System.Buffers.Binary;
 using System.Text;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Requests;

@@ -1,9 +1,10 @@
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Replica.Transactions.Hosting;
-using GrainKeeper.Core.Standby;
 using static GrainKeeper.Core.AtomicCommit.CommitProtocol;
 
 namespace GrainKeeper.Core.Tests.Replica.Transactions;

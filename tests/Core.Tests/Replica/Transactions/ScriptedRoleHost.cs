@@ -1,7 +1,9 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Replica.Transactions.Hosting;
-using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Tests.Replica.Transactions;
 

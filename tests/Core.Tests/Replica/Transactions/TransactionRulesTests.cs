@@ -1,7 +1,7 @@
 using System.Buffers;
 using System.Collections.Immutable;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Transactions;
 using static GrainKeeper.Core.Tests.Replica.Transactions.TransactionLogProbe;

@@ -1,6 +1,6 @@
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Requests;

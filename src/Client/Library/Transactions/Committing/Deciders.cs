@@ -1,7 +1,7 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions.Committing;
 

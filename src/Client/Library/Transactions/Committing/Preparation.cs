@@ -1,8 +1,8 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Client.Transactions.Committing;
 

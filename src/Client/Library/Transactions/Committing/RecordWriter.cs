@@ -1,10 +1,10 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Telemetry;
+using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Core.AtomicCommit.Programs;
-using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Client.Transactions.Committing;
 

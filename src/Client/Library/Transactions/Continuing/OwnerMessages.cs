@@ -1,7 +1,7 @@
 using System.Text;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions.Continuing;
 

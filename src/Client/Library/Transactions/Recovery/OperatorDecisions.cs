@@ -1,6 +1,6 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions.Recovery;
 

@@ -1,6 +1,6 @@
 using System.Globalization;
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Core.AtomicCommit.Programs;
+using GrainKeeper.Common.AtomicCommit.Programs;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions.Recovery;

@@ -1,4 +1,5 @@
-using GrainKeeper.Core.Quorum;
+using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica.Standby.Procedures;

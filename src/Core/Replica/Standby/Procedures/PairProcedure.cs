@@ -1,3 +1,5 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica.Standby.Procedures;

@@ -1,4 +1,4 @@
-using GrainKeeper.Core.Standby;
+using GrainKeeper.Common.Standby;
 
 namespace GrainKeeper.Core.Replica.Standby.Procedures;
 

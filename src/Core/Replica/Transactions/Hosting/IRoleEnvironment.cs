@@ -1,3 +1,5 @@
+using GrainKeeper.Common;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 
 namespace GrainKeeper.Core.Replica.Transactions.Hosting;

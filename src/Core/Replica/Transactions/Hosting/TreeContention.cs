@@ -1,4 +1,4 @@
-using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Requests.Locks;
 

@@ -1,0 +1,174 @@
+namespace GrainKeeper.Common.AtomicCommit.Programs;
+
+/// <summary>
+/// Decides which votes of a caller's calls count. A vote counts if its response has succeeded, if its call and all
+/// calls around that have returned before the commit, and if <see cref="BranchVote.Verify"/> has accepted its record.
+/// Each other vote is dropped, also by a method that refuses it. So a call that has failed has no effect.
+/// </summary>
+internal sealed class VoteLedger
+{
+    private readonly List<BranchVote> _counted = [];
+    private readonly List<string> _dropped = [];
+    private bool _isClosed;
+
+    /// <summary>The requests, and the calls of open branches.</summary>
+    public CallLedger Calls { get; } = new();
+
+    /// <summary>Whether it belongs to an open branch, whose calls count only with the call that they serve.</summary>
+    public bool HoldsAll { get; set; }
+
+    /// <summary>Begins a call. Returns null if it could never count.</summary>
+    /// <param name="around">The last call that its flow has begun, or null.</param>
+    public CallVotes? Begin(CallVotes? around) =>
+        around is { HasEnded: false } ? new(around) : HoldsAll ? null : new(null);
+
+    /// <summary>Adds the votes of a successful response to its call.</summary>
+    /// <param name="call">The call.</param>
+    /// <param name="votes">At least one vote. All have the same request.</param>
+    /// <param name="separate">See <see cref="CallLedger.NoteKeys"/>.</param>
+    public VoteRefusal? Receive(CallVotes call, IReadOnlyList<BranchVote> votes, IEnumerable<string> separate)
+    {
+        Calls.NoteKeys(votes[0].Request, separate, votes.Select(vote => vote.Call?.Key).OfType<string>());
+        return votes.All(vote => vote.Call is null || Calls.Receive(vote.Record, vote.Call))
+            ? Add(call, votes)
+            : Refuse(votes, VoteRefusal.Misdirected);
+    }
+
+    /// <summary>Drops the votes of a response that has failed later, unless the call has ended.</summary>
+    public void Withdraw(CallVotes call, IReadOnlyList<BranchVote> votes)
+    {
+        if (!call.HasEnded)
+        {
+            call.Votes.RemoveAll(votes.Contains);
+            Drop(votes);
+        }
+    }
+
+    /// <summary>Drops the votes of a call that has thrown, or has received a vote with a wrong record.</summary>
+    public void Fail(CallVotes call) => Drop(call.End());
+
+    /// <summary>Passes the verified votes of a call that has returned to the call around it, or counts them.</summary>
+    public VoteRefusal? Return(CallVotes call) => call.Outer is { } outer ? Add(outer, call.End()) : Count(call.End());
+
+    /// <summary>Makes the branches of verified votes a part of the transaction.</summary>
+    public VoteRefusal? Count(IReadOnlyList<BranchVote> votes)
+    {
+        if (_isClosed)
+        {
+            return Refuse(votes, VoteRefusal.AfterClose);
+        }
+
+        var added = votes.Where(v => v.Call is null).ExceptBy(_counted.Select(v => v.Record), v => v.Record).ToList();
+        if (_counted.Count + added.Count + Calls.Known.Count > BranchVote.MaxBranches)
+        {
+            return Refuse(votes, VoteRefusal.TooMany);
+        }
+
+        _counted.AddRange(added);
+        foreach (var vote in votes.Where(v => v.Call is not null))
+        {
+            Calls.Count(vote.Record, vote.Call!);
+        }
+
+        return null;
+    }
+
+    /// <summary>Notes that votes will never count, and neither will their requests.</summary>
+    public void Drop(IEnumerable<BranchVote> votes)
+    {
+        foreach (var vote in votes)
+        {
+            // An open branch has other calls too. It undoes this one when a request or the commit reports it.
+            Calls.Fail(vote.Request);
+            if (vote.Call is null && !_counted.Exists(each => each.Record == vote.Record))
+            {
+                _dropped.Add(vote.Record);
+            }
+        }
+    }
+
+    /// <summary>Drops all votes, because the branch that has made the calls has aborted.</summary>
+    public void DropAll() => _dropped.AddRange(Close().Select(vote => vote.Record).Concat(Calls.Known));
+
+    /// <summary>Returns the votes that count. Calls that return later fail.</summary>
+    public IReadOnlyList<BranchVote> Close()
+    {
+        _isClosed = true;
+        return [.. _counted];
+    }
+
+    /// <summary>At the commit: returns the open branches with calls that count, and drops the others.</summary>
+    public IReadOnlyList<CountedCalls> CloseOpenBranches()
+    {
+        var open = Calls.Counted;
+        _dropped.AddRange(Calls.Known.Except(open.Select(calls => calls.Record)));
+        return open;
+    }
+
+    /// <summary>Checks the votes with which an open branch has prepared. All but the first must be verified.</summary>
+    public static VoteRefusal? CheckPrepared(CountedCalls asked, IReadOnlyList<BranchVote> votes) =>
+        votes[0].Record != asked.Record || votes.Any(vote => vote.Call is not null) ? VoteRefusal.Unprepared : null;
+
+    /// <summary>Counts those votes. After a refusal the transaction aborts, which ends their branches.</summary>
+    public VoteRefusal? CountPrepared(IReadOnlyList<BranchVote> votes)
+    {
+        if (_counted.Count + votes.Count > BranchVote.MaxBranches)
+        {
+            return VoteRefusal.TooMany;
+        }
+
+        _counted.AddRange(votes);
+        return null;
+    }
+
+    /// <summary>
+    /// Returns the records of the branches that were dropped since the last call. The host deletes the owner of each
+    /// one that <see cref="BranchVote.Verify"/> accepts, because its rows would stay locked until the caller's end.
+    /// </summary>
+    public string[] TakeDropped()
+    {
+        string[] records = _dropped is [] ? [] : [.. _dropped.Distinct()];
+        _dropped.Clear();
+        return records;
+    }
+
+    private VoteRefusal? Add(CallVotes call, IReadOnlyList<BranchVote> votes)
+    {
+        if (call.HasEnded)
+        {
+            return Refuse(votes, VoteRefusal.AfterCall);
+        }
+
+        if (call.Votes.Concat(votes).DistinctBy(v => v.Record).Count() > BranchVote.MaxBranches)
+        {
+            return Refuse(votes, VoteRefusal.TooMany);
+        }
+
+        call.Votes.AddRange(votes);
+        return null;
+    }
+
+    private VoteRefusal Refuse(IReadOnlyList<BranchVote> votes, VoteRefusal refusal)
+    {
+        Drop(votes);
+        return refusal;
+    }
+}
+
+/// <summary>The votes that one call has received. Only its <see cref="VoteLedger"/> changes them.</summary>
+/// <param name="outer">The call within which it runs, or null.</param>
+internal sealed class CallVotes(CallVotes? outer)
+{
+    public CallVotes? Outer => outer;
+
+    public List<BranchVote> Votes { get; } = [];
+
+    public bool HasEnded { get; private set; }
+
+    /// <summary>Returns the votes, which no longer change.</summary>
+    public IReadOnlyList<BranchVote> End()
+    {
+        HasEnded = true;
+        return Votes;
+    }
+}
