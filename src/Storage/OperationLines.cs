@@ -2,7 +2,7 @@ using System.Globalization;
 using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json;
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Storage;
 

@@ -1,6 +1,6 @@
 using GrainKeeper.Common.Quorum;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;
 using GrainKeeper.Storage.Log;

@@ -9,7 +9,6 @@ using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.History;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Standby;

@@ -4,7 +4,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Console.Standby;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Limits;

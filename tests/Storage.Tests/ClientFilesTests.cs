@@ -1,7 +1,7 @@
 using GrainKeeper.Common.Inspection;
 using GrainKeeper.Common.Jute;
 using GrainKeeper.Common.Quorum;
-using GrainKeeper.Core.Replica.Inspection;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Requests;
 
 namespace GrainKeeper.Storage.Tests;

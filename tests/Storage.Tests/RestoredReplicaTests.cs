@@ -1,7 +1,6 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Files;

@@ -1,6 +1,6 @@
 using System.Text;
 using GrainKeeper.Common.Quorum;
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage.Log;
 using GrainKeeper.Storage.Tests.Fakes;

@@ -8,7 +8,7 @@ using GrainKeeper.Common.Standby;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Console.Transfer;
 using GrainKeeper.Contracts;
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Console.Backups;

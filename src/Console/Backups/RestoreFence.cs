@@ -6,7 +6,7 @@ using GrainKeeper.Common.Restore;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Console.Commands;
 using GrainKeeper.Contracts;
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Console.Backups;

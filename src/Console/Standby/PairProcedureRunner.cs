@@ -2,9 +2,8 @@ using System.Buffers;
 using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Common.Standby;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Standby.Procedures;
 using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Standby.Procedures;
 
 namespace GrainKeeper.Console.Standby;
 

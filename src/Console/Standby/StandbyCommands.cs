@@ -7,9 +7,8 @@ using GrainKeeper.Common.Restore;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Console.Backups;
 using GrainKeeper.Console.Commands;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Standby.Procedures;
 using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Standby.Procedures;
 
 namespace GrainKeeper.Console.Standby;
 

@@ -1,5 +1,5 @@
 using GrainKeeper.Common;
-using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 
 namespace GrainKeeper.Core.Replica;
 

@@ -1,12 +1,11 @@
 using GrainKeeper.Common;
 using GrainKeeper.Common.Inspection;
 using GrainKeeper.Common.Quorum;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.History;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Replica;

@@ -2,14 +2,14 @@ using System.Net;
 using GrainKeeper.Common.Jute;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Recovery;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Replica.Reconfiguration;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sasl;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica;

@@ -1,7 +1,7 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica;

@@ -1,6 +1,6 @@
 using GrainKeeper.Common.Inspection;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Grains.Inspection;

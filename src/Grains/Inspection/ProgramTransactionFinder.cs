@@ -1,6 +1,6 @@
 using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Common.Transactions;
-using GrainKeeper.Core.Replica.Inspection;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Trees;

@@ -1,6 +1,6 @@
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Transactions;
 
 namespace GrainKeeper.Grains.Limits;
 

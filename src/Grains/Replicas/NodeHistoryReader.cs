@@ -1,7 +1,7 @@
 using GrainKeeper.Common.Inspection;
 using GrainKeeper.Common.Quorum;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Replica.History;
-using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Replica.Reports;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Storage;

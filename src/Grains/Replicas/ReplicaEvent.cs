@@ -1,7 +1,7 @@
 using GrainKeeper.Common.Recovery;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Server;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;

@@ -3,7 +3,7 @@ using System.Threading.Channels;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Participants;

@@ -1,8 +1,8 @@
 using System.Globalization;
 using System.Security.Cryptography;
 using GrainKeeper.Common.Quorum;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
 

@@ -3,7 +3,6 @@ using GrainKeeper.Common.Standby;
 using GrainKeeper.Contracts;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.EventLoops;

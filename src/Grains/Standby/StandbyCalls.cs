@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Grains.Standby;
 

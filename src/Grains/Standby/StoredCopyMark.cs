@@ -1,4 +1,4 @@
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;

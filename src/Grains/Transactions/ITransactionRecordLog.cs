@@ -1,6 +1,6 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Grains.Replicas;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.Logging;

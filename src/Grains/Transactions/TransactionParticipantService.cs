@@ -2,8 +2,8 @@ using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Common.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Grains;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.AtomicCommit.ThreePhase;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Transactions;

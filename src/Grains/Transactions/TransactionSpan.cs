@@ -1,7 +1,7 @@
 using System.Diagnostics;
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Grains.Hosting;
 
 namespace GrainKeeper.Grains.Transactions;

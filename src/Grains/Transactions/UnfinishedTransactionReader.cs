@@ -1,10 +1,10 @@
 using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reports;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.EventLoops;

@@ -6,8 +6,8 @@ using GrainKeeper.Common.Restore;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Storage.ZooKeeper;
 

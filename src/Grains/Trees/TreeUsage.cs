@@ -53,7 +53,7 @@ internal sealed class TreeUsage
         }
     }
 
-    /// <inheritdoc cref="Core.Replica.Standby.DeletedTreeFloor.Bounds"/>
+    /// <inheritdoc cref="Core.Standby.DeletedTreeFloor.Bounds"/>
     public IReadOnlyDictionary<Zxid, Epoch> Epochs => Volatile.Read(ref _epochs);
 
     /// <summary>Sets the entry of a tree in <see cref="Epochs"/>; null removes it.</summary>

@@ -1,8 +1,8 @@
 using GrainKeeper.Common;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Lab.World;

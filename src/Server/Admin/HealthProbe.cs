@@ -4,7 +4,7 @@ using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Reports;
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Ensembles;

@@ -2,7 +2,7 @@ using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text;
 using GrainKeeper.Core.Replica.Reports;
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Platform.Native;

@@ -4,7 +4,7 @@ using System.Globalization;
 using GrainKeeper.Common;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;

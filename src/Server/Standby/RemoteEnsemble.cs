@@ -10,7 +10,6 @@ using GrainKeeper.Common.Calls;
 using GrainKeeper.Common.Jute;
 using GrainKeeper.Contracts;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.Standby;
 using GrainKeeper.Platform.Network;

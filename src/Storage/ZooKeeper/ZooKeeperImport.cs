@@ -3,9 +3,9 @@ using System.Text;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Storage.ZooKeeper;

@@ -2,7 +2,6 @@ using GrainKeeper.Client.Transactions;
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Cluster.Tests.Hosting;

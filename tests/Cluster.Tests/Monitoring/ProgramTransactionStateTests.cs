@@ -1,5 +1,5 @@
 using GrainKeeper.Common.AtomicCommit.Programs;
-using GrainKeeper.Core.Replica.Inspection;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Grains.Inspection;
 
 namespace GrainKeeper.Cluster.Tests.Monitoring;

@@ -1,6 +1,6 @@
 using System.Buffers;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using static GrainKeeper.Core.Tests.AtomicCommit.TransactionStateMachineProbe;
 
 namespace GrainKeeper.Core.Tests.AtomicCommit;

@@ -1,6 +1,6 @@
 using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Reconfiguration;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Tests.Standby;

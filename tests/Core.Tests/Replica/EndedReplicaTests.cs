@@ -1,7 +1,7 @@
 using System.Net;
 using GrainKeeper.Common;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Tests.Replica.Transactions;
 
 namespace GrainKeeper.Core.Tests.Replica;

@@ -2,8 +2,8 @@ using System.Buffers;
 using System.Text;
 using GrainKeeper.Common.Inspection;
 using GrainKeeper.Common.Jute;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 

@@ -1,7 +1,7 @@
 using System.Text;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Standby;
-using GrainKeeper.Core.Replica.Inspection;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tests.Tree;

@@ -4,7 +4,6 @@ using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Standby;

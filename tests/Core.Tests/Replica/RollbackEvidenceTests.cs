@@ -2,7 +2,7 @@ using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Clients;
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Standby;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;

@@ -1,13 +1,13 @@
 using System.Runtime.CompilerServices;
 using GrainKeeper.Common;
 using GrainKeeper.Common.Quorum;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.History;
 using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Lab.World;
 

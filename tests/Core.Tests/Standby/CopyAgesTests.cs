@@ -1,7 +1,7 @@
 using System.Buffers;
 using GrainKeeper.Common;
 using GrainKeeper.Common.Wire;
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Tests.Standby;
 

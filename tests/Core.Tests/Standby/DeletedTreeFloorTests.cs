@@ -1,8 +1,8 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Zab;
 

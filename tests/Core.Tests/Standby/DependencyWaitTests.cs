@@ -1,5 +1,5 @@
 using GrainKeeper.Common.Quorum;
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Tests.Standby;
 

@@ -1,6 +1,6 @@
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Zab;
 

@@ -1,4 +1,4 @@
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Tests.Standby;
 

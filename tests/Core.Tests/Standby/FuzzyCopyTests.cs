@@ -2,7 +2,6 @@ using System.Buffers;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Reconfiguration;
 using GrainKeeper.Core.Tests.Replica;

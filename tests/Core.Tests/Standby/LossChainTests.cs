@@ -1,10 +1,10 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Recovery;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Lab.World;

@@ -1,8 +1,7 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Standby;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Standby.Procedures;
 using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Standby.Procedures;
 using GrainKeeper.Core.Tests.Replica;
 
 namespace GrainKeeper.Core.Tests.Standby;

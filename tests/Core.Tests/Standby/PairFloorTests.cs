@@ -2,7 +2,6 @@ using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
 

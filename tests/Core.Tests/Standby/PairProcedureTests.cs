@@ -1,8 +1,7 @@
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Standby.Procedures;
 using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Standby.Procedures;
 using static GrainKeeper.Common.Standby.PairRole;
 
 namespace GrainKeeper.Core.Tests.Standby;

@@ -2,7 +2,6 @@ using System.Text;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Zab;

@@ -1,7 +1,6 @@
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
 

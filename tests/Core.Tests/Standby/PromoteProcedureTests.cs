@@ -1,6 +1,6 @@
 using GrainKeeper.Common.Standby;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Standby.Procedures;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Standby.Procedures;
 
 namespace GrainKeeper.Core.Tests.Standby;
 

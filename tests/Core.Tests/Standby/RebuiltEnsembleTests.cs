@@ -1,6 +1,5 @@
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
 

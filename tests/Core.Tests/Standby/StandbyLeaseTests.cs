@@ -1,6 +1,5 @@
 using GrainKeeper.Common;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Core.Tests.Standby;

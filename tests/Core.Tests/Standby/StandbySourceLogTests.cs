@@ -2,7 +2,6 @@ using GrainKeeper.Common;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Zab;

@@ -2,7 +2,7 @@ using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Tests.Replica;
 
 namespace GrainKeeper.Core.Tests.Standby;

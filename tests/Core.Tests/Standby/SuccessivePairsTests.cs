@@ -1,8 +1,7 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Standby;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Zab;

@@ -1,9 +1,8 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Standby.Procedures;
 using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Standby.Procedures;
 using GrainKeeper.Core.Tests.Replica;
 using GrainKeeper.Core.Zab;
 

@@ -1,5 +1,5 @@
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Standby.Procedures;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Standby.Procedures;
 using GrainKeeper.Core.Tests.Replica;
 
 namespace GrainKeeper.Core.Tests.Standby;

@@ -2,7 +2,7 @@ using GrainKeeper.Common;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Simulation.Servers;
 

@@ -1,7 +1,7 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Transactions;
 
 namespace GrainKeeper.Simulation.Checking;
 

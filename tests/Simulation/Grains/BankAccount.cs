@@ -2,7 +2,7 @@ using System.Collections.Immutable;
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Grains;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 
 namespace GrainKeeper.Simulation.Grains;
 

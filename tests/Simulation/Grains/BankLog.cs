@@ -3,8 +3,7 @@ using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Grains;
-using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Simulation.Transactions;
 
 namespace GrainKeeper.Simulation.Grains;

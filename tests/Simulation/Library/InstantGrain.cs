@@ -1,7 +1,7 @@
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Grains;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Simulation.Transactions;
 
 namespace GrainKeeper.Simulation.Library;

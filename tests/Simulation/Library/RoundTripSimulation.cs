@@ -2,9 +2,8 @@ using System.Data.Common;
 using GrainKeeper.Client;
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
 using GrainKeeper.Simulation.Transactions;
 
 namespace GrainKeeper.Simulation.Library;

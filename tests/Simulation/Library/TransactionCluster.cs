@@ -2,9 +2,8 @@ using System.Globalization;
 using System.Text;
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
 using GrainKeeper.Simulation.Servers;
 using GrainKeeper.Simulation.Transactions;
 

@@ -7,7 +7,7 @@ using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Requests;
 
 namespace GrainKeeper.Simulation.Library;

@@ -4,14 +4,13 @@ using GrainKeeper.Common.Jute;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Clients;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Standby.Procedures;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Standby.Procedures;
 using GrainKeeper.Simulation.Clients;
 using GrainKeeper.Simulation.Pairs;
 

@@ -3,8 +3,7 @@ using System.Collections.Immutable;
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Simulation.Transactions;
 

@@ -1,8 +1,8 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.AtomicCommit.Hosting;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Simulation.Pairs;

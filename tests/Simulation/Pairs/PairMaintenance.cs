@@ -1,7 +1,7 @@
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Migration;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Standby.Procedures;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Standby.Procedures;
 
 namespace GrainKeeper.Simulation.Pairs;
 

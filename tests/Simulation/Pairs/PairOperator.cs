@@ -1,8 +1,8 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Standby.Procedures;
+using GrainKeeper.Core.Standby;
+using GrainKeeper.Core.Standby.Procedures;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Simulation.Pairs;

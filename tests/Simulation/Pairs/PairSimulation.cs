@@ -1,7 +1,6 @@
 using System.Text;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Simulation.Clients;

@@ -1,10 +1,9 @@
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Lab;

@@ -1,5 +1,5 @@
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 
 namespace GrainKeeper.Simulation.Pairs;
 

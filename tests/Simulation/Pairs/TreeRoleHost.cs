@@ -1,8 +1,7 @@
 using System.Text;
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Simulation.Transactions;
 
 namespace GrainKeeper.Simulation.Pairs;

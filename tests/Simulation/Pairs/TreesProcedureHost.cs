@@ -1,7 +1,6 @@
 using GrainKeeper.Common.Quorum;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Standby.Procedures;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Standby.Procedures;
 
 namespace GrainKeeper.Simulation.Pairs;
 

@@ -1,7 +1,7 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Recovery;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Lab.World;
 

@@ -1,10 +1,10 @@
 using GrainKeeper.Common;
 using GrainKeeper.Common.Quorum;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Server;
 using GrainKeeper.Simulation.Checking;
 using GrainKeeper.Simulation.Disk;

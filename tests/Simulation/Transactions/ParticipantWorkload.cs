@@ -1,8 +1,7 @@
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Simulation.Checking;
 using GrainKeeper.Simulation.Clients;

@@ -1,7 +1,7 @@
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Simulation.Checking;
 using GrainKeeper.Simulation.Servers;
 

@@ -1,8 +1,7 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
 
 namespace GrainKeeper.Simulation.Transactions;
 

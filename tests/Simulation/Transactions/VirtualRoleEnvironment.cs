@@ -1,8 +1,7 @@
 using GrainKeeper.Common;
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 
 namespace GrainKeeper.Simulation.Transactions;
 

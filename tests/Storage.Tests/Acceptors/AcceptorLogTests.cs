@@ -1,9 +1,9 @@
 using System.Globalization;
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Grains.Transactions.Acceptors;
 using GrainKeeper.Storage.Tests.Fakes;
 

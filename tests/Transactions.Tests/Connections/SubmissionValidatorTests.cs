@@ -11,7 +11,6 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;

@@ -2,7 +2,7 @@ using System.Buffers;
 using System.Collections.Concurrent;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.Transactions;
 

@@ -5,7 +5,7 @@ using GrainKeeper.Common.Standby;
 using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Transactions;

@@ -1,6 +1,6 @@
 using System.Threading.Channels;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Grains.Replicas;
 using Microsoft.Extensions.Logging.Abstractions;
 

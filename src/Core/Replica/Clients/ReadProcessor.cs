@@ -6,11 +6,11 @@ using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Common.Tree;
 using GrainKeeper.Common.Wire;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Inspection;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Watches;
 

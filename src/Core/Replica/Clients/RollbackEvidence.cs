@@ -1,7 +1,7 @@
 using System.Globalization;
 using GrainKeeper.Common.Quorum;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Replica.Clients;

@@ -1,5 +1,5 @@
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Replica.Leader;

@@ -1,10 +1,10 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Reconfiguration;

@@ -1,11 +1,11 @@
 using GrainKeeper.Common;
 using GrainKeeper.Common.Quorum;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Replica.Reconfiguration;

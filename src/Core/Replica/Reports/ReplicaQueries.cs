@@ -1,13 +1,13 @@
 using System.Text;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.History;
-using GrainKeeper.Core.Replica.Inspection;
-using GrainKeeper.Core.Replica.Standby;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Requests;
+using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Replica.Reports;

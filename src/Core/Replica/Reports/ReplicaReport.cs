@@ -1,5 +1,5 @@
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
 

@@ -1,10 +1,9 @@
 using System.Text;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Recovery;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica.Events;
-using GrainKeeper.Core.Replica.Standby;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sessions;
 using GrainKeeper.Core.Standby;

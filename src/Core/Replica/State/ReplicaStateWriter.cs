@@ -1,8 +1,8 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Recovery;
 using GrainKeeper.Common.Wire;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Replica.Events;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Sessions;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tree;

@@ -2,7 +2,7 @@ using System.Globalization;
 using System.Text;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
 

@@ -4,7 +4,7 @@ using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Core.Replica.Transactions;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.Logging;

@@ -1,8 +1,8 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Replicas;
 using GrainKeeper.Grains.Trees;

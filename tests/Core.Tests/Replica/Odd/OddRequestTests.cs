@@ -1,8 +1,8 @@
 using GrainKeeper.Common.Jute;
 using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tests.Replica.Transactions;
 using GrainKeeper.Core.Tests.Tree;

@@ -2,9 +2,8 @@ using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
 using static GrainKeeper.Core.AtomicCommit.CommitProtocol;
 
 namespace GrainKeeper.Core.Tests.Replica.Transactions;

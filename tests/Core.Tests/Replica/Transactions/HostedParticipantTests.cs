@@ -2,9 +2,8 @@ using System.Buffers;
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Grains;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.AtomicCommit.PaxosCommit;
-using GrainKeeper.Core.Replica.Transactions;
-using GrainKeeper.Core.Replica.Transactions.Hosting;
 using static GrainKeeper.Core.Tests.Replica.Transactions.TransactionLogProbe;
 
 namespace GrainKeeper.Core.Tests.Replica.Transactions;

@@ -1,5 +1,5 @@
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Tests.Replica.Transactions;

@@ -2,10 +2,10 @@ using System.Buffers;
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Requests;
 
 namespace GrainKeeper.Core.Tests.Replica.Transactions;

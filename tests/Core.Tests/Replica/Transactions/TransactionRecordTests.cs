@@ -2,11 +2,11 @@ using System.Buffers;
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.State;
-using GrainKeeper.Core.Replica.Transactions;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Replica.Transactions;

@@ -2,8 +2,8 @@ using System.Buffers;
 using System.Collections.Immutable;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Replica;
-using GrainKeeper.Core.Replica.Transactions;
 using static GrainKeeper.Core.Tests.Replica.Transactions.TransactionLogProbe;
 
 namespace GrainKeeper.Core.Tests.Replica.Transactions;
