@@ -1,8 +1,8 @@
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Elections;
+using GrainKeeper.Contracts.Election;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Servers;
-using GrainKeeper.Grains.Elections;
+using GrainKeeper.Grains.Election;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Placement;
 using GrainKeeper.Grains.Trees;

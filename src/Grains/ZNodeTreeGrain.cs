@@ -8,7 +8,7 @@ using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Placement;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using GrainKeeper.Grains.Trees;
 using Orleans.Concurrency;
 using Orleans.GrainDirectory;

@@ -2,7 +2,7 @@ using System.Collections.Concurrent;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Zab;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
 using GrainKeeper.Storage.Tests.Fakes;

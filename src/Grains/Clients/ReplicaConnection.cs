@@ -6,7 +6,7 @@ using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Sasl;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Limits;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 
 namespace GrainKeeper.Grains.Clients;
 

@@ -4,7 +4,7 @@ using System.Security.Cryptography;
 using GrainKeeper.Common.Jute;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Grains.Limits;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 
 namespace GrainKeeper.Grains.Clients;
 

@@ -5,7 +5,7 @@ using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Hosting;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Storage;
 using Microsoft.Extensions.Logging;

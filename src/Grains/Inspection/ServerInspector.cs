@@ -8,7 +8,7 @@ using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.Logging;
 using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;

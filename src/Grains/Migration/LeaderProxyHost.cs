@@ -7,7 +7,7 @@ using GrainKeeper.Core.Server;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.Logging;
 

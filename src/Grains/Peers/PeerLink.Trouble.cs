@@ -1,5 +1,5 @@
 using GrainKeeper.Contracts.Peers;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 
 namespace GrainKeeper.Grains.Peers;
 

@@ -1,6 +1,6 @@
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Streams;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Peers;

@@ -6,7 +6,7 @@ using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Grains.EventLoops;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.Logging;
 

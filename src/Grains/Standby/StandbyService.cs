@@ -12,7 +12,7 @@ using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Storage;
 using Microsoft.Extensions.Logging;

@@ -4,7 +4,7 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Hosting;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using GrainKeeper.Grains.Transactions.Participants;
 using Microsoft.Extensions.Logging;
 

@@ -7,7 +7,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Peers;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using GrainKeeper.Grains.Transactions.Acceptors;
 using GrainKeeper.Grains.Transactions.Participants;
 using GrainKeeper.Grains.Trees;

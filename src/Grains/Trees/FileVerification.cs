@@ -6,7 +6,7 @@ using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Migration;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Storage;
 using Microsoft.Extensions.Logging;

@@ -2,7 +2,7 @@ using GrainKeeper.Contracts;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Migration;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Trees;

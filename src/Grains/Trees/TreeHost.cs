@@ -7,8 +7,8 @@ using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Start;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
-using GrainKeeper.Grains.Elections;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Election;
+using GrainKeeper.Grains.Replica;
 
 namespace GrainKeeper.Grains.Trees;
 

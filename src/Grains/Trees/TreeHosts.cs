@@ -15,7 +15,7 @@ using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Limits;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using GrainKeeper.Grains.Standby;
 using GrainKeeper.Storage;
 using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;

@@ -1,7 +1,7 @@
 using System.Diagnostics;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Elections;
+using GrainKeeper.Contracts.Election;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Replica.Start;
@@ -14,7 +14,7 @@ using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Migration;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Placement;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Grains.Trees;

@@ -1,6 +1,6 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Recovery;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 
 namespace GrainKeeper.Grains.Trees;
 

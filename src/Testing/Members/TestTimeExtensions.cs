@@ -1,5 +1,5 @@
 using GrainKeeper.Core.Requests;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 
 namespace GrainKeeper.Testing.Members;
 

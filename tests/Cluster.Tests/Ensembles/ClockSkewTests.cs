@@ -1,7 +1,7 @@
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Elections;
+using GrainKeeper.Contracts.Election;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Quorum;

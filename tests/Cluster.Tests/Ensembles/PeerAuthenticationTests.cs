@@ -4,7 +4,7 @@ using System.Text;
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Elections;
+using GrainKeeper.Contracts.Election;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Trees;

@@ -1,6 +1,6 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using GrainKeeper.Grains.Transactions.Acceptors;
 using GrainKeeper.Silo.Membership;
 using Microsoft.Extensions.Time.Testing;

@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Elections;
+using GrainKeeper.Contracts.Election;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Quorum;

@@ -6,7 +6,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.Peers;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using GrainKeeper.Silo.Membership;
 using GrainKeeper.Silo.Transport;
 using Microsoft.AspNetCore.Connections;

@@ -5,7 +5,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Streams;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Peers;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Cluster.Tests.Peers;

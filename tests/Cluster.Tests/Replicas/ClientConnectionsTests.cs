@@ -6,7 +6,7 @@ using GrainKeeper.Grains.Clients;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Limits;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Cluster.Tests.Replicas;

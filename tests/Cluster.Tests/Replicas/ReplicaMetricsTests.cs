@@ -10,7 +10,7 @@ using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Limits;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Cluster.Tests.Replicas;

@@ -1,4 +1,4 @@
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 
 namespace GrainKeeper.Cluster.Tests.Replicas;
 

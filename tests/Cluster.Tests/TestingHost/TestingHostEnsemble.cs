@@ -2,7 +2,7 @@ using GrainKeeper.Client;
 using GrainKeeper.Cluster.Tests.Ensembles;
 using GrainKeeper.Cluster.Tests.Hosting;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Elections;
+using GrainKeeper.Contracts.Election;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Quorum;

@@ -1,7 +1,7 @@
 using System.Threading.Channels;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Hosting;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using Microsoft.Extensions.Logging.Abstractions;
 
 namespace GrainKeeper.Transactions.Tests.Hosting;

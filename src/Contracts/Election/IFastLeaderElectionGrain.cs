@@ -2,7 +2,7 @@ using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Servers;
 using Orleans.Concurrency;
 
-namespace GrainKeeper.Contracts.Elections;
+namespace GrainKeeper.Contracts.Election;
 
 /// <summary>
 /// A server's part in the election of one tree's leader. Key: <see cref="ServerGrainKey"/>. The grains of all servers for a tree form an election group, which decides

@@ -7,7 +7,7 @@ using GrainKeeper.Core.Requests;
 using GrainKeeper.Storage;
 using Microsoft.Extensions.Logging;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>Searches a replica's log for changes of nodes, concurrently with the replica's own work.</summary>
 internal sealed class NodeHistoryReader(ReplicaHost replica, ILogger logger)

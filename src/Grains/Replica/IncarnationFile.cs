@@ -1,6 +1,6 @@
 using GrainKeeper.Grains.Hosting;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>
 /// Numbers the starts of a replica, or of another owner of a directory. The numbers always increase: the file ensures this when the clock was set back, and the clock ensures it when the disk was lost. Peers use them to

@@ -1,7 +1,7 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Recovery;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Elections;
+using GrainKeeper.Contracts.Election;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Election;
@@ -9,7 +9,7 @@ using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica.Start;
 using GrainKeeper.Grains.Trees;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>The status of the other voters. A replica that has lost its history polls them to find the leader, because it must not take part in an election.</summary>
 internal static class EnsembleStatusPoll

@@ -5,7 +5,7 @@ using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Trees;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>
 /// Asks each connected server what it has of the tree, until the core knows that both have one history. A healthy

@@ -7,7 +7,7 @@ using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.Logging;
 
-namespace GrainKeeper.Grains.Compatibility;
+namespace GrainKeeper.Grains.TestClusters;
 
 /// <summary>
 /// Sends ZAB's messages between a replica and its peers by grain calls. It is for hosts that have no direct connections

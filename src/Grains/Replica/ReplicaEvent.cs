@@ -6,7 +6,7 @@ using GrainKeeper.Core.Server;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>
 /// An input of the <see cref="ReplicaEventLoop"/>, other than peers' messages and the inputs that it passes to the core unchanged. A generation is one load of the replica from disk: events of an earlier

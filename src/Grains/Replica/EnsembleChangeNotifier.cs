@@ -4,7 +4,7 @@ using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Trees;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>
 /// Notifies a replica of changes that its own log does not show: a new server list, or a server that has connected or

@@ -3,7 +3,7 @@ using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Grains.Inspection;
 using Microsoft.Extensions.Logging;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>
 /// Logs repeated audit entries with the identities of their sessions. It works in the background and in portions,

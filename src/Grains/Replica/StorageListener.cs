@@ -1,6 +1,6 @@
 using GrainKeeper.Storage;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>Passes the notifications of the storage to the event loop. Tokens only increase, and each one covers all earlier ones, so only the highest is kept.</summary>
 internal sealed class StorageListener : IStorageListener

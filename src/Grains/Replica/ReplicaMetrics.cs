@@ -9,7 +9,7 @@ using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Storage;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>Collects the metrics of one replica. Used by the event loop only, except for <see cref="Outstanding"/> and <see cref="Latest"/>, which any thread may read.</summary>
 internal sealed class ReplicaMetrics(string tree, ClientMemoryLimiter memory, DataCapacity.Tree capacity)

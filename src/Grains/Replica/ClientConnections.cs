@@ -6,7 +6,7 @@ using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Limits;
 using Microsoft.Extensions.Logging;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>
 /// The client connections of one replica. Admits the clients' requests to the queue of the <see cref="ReplicaEventLoop"/>, and carries out the core's effects on connections. Replies are collected until

@@ -3,7 +3,7 @@ using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.Logging;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>Logs lasting problems of a replica, for which no effect occurs. Used by the event loop only.</summary>
 internal sealed class ReplicaWarnings(TreeContext context, ILogger logger)

@@ -7,7 +7,7 @@ using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.Logging;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>
 /// Connects the tree's election with its replica: passes events between the two as <see cref="QuorumPeer"/> decides. Asks other servers for the leader while the replica has lost its history and must not take

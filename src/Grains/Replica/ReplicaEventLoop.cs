@@ -8,17 +8,17 @@ using GrainKeeper.Core.Server;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.Clients;
-using GrainKeeper.Grains.Compatibility;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Standby;
+using GrainKeeper.Grains.TestClusters;
 using GrainKeeper.Grains.Trees;
 using GrainKeeper.Storage;
 using Microsoft.Extensions.Logging;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>
 /// The event loop of one tree's replica. It loads the replica's core from disk, passes it one input at a time, and carries out the effects that the core returns. It contains no rule of the protocol: those are

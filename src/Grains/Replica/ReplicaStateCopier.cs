@@ -6,7 +6,7 @@ using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Storage;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>Copies the whole state of a replica for consumers other than servers.</summary>
 internal static class ReplicaStateCopier

@@ -2,11 +2,11 @@ using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Streams;
 using GrainKeeper.Core.Zab;
-using GrainKeeper.Grains.Compatibility;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Peers;
+using GrainKeeper.Grains.TestClusters;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>
 /// Sends the messages of a tree's replica to its peers, each over a stream of the connection to that peer. Messages wait until they are flushed, so that those of a step are sent together. Each generation of the

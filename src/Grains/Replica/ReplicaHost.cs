@@ -19,7 +19,7 @@ using GrainKeeper.Grains.Trees;
 using GrainKeeper.Storage;
 using Microsoft.Extensions.Logging;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>
 /// The interface of one tree's replica to the rest of the server. Unless stated otherwise, its members can be called from any thread, and queue their requests for the <see cref="ReplicaEventLoop"/>.

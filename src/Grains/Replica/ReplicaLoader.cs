@@ -13,7 +13,7 @@ using GrainKeeper.Storage.Files;
 using GrainKeeper.Storage.Log;
 using Microsoft.Extensions.Logging;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>
 /// Loads a replica from its disk. If its data is damaged, the replica is unavailable, while the server's other trees continue to work. As soon as other servers serve the tree without this replica, its files are set aside

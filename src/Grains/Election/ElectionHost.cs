@@ -2,7 +2,7 @@ using System.Security.Cryptography;
 using GrainKeeper.Common;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Elections;
+using GrainKeeper.Contracts.Election;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Core.Election;
 using GrainKeeper.Core.Quorum;
@@ -10,11 +10,11 @@ using GrainKeeper.Core.Server;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Peers;
-using GrainKeeper.Grains.Replicas;
+using GrainKeeper.Grains.Replica;
 using GrainKeeper.Grains.Trees;
 using Microsoft.Extensions.Logging;
 
-namespace GrainKeeper.Grains.Elections;
+namespace GrainKeeper.Grains.Election;
 
 /// <summary>
 /// Runs one tree's election core on this server: passes it messages, time and configurations, sends its messages, and notifies the replica when a leader is elected. It starts when it is created.

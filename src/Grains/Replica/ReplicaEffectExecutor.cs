@@ -15,7 +15,7 @@ using GrainKeeper.Grains.Trees;
 using GrainKeeper.Storage;
 using Microsoft.Extensions.Logging;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>
 /// Carries out the less frequent effects of a replica's core: snapshots, log reads, leadership, lists and reports. The <see cref="ReplicaEventLoop"/> carries out the frequent ones itself, and calls this class

@@ -2,7 +2,7 @@ using GrainKeeper.Core.Replica;
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Storage;
 
-namespace GrainKeeper.Grains.Replicas;
+namespace GrainKeeper.Grains.Replica;
 
 /// <summary>Writes the chunks of the replica's own snapshot, one at a time, concurrently with the event loop.</summary>
 /// <param name="storage">The replica's storage.</param>
