@@ -2,7 +2,6 @@ using System.Buffers.Text;
 using System.IO.Compression;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Client.Transactions.Continuing;
 using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Tests.Transactions;

@@ -1,6 +1,5 @@
 using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Client.Transactions.Committing;
 using static GrainKeeper.Client.Tests.Transactions.UncertainTransactionTests;
 
 namespace GrainKeeper.Client.Tests.Transactions;

@@ -1,6 +1,5 @@
 using GrainKeeper.Client.Tests.Guard;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Client.Transactions.Committing;
 using GrainKeeper.Contracts.Transactions;
 using static GrainKeeper.Client.Tests.Transactions.UncertainTransactionTests;
 

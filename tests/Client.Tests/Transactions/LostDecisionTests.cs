@@ -2,7 +2,6 @@ using GrainKeeper.Client.Connections;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Client.Transactions.Committing;
 using static GrainKeeper.Client.Tests.Transactions.UncertainTransactionTests;
 
 namespace GrainKeeper.Client.Tests.Transactions;

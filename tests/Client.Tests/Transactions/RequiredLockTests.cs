@@ -2,7 +2,6 @@ using System.Transactions;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Client.Transactions.Committing;
 using GrainKeeper.Common.AtomicCommit.Programs;
 using Xunit.Abstractions;
 

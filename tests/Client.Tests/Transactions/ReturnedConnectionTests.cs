@@ -2,7 +2,6 @@ using System.Data;
 using System.Data.Common;
 using Dapper;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Client.Transactions.Detaching;
 using GrainKeeper.Testing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;

@@ -3,7 +3,6 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Client.Transactions.Committing;
 using Microsoft.Extensions.Logging.Testing;
 
 namespace GrainKeeper.Client.Tests.Transactions;

@@ -1,6 +1,5 @@
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Client.Transactions.Committing;
 using GrainKeeper.Testing;
 using Npgsql;
 

@@ -3,7 +3,6 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Tests.Recipes;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Client.Transactions.Continuing;
 using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Common.Jute;
 

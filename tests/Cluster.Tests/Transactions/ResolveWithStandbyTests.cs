@@ -1,6 +1,5 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Client.Transactions.Recovery;
 using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.AtomicCommit;
 

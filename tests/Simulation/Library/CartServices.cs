@@ -3,7 +3,6 @@ using System.Data.Common;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Client.Transactions.Continuing;
 
 namespace GrainKeeper.Simulation.Library;
 

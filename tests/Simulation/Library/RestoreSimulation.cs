@@ -1,7 +1,6 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Client.Transactions.Recovery;
 using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.AtomicCommit;
 

@@ -1,6 +1,5 @@
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Client.Transactions.Recovery;
 using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Simulation.Pairs;

@@ -2,7 +2,6 @@ using System.Globalization;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Client.Transactions.Committing;
 using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.AtomicCommit;
 using Microsoft.Extensions.Logging.Abstractions;

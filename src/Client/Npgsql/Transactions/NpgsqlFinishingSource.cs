@@ -1,5 +1,4 @@
 using System.Data.Common;
-using GrainKeeper.Client.Transactions.Detaching;
 using Npgsql;
 
 namespace GrainKeeper.Client.Transactions;

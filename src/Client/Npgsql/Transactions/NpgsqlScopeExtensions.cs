@@ -3,7 +3,6 @@ using System.Diagnostics;
 using System.Transactions;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Client.Transactions.Committing;
 using GrainKeeper.Core.AtomicCommit;
 using Microsoft.Extensions.Logging;
 using Npgsql;

@@ -1,7 +1,7 @@
 using System.CommandLine;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Client.Transactions.Recovery;
+using GrainKeeper.Client.Transactions;
 using GrainKeeper.Common;
 using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Common.Standby;

@@ -3,7 +3,7 @@ using System.Data.Common;
 using System.Threading.Channels;
 using GrainKeeper.Client.Scheduling;
 
-namespace GrainKeeper.Client.Transactions.Detaching;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
 /// A few sessions that only finish prepared branches, so they never wait for a row. They stay open, because requests

@@ -1,6 +1,4 @@
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Client.Transactions.Continuing;
-using GrainKeeper.Client.Transactions.Detaching;
 
 namespace GrainKeeper.Client.Transactions;
 

@@ -1,7 +1,6 @@
 using System.Data;
 using System.Data.Common;
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Client.Transactions.Detaching;
 
 namespace GrainKeeper.Client.Transactions;
 

@@ -4,7 +4,7 @@ using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Transactions;
 
-namespace GrainKeeper.Client.Transactions.Committing;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>Collects the votes of an <see cref="ProgramCommitHost"/>: those of its resources and open branches.</summary>
 internal static class Preparation

@@ -3,7 +3,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Contracts.Transactions;
 
-namespace GrainKeeper.Client.Transactions.Committing;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>The answer to a request of the core, and the program's explanation if the commit then fails.</summary>
 /// <param name="Input">The answer.</param>

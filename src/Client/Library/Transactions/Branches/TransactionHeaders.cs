@@ -7,14 +7,14 @@ internal static class TransactionHeaders
     public const string Token = "GrainKeeper-Transaction";
 
     /// <summary>
-    /// In a request: a <see cref="Continuing.CallHeader"/>. Its caller also reads <see cref="PackedVotes"/>.
+    /// In a request: a <see cref="Client.Transactions.CallHeader"/>. Its caller also reads <see cref="PackedVotes"/>.
     /// </summary>
     public const string Request = "GrainKeeper-Request";
 
     /// <summary>In a successful response: one <see cref="Common.AtomicCommit.Programs.BranchVote"/> or more.</summary>
     public const string Vote = "GrainKeeper-Vote";
 
-    /// <summary>Beside votes: the <see cref="Continuing.IncomingRequest.Keys"/>.</summary>
+    /// <summary>Beside votes: the <see cref="Client.Transactions.IncomingRequest.Keys"/>.</summary>
     public const string Separate = "GrainKeeper-Separate";
 
     /// <summary>In a failed response: the name of a <see cref="JoinFailure"/>.</summary>

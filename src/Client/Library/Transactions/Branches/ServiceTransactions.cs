@@ -1,7 +1,6 @@
 using System.Data;
 using System.Data.Common;
 using GrainKeeper.Client.Scheduling;
-using GrainKeeper.Client.Transactions.Continuing;
 using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;

@@ -4,7 +4,7 @@ using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Contracts.Transactions;
 using Microsoft.Extensions.Logging;
 
-namespace GrainKeeper.Client.Transactions.Committing;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>The participants of an <see cref="ProgramCommitHost"/>. It sends each request to all in parallel.</summary>
 /// <param name="commit">The transaction.</param>

@@ -1,7 +1,7 @@
 using System.Globalization;
 using GrainKeeper.Common.AtomicCommit.Programs;
 
-namespace GrainKeeper.Client.Transactions.Continuing;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
 /// The text of a <see cref="CallRequest"/>: <c>SENDER;NUMBER;FAILED,…;KEY=RECORD,…[;SEPARATE,…]</c>.

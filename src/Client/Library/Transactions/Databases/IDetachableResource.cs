@@ -1,6 +1,6 @@
 using System.Data.Common;
 
-namespace GrainKeeper.Client.Transactions.Detaching;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>A connection whose prepared transaction another session can finish.</summary>
 internal interface IDetachableResource : ITransactionResource

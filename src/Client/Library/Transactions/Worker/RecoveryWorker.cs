@@ -4,7 +4,6 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Telemetry;
-using GrainKeeper.Client.Transactions.Recovery;
 using GrainKeeper.Common.AtomicCommit.Programs;
 using Microsoft.Extensions.Logging;
 

@@ -1,6 +1,5 @@
 using System.Buffers.Text;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Client.Transactions.Continuing;
 using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Core.AtomicCommit;
 

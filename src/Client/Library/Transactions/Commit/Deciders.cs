@@ -3,7 +3,7 @@ using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Contracts.Transactions;
 
-namespace GrainKeeper.Client.Transactions.Committing;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>A way in which the deciding write of an <see cref="ProgramCommitHost"/> reaches the tree.</summary>
 internal interface IDecider

@@ -3,7 +3,7 @@ using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Common.AtomicCommit.Programs;
 
-namespace GrainKeeper.Client.Transactions.Continuing;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
 /// The phase in which an open branch prepares. Its caller writes <c>prepare CALL,…</c> to the branch's owner node, and

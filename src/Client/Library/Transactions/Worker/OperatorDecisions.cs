@@ -2,7 +2,7 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Common.AtomicCommit.Programs;
 
-namespace GrainKeeper.Client.Transactions.Recovery;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>Hosts an <see cref="OperatorDecision"/>. Workers carry out what it writes.</summary>
 /// <remarks>

@@ -1,7 +1,7 @@
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Common.AtomicCommit.Programs;
 
-namespace GrainKeeper.Client.Transactions.Committing;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>A way in which the participants of an <see cref="ProgramCommitHost"/> carry out its outcome.</summary>
 internal interface IFinisher

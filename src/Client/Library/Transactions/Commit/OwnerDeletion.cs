@@ -1,7 +1,7 @@
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Common.AtomicCommit.Programs;
 
-namespace GrainKeeper.Client.Transactions.Committing;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>Prevents a deciding write that may still be on its way, or reads that it was applied.</summary>
 internal static class OwnerDeletion

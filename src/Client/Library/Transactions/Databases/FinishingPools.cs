@@ -1,6 +1,6 @@
 using GrainKeeper.Client.Scheduling;
 
-namespace GrainKeeper.Client.Transactions.Detaching;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>The <see cref="FinishingPool"/>s of a client. Each ends when it has been unused. Thread-safe.</summary>
 internal sealed class FinishingPools : IDisposable

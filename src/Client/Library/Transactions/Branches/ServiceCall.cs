@@ -1,4 +1,3 @@
-using GrainKeeper.Client.Transactions.Continuing;
 using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;

@@ -3,7 +3,7 @@ using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Common.AtomicCommit.Programs;
 using Microsoft.Extensions.Logging;
 
-namespace GrainKeeper.Client.Transactions.Recovery;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>Hosts a <see cref="WorkerDecision"/> for each transaction that is prepared in one database.</summary>
 /// <param name="store">The records.</param>

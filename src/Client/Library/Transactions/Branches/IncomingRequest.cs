@@ -3,7 +3,7 @@ using System.Security.Cryptography;
 using System.Text;
 using GrainKeeper.Common.AtomicCommit.Programs;
 
-namespace GrainKeeper.Client.Transactions.Continuing;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>What a transport knows about the request that joins a transaction.</summary>
 /// <param name="header">The text of <see cref="CallHeader"/>; null if the caller has sent none.</param>

@@ -1,6 +1,5 @@
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
-using GrainKeeper.Client.Transactions.Committing;
 using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;

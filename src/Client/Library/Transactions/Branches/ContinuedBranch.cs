@@ -6,7 +6,7 @@ using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Common.AtomicCommit.Programs;
 using Microsoft.Extensions.Logging;
 
-namespace GrainKeeper.Client.Transactions.Continuing;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
 /// Hosts an <see cref="OpenBranch"/>. It is the work of a <see cref="BranchRun"/>, which lasts until the caller

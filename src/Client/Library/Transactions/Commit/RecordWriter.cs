@@ -6,7 +6,7 @@ using GrainKeeper.Common.Jute;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Transactions;
 
-namespace GrainKeeper.Client.Transactions.Committing;
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>Writes the record of an <see cref="ProgramCommitHost"/> while its program continues.</summary>
 /// <param name="commit">The transaction.</param>
