@@ -6,7 +6,7 @@ namespace GrainKeeper.Common;
 /// <summary>
 /// Checks that stay active in Release builds. If one fails, the state of this server can no longer be trusted, and the host must end the process.
 /// </summary>
-public static class Invariant
+internal static class Invariant
 {
     /// <summary>Throws if <paramref name="condition"/> is false.</summary>
     /// <exception cref="InvariantViolationException">The condition is false.</exception>
@@ -44,7 +44,7 @@ public static class Invariant
 /// even a passing check would clear and copy the formatter's state, and the calling method would be several times as large.
 /// </remarks>
 [InterpolatedStringHandler]
-public ref struct InvariantMessage
+internal ref struct InvariantMessage
 {
     private string? _text;
 

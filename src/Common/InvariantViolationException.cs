@@ -1,4 +1,4 @@
 namespace GrainKeeper.Common;
 
 /// <summary>An invariant of a protocol core does not hold, because of a defect or corrupt state. Do not catch it to continue: the server must stop.</summary>
-public sealed class InvariantViolationException(string message) : Exception(message);
+internal sealed class InvariantViolationException(string message) : Exception(message);

@@ -1,7 +1,7 @@
 namespace GrainKeeper.Common;
 
 /// <summary>Counts operations by their duration. It supports one writer at a time. Any thread may read, and may see slightly outdated values.</summary>
-public sealed class LatencyHistogram
+internal sealed class LatencyHistogram
 {
     private static readonly long[] _bounds =
     [

@@ -6,7 +6,7 @@ namespace GrainKeeper.Contracts;
 /// <summary>The key of every grain that belongs to one server: <c>tree/serverId</c>, for example <c>root/3</c>. Such grains are activated only on that server's silo.</summary>
 /// <param name="Tree">The tree's name, valid by <see cref="TreeName"/>.</param>
 /// <param name="Server">The server, 0 to <see cref="ServerId.Max"/>.</param>
-public readonly record struct ServerGrainKey(string Tree, ServerId Server)
+internal readonly record struct ServerGrainKey(string Tree, ServerId Server)
 {
     /// <summary>Formats a key.</summary>
     public static string Format(string tree, ServerId server) =>

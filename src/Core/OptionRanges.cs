@@ -3,7 +3,7 @@ namespace GrainKeeper.Core;
 /// <summary>The allowed ranges of a class's options, for its own validation and for the configuration keys that set them.</summary>
 /// <typeparam name="T">The class.</typeparam>
 /// <param name="ranges">The name, value, minimum and maximum of each option.</param>
-public sealed class OptionRanges<T>(params (string Name, Func<T, long> Value, long Least, long Most)[] ranges)
+internal sealed class OptionRanges<T>(params (string Name, Func<T, long> Value, long Least, long Most)[] ranges)
 {
     /// <summary>The range of an option.</summary>
     /// <param name="option">The name of the option.</param>

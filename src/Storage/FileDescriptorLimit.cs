@@ -12,7 +12,7 @@ namespace GrainKeeper.Storage;
 /// The reserve has at most 64 descriptors. Clients are refused a little earlier than other servers and the admin port.
 /// Each HTTP port accepts 200 connections, or a 32nd of the limit if that is less.
 /// </remarks>
-public static class FileDescriptorLimit
+internal static class FileDescriptorLimit
 {
     private const int MaxReserved = 64;
 

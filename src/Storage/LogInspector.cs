@@ -11,7 +11,7 @@ using GrainKeeper.Storage.Log;
 namespace GrainKeeper.Storage;
 
 /// <summary>Reads a replica's log, verifies every checksum, checks that no transaction is missing, and reports each item. Read-only. Can run while the server runs, but the end may then look torn.</summary>
-public static class LogInspector
+internal static class LogInspector
 {
     /// <summary>Reads all segments of a directory.</summary>
     /// <param name="directory">A replica's directory.</param>
@@ -120,7 +120,7 @@ public static class LogInspector
 }
 
 /// <summary>An item of a replica's log, in the order of the files.</summary>
-public abstract record LogInspectionItem
+internal abstract record LogInspectionItem
 {
     private LogInspectionItem()
     {
@@ -169,7 +169,7 @@ public abstract record LogInspectionItem
 /// <param name="Operation">The operation, as clients name it; null if the payload is damaged.</param>
 /// <param name="Paths">The affected nodes, in order.</param>
 /// <param name="Text">The whole transaction in one line. Contains only the length of data, which may be secret.</param>
-public sealed record LogEntrySummary(long Time, long SessionId, OpCode? Operation, IReadOnlyList<string> Paths, string Text)
+internal sealed record LogEntrySummary(long Time, long SessionId, OpCode? Operation, IReadOnlyList<string> Paths, string Text)
 {
     internal static LogEntrySummary Of(ReadOnlySpan<byte> change)
     {
@@ -201,7 +201,7 @@ public sealed record LogEntrySummary(long Time, long SessionId, OpCode? Operatio
 }
 
 /// <summary>Prints a replica's log, one record a line.</summary>
-public static class LogDump
+internal static class LogDump
 {
     /// <summary>
     /// Prints every segment and record of the directory in order, and all damage. Read-only; can run while the server runs.

@@ -13,7 +13,7 @@ namespace GrainKeeper.Storage;
 /// Stores one replica durably: log, snapshots and epoch files in one locked directory. <see cref="Execute"/> queues the disk effects of the
 /// replica's core in order. A writer thread, or the caller's own thread (<see cref="WriteOnCallingThread"/>), executes them with group commit and reports the highest durable token. See docs/inside/storage.md.
 /// </summary>
-public sealed class ReplicaStorage : IAsyncDisposable
+internal sealed class ReplicaStorage : IAsyncDisposable
 {
     private const int ReaderJobs = 1024;
 
@@ -601,7 +601,7 @@ public sealed class ReplicaStorage : IAsyncDisposable
 }
 
 /// <summary>Receives the results of disk effects. Called on storage threads, or within <see cref="ReplicaStorage.Execute"/>: implementations must return quickly and never block.</summary>
-public interface IStorageListener
+internal interface IStorageListener
 {
     /// <summary>Reports that all disk effects with a token up to this one are durable. Tokens only increase. Calls never overlap.</summary>
     /// <param name="token">The highest such token.</param>
@@ -619,7 +619,7 @@ public interface IStorageListener
 /// Writes a snapshot of the replica's own state. The snapshot thread does the writing, so that it never delays a log flush. For a single caller, which
 /// must await each call before the next. A snapshot that is not completed leaves no files.
 /// </summary>
-public sealed class SnapshotWriter
+internal sealed class SnapshotWriter
 {
     private readonly ReplicaStorage _storage;
     private readonly PendingSnapshot _snapshot;
@@ -666,7 +666,7 @@ public sealed class SnapshotWriter
 /// <param name="Snapshots">The number of snapshots on disk.</param>
 /// <param name="SnapshotsWritten">The number of snapshots completed, including installed ones.</param>
 /// <param name="RollsWithoutPreallocation">The number of segment changes for which the next segment was not preallocated in time.</param>
-public readonly record struct StorageMetrics(
+internal readonly record struct StorageMetrics(
     long Flushes,
     TimeSpan LastFlush,
     TimeSpan LongestFlush,

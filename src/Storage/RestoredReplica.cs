@@ -8,7 +8,7 @@ using Microsoft.Extensions.Logging.Abstractions;
 namespace GrainKeeper.Storage;
 
 /// <summary>Marks a replica as an older copy, if the servers cannot detect that because a quorum has data.</summary>
-public static class RestoredReplica
+internal static class RestoredReplica
 {
     /// <summary>Declares a loss, which the next leader records.</summary>
     /// <param name="directory">The replica's directory, which must not be open.</param>

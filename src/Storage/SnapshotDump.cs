@@ -10,7 +10,7 @@ using GrainKeeper.Storage.Snapshots;
 namespace GrainKeeper.Storage;
 
 /// <summary>Prints a replica's snapshots: every slice, then every session and node, one per line.</summary>
-public static class SnapshotDump
+internal static class SnapshotDump
 {
     /// <summary>
     /// Prints every snapshot of the directory, or a single file, and all damage. Read-only; can run while the server runs. The nodes of a
@@ -106,7 +106,7 @@ public static class SnapshotDump
 /// <param name="End">The last transaction whose changes the snapshot may contain; the same as <paramref name="Zxid"/> if the file is damaged.</param>
 /// <param name="Length">The length of the file, in bytes.</param>
 /// <param name="Problem">The damage; null if the snapshot is complete and every checksum is valid.</param>
-public sealed record SnapshotInspection(string File, Zxid Zxid, Zxid End, long Length, string? Problem)
+internal sealed record SnapshotInspection(string File, Zxid Zxid, Zxid End, long Length, string? Problem)
 {
     /// <summary>Reads every snapshot of a directory and verifies its checksums. Read-only; can run while the server runs.</summary>
     /// <param name="directory">A replica's directory.</param>

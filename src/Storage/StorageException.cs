@@ -1,7 +1,7 @@
 namespace GrainKeeper.Storage;
 
 /// <summary>A replica's directory cannot be used, or a write to it failed. The message names the file, the problem and the remedy.</summary>
-public class StorageException : IOException
+internal class StorageException : IOException
 {
     /// <summary>Creates an exception.</summary>
     public StorageException(string message)
@@ -19,7 +19,7 @@ public class StorageException : IOException
 /// <summary>Another process (or another replica in this one) uses the data directory.</summary>
 /// <param name="directory">The directory.</param>
 /// <param name="holder">The other process's id from the lock file, or null if it cannot be read.</param>
-public sealed class DirectoryInUseException(string directory, int? holder)
+internal sealed class DirectoryInUseException(string directory, int? holder)
     : StorageException(
         $"data directory {directory} is in use by {(holder is { } pid ? $"process {pid}" : "another process")}. " +
         "Two servers must never share one: stop that process, or give this server its own dataDir")
@@ -38,7 +38,7 @@ public sealed class DirectoryInUseException(string directory, int? holder)
 /// <param name="offset">The position in the file, in bytes.</param>
 /// <param name="what">The damage.</param>
 /// <param name="remedy">The remedy for the operator.</param>
-public sealed class StorageCorruptException(string file, long offset, string what, string remedy)
+internal sealed class StorageCorruptException(string file, long offset, string what, string remedy)
     : StorageException($"corrupt data: {file} at offset {offset}: {what}. {remedy}")
 {
     /// <summary>The usual remedy: the other servers of the ensemble still have the data.</summary>
@@ -64,13 +64,13 @@ public sealed class StorageCorruptException(string file, long offset, string wha
 /// elect a leader, and that leader must send the log to the witness.
 /// </summary>
 /// <param name="directory">The directory.</param>
-public sealed class EmptyWitnessException(string directory)
+internal sealed class EmptyWitnessException(string directory)
     : StorageException($"the witness has no data in {directory}: it votes when it has copied the log, for which all other voting servers must run");
 
 /// <summary>The data directory belongs to another server, tree or ensemble, or its identity file is missing or damaged.</summary>
 /// <param name="message">The directory, what was found, what was expected, and the remedy.</param>
 /// <param name="isDamaged">Whether the identity file cannot be read, so that the directory may still be the right one.</param>
-public sealed class WrongDirectoryException(string message, bool isDamaged = false) : StorageException(message)
+internal sealed class WrongDirectoryException(string message, bool isDamaged = false) : StorageException(message)
 {
     /// <summary>Whether the identity file cannot be read, so that the directory may still be the right one.</summary>
     public bool IsDamaged { get; } = isDamaged;

@@ -5,7 +5,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Storage;
 
 /// <summary>The directory and limits of one replica's storage. Sizes are in bytes.</summary>
-public sealed record StorageOptions
+internal sealed record StorageOptions
 {
     /// <summary>The default of <see cref="SegmentBytes"/>.</summary>
     public const int UsualSegmentBytes = 64 * 1024 * 1024;

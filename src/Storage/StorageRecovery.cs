@@ -426,7 +426,7 @@ internal sealed class StorageRecovery
 }
 
 /// <summary>Receives the state that <see cref="ReplicaStorage.Open(StorageOptions, IRecoveryTarget, IStorageListener, Microsoft.Extensions.Logging.ILogger?)"/> reads from the disk: first at most one snapshot, then the log.</summary>
-public interface IRecoveryTarget
+internal interface IRecoveryTarget
 {
     /// <summary>Called first if the directory belongs to a witness, which keeps no tree.</summary>
     void SetWitness()

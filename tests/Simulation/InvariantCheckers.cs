@@ -11,7 +11,7 @@ using GrainKeeper.Simulation.Servers;
 namespace GrainKeeper.Simulation;
 
 /// <summary>Combines all checks of one run.</summary>
-public sealed class InvariantCheckers
+internal sealed class InvariantCheckers
 {
     private readonly EventLoop _loop;
     private readonly Trace _trace;
@@ -143,7 +143,7 @@ public sealed class InvariantCheckers
 /// <summary>What the checks of a tree must know in a run of all features. Both ensembles share it.</summary>
 /// <param name="ClockDrift">The maximum error of the servers' monotonic clocks, in millionths.</param>
 /// <param name="IsSplit">Whether a false statement of the operator lets both ensembles serve now.</param>
-public sealed record CombinedRun(int ClockDrift, Func<bool> IsSplit)
+internal sealed record CombinedRun(int ClockDrift, Func<bool> IsSplit)
 {
     /// <summary>The requests of the clients whose replies are compared with the model.</summary>
     public RequestRegistry Requests { get; } = new();

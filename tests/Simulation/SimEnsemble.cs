@@ -10,7 +10,7 @@ using GrainKeeper.Simulation.Servers;
 namespace GrainKeeper.Simulation;
 
 /// <summary>The replicas of one tree, with their links, clients and checks.</summary>
-public class SimEnsemble : IClientWorld
+internal class SimEnsemble : IClientWorld
 {
     private readonly CombinedRun? _combined;
     private long _connections;

@@ -11,7 +11,7 @@ using GrainKeeper.Simulation.Transactions;
 namespace GrainKeeper.Simulation;
 
 /// <summary>One run: an ensemble and its clients under faults, then without faults, then the final checks.</summary>
-public sealed class Simulation
+internal sealed class Simulation
 {
     private const long idleTicks = 14;
     private const long aftermath = 6 * EventLoop.Second;

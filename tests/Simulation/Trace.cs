@@ -7,7 +7,7 @@ namespace GrainKeeper.Simulation;
 /// The trace of a run, and its fingerprint. Text is formatted only if there is a listener. The fingerprint is always computed, so that
 /// two runs of one seed can be compared.
 /// </summary>
-public sealed class Trace(EventLoop loop, Action<string>? listener)
+internal sealed class Trace(EventLoop loop, Action<string>? listener)
 {
     /// <summary>Whether there is a listener.</summary>
     public bool On => listener is not null;

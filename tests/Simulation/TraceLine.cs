@@ -4,7 +4,7 @@ namespace GrainKeeper.Simulation;
 
 /// <summary>Formats a line of the trace only if there is a listener.</summary>
 [InterpolatedStringHandler]
-public ref struct TraceLine
+internal ref struct TraceLine
 {
     private DefaultInterpolatedStringHandler _inner;
     private readonly bool _on;

@@ -16,7 +16,7 @@ public sealed class StorageDirectoryTests
 {
     private readonly SimFileSystem _files = new();
 
-    public static TheoryData<StorageOptions, string> Others() => new()
+    public static IEnumerable<object[]> Others() => new TheoryData<StorageOptions, string>
     {
         { Options with { Server = new ServerId(2) }, "this server is cluster test, server 2, tree root" },
         { Options with { Tree = "other" }, "this server is cluster test, server 1, tree other" },
@@ -25,7 +25,7 @@ public sealed class StorageDirectoryTests
 
     [Theory]
     [MemberData(nameof(Others))]
-    public void Directory_of_another_server_tree_or_cluster_is_rejected(StorageOptions other, string expected)
+    internal void Directory_of_another_server_tree_or_cluster_is_rejected(StorageOptions other, string expected)
     {
         Open(_files).Dispose();
         var error = Assert.Throws<WrongDirectoryException>(() => Open(_files, other));

@@ -4,7 +4,7 @@ namespace GrainKeeper.Common.AtomicCommit;
 
 /// <summary>The name of a participant, for example <c>tree.root</c> or <c>postgres.accounts</c>.</summary>
 /// <param name="Name">1 to <see cref="MaxLength"/> characters of <c>a-z A-Z 0-9 . _ -</c>.</param>
-public readonly record struct ParticipantId(string Name) : IComparable<ParticipantId>
+internal readonly record struct ParticipantId(string Name) : IComparable<ParticipantId>
 {
     /// <summary>The maximum length of a name.</summary>
     public const int MaxLength = 100;

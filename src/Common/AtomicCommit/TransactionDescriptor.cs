@@ -6,7 +6,7 @@ namespace GrainKeeper.Common.AtomicCommit;
 /// <param name="Protocol">The commit protocol.</param>
 /// <param name="Participants">The participants, sorted and without duplicates: 1 to <see cref="MaxParticipants"/>.</param>
 /// <param name="Acceptors">With Paxos Commit 2F+1, an odd number from 1 to <see cref="MaxAcceptors"/>; otherwise 0.</param>
-public sealed record TransactionDescriptor(CommitProtocol Protocol, IReadOnlyList<ParticipantId> Participants, int Acceptors)
+internal sealed record TransactionDescriptor(CommitProtocol Protocol, IReadOnlyList<ParticipantId> Participants, int Acceptors)
 {
     /// <summary>The maximum number of participants.</summary>
     public const int MaxParticipants = 64;

@@ -3,7 +3,7 @@ using GrainKeeper.Core.AtomicCommit;
 namespace GrainKeeper.Common.AtomicCommit;
 
 /// <summary>A transaction that a caller submits.</summary>
-public sealed class TransactionRequest
+internal sealed class TransactionRequest
 {
     /// <summary>The maximum size of one participant's operations in bytes.</summary>
     public const int MaxPayload = 1024 * 1024;
@@ -34,8 +34,8 @@ public sealed class TransactionRequest
     public TransactionDescriptor Descriptor { get; }
 
     /// <summary>
-    /// The maximum time in ms for which the participants may wait for locks. Each participant limits it to its own <see
-    /// cref="CommitOptions.LockWait"/>. 0 (default) for that option's value; at most <see cref="MaxTimeout"/>.
+    /// The maximum time in ms for which the participants may wait for locks. Each participant limits it to its own
+    /// <c>CommitOptions.LockWait</c>. 0 (default) for that option's value; at most <see cref="MaxTimeout"/>.
     /// </summary>
     /// <exception cref="FormatException">The value is out of range.</exception>
     public int LockWait
@@ -68,14 +68,14 @@ public sealed class TransactionRequest
 /// <summary>A No vote and its reason.</summary>
 /// <param name="Participant">The participant.</param>
 /// <param name="Reason">The reason.</param>
-public readonly record struct AbortVote(ParticipantId Participant, string Reason)
+internal readonly record struct AbortVote(ParticipantId Participant, string Reason)
 {
     /// <summary>The kind of reason.</summary>
     internal NoCause Cause { get; init; }
 }
 
 /// <summary>The outcome of a transaction, as reported to the caller.</summary>
-public abstract record SubmissionOutcome
+internal abstract record SubmissionOutcome
 {
     private SubmissionOutcome()
     {

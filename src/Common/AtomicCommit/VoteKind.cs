@@ -29,7 +29,7 @@ internal enum NoCause
 /// <summary>A vote with its reason.</summary>
 /// <param name="Kind">The kind of vote.</param>
 /// <param name="Reason">The human-readable reason for a No vote, truncated to <see cref="MaxReasonLength"/> characters. Otherwise empty.</param>
-public readonly record struct TransactionVote(VoteKind Kind, string Reason)
+internal readonly record struct TransactionVote(VoteKind Kind, string Reason)
 {
     /// <summary>The maximum length of a reason in characters. Longer ones are truncated.</summary>
     public const int MaxReasonLength = 200;

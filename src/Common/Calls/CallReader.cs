@@ -4,7 +4,7 @@ namespace GrainKeeper.Common.Calls;
 
 /// <summary>Reads the output of <see cref="CallWriter"/>. Fields that are missing at the end of a record, because its writer has an earlier version, get their default values.</summary>
 /// <param name="input">The bytes.</param>
-public ref struct CallReader(ReadOnlySpan<byte> input)
+internal ref struct CallReader(ReadOnlySpan<byte> input)
 {
     private JuteReader _reader = new(input);
 

@@ -8,7 +8,7 @@ namespace GrainKeeper.Common.Calls;
 /// Serializes the arguments and results of calls with jute's primitive types: integers are big-endian, and strings and byte arrays are prefixed with
 /// their length. Each record is prefixed with its length too, so that a reader can skip fields that a later version has added.
 /// </summary>
-public sealed class CallWriter
+internal sealed class CallWriter
 {
     private readonly ArrayBufferWriter<byte> _output = new(256);
 

@@ -3,7 +3,7 @@ using GrainKeeper.Common.Migration;
 namespace GrainKeeper.Common.Calls;
 
 /// <summary>Serializes requests and answers about a migration from ZooKeeper.</summary>
-public static class MigrationCallCodec
+internal static class MigrationCallCodec
 {
     /// <summary>Writes the fields.</summary>
     public static void Write(CallWriter writer, MigrationRequest request)

@@ -4,7 +4,7 @@ using GrainKeeper.Contracts.Servers;
 namespace GrainKeeper.Common.Calls;
 
 /// <summary>Serializes descriptions and states of servers.</summary>
-public static class ServerCallCodec
+internal static class ServerCallCodec
 {
     /// <summary>Writes the fields.</summary>
     public static void Write(CallWriter writer, ServerInfo info)

@@ -4,7 +4,7 @@ using GrainKeeper.Contracts.Transactions;
 namespace GrainKeeper.Common.Calls;
 
 /// <summary>Serializes requests and answers about transactions.</summary>
-public static class TransactionCallCodec
+internal static class TransactionCallCodec
 {
     /// <summary>Writes the fields.</summary>
     public static void Write(CallWriter writer, TransactionAnswer answer)

@@ -10,7 +10,7 @@ namespace GrainKeeper.Common.Inspection;
 /// <param name="Waiters">The number of waiters.</param>
 /// <param name="Entries">The holders, then the waiters in their order. A long queue is cut.</param>
 /// <param name="Cycle">The number of the cycle in which sessions wait for each other, from 1; or null.</param>
-public sealed record LockReport(string Path, int Holders, int Waiters, LockEntry[] Entries, int? Cycle = null)
+internal sealed record LockReport(string Path, int Holders, int Waiters, LockEntry[] Entries, int? Cycle = null)
 {
     /// <summary>Why the lock may not exclude other holders, or is not passed on, with the remedy; or null.</summary>
     public string? Warning { get; init; }
@@ -25,7 +25,7 @@ public sealed record LockReport(string Path, int Holders, int Waiters, LockEntry
 /// <param name="InCycle">Whether its session is part of the lock's cycle.</param>
 /// <param name="Data">The start of its node's data, if that is readable text. kazoo stores an identifier.</param>
 /// <param name="Client">The session's client, if it is known.</param>
-public sealed record LockEntry(
+internal sealed record LockEntry(
     string Node,
     [property: JsonConverter(typeof(HexadecimalConverter))] long Session,
     LockEntryMode Mode,
@@ -41,7 +41,7 @@ public sealed record LockEntry(
 }
 
 /// <summary>What the entry of a lock requests.</summary>
-public enum LockEntryMode
+internal enum LockEntryMode
 {
     /// <summary>A lock. kazoo's Election and Curator's LeaderSelector use the same names.</summary>
     Exclusive,

@@ -12,7 +12,7 @@ namespace GrainKeeper.Common.Inspection;
 /// <param name="Claimed">What the client states about itself.</param>
 /// <param name="Address">The address of its connection; null through Orleans.</param>
 /// <param name="Identities">What it has authenticated as, without password hashes.</param>
-public sealed record SessionClient(
+internal sealed record SessionClient(
     [property: JsonConverter(typeof(HexadecimalConverter))] long Session,
     ClientName Claimed,
     string? Address,
@@ -78,7 +78,7 @@ public sealed record SessionClient(
 }
 
 /// <summary>Writes session ids and zxids as text such as <c>0x1a</c>, because JavaScript would round them.</summary>
-public sealed class HexadecimalConverter : JsonConverter<long>
+internal sealed class HexadecimalConverter : JsonConverter<long>
 {
     /// <summary>Parses hexadecimal digits, with or without <c>0x</c>; null if the text has another form.</summary>
     public static long? Parse(string? text) => long.TryParse(

@@ -14,7 +14,7 @@ namespace GrainKeeper.Common.Inspection;
 /// <param name="Watches">The number of paths that it watches there.</param>
 /// <param name="Nodes">Some ephemeral nodes that the caller may see, if they were requested.</param>
 /// <param name="Watched">The same for the watched paths.</param>
-public sealed record SessionDetails(
+internal sealed record SessionDetails(
     [property: JsonConverter(typeof(HexadecimalConverter))] long Id,
     int Timeout,
     int Ephemerals,

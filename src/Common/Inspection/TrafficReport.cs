@@ -1,7 +1,7 @@
 namespace GrainKeeper.Common.Inspection;
 
 /// <summary>The operations of all clients, and the busiest clients and paths in order.</summary>
-public sealed record TrafficReport(TrafficRow Total, TrafficRow[] Clients, TrafficRow[] Paths)
+internal sealed record TrafficReport(TrafficRow Total, TrafficRow[] Clients, TrafficRow[] Paths)
 {
     /// <summary>Among more siblings than this, those with a smaller share than its inverse form one row.</summary>
     private const int ManySiblings = 20;
@@ -83,7 +83,7 @@ public sealed record TrafficReport(TrafficRow Total, TrafficRow[] Clients, Traff
 /// <param name="Path">The path, or a client's busiest one. A final <c>*</c> stands for nodes at any depth.</param>
 /// <param name="Client">The client; null in the row of a path.</param>
 /// <param name="EndedSessions">The number of sampled sessions in this row, if they have ended; otherwise 0.</param>
-public sealed record TrafficRow(
+internal sealed record TrafficRow(
     double Reads,
     double Writes,
     double Bytes,
@@ -112,7 +112,7 @@ public sealed record TrafficRow(
 }
 
 /// <summary>What makes a client or path the busiest.</summary>
-public enum TrafficOrder
+internal enum TrafficOrder
 {
     /// <summary>All columns: a read, an event and a KiB count once, a write five times.</summary>
     Load,

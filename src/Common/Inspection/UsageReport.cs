@@ -5,7 +5,7 @@ namespace GrainKeeper.Common.Inspection;
 /// <param name="Subtrees">Its largest children, in order.</param>
 /// <param name="Children">The number of all its children.</param>
 /// <param name="Hidden">The number of those that the caller may not read.</param>
-public sealed record UsageReport(SubtreeUsage Total, SubtreeUsage[] Subtrees, int Children, int Hidden);
+internal sealed record UsageReport(SubtreeUsage Total, SubtreeUsage[] Subtrees, int Children, int Hidden);
 
 /// <summary>The size of a node with all its descendants.</summary>
 /// <param name="Path">The node.</param>
@@ -13,4 +13,4 @@ public sealed record UsageReport(SubtreeUsage Total, SubtreeUsage[] Subtrees, in
 /// <param name="Bytes">The size of their data.</param>
 /// <param name="Memory">An estimate that adds the nodes themselves, and the common start of their paths.</param>
 /// <param name="Mostly">The deepest subtree that has more than half of this one, or null.</param>
-public sealed record SubtreeUsage(string Path, long Nodes, long Bytes, long Memory, SubtreeUsage? Mostly = null);
+internal sealed record SubtreeUsage(string Path, long Nodes, long Bytes, long Memory, SubtreeUsage? Mostly = null);

@@ -1,7 +1,7 @@
 namespace GrainKeeper.Common.Jute;
 
 /// <summary>A vector of ACL entries in its wire format, validated but not copied: <c>foreach (var item in vector)</c>.</summary>
-public readonly ref struct AclVector
+internal readonly ref struct AclVector
 {
     private readonly ReadOnlySpan<byte> _raw;
 
@@ -89,7 +89,7 @@ public readonly ref struct AclVector
 /// <param name="permissions">The permission bits as sent, not validated.</param>
 /// <param name="scheme">The scheme in UTF-8.</param>
 /// <param name="id">The id in UTF-8.</param>
-public readonly ref struct AclItem(int permissions, ReadOnlySpan<byte> scheme, ReadOnlySpan<byte> id)
+internal readonly ref struct AclItem(int permissions, ReadOnlySpan<byte> scheme, ReadOnlySpan<byte> id)
 {
     /// <summary>The permission bits as sent, not validated.</summary>
     public int Permissions { get; } = permissions;

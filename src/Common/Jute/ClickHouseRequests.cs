@@ -5,7 +5,7 @@ namespace GrainKeeper.Common.Jute;
 /// <summary>ClickHouse Keeper's requests <see cref="OpCode.RemoveRecursive"/> and <see cref="OpCode.ListRecursive"/>.</summary>
 /// <param name="path">The path in UTF-8.</param>
 /// <param name="limit">The maximum number of nodes.</param>
-public readonly ref struct PathLimitRequest(ReadOnlySpan<byte> path, uint limit)
+internal readonly ref struct PathLimitRequest(ReadOnlySpan<byte> path, uint limit)
 {
     /// <summary>The path in UTF-8.</summary>
     public ReadOnlySpan<byte> Path { get; } = path;
@@ -33,7 +33,7 @@ public readonly ref struct PathLimitRequest(ReadOnlySpan<byte> path, uint limit)
 /// <param name="path">The path in UTF-8.</param>
 /// <param name="version">The required version; −1 for any.</param>
 /// <param name="stat">The required stat. A field of −1 matches any value.</param>
-public readonly ref struct CheckStatRequest(ReadOnlySpan<byte> path, int version, Stat stat)
+internal readonly ref struct CheckStatRequest(ReadOnlySpan<byte> path, int version, Stat stat)
 {
     /// <summary>The path in UTF-8.</summary>
     public ReadOnlySpan<byte> Path { get; } = path;
@@ -76,7 +76,7 @@ public readonly ref struct CheckStatRequest(ReadOnlySpan<byte> path, int version
 /// <param name="filter">The children to list.</param>
 /// <param name="withStat">Whether to return the stat of each child.</param>
 /// <param name="withData">Whether to return the data of each child.</param>
-public readonly ref struct FilteredListRequest(ReadOnlySpan<byte> path, bool watch, ChildFilter filter, bool withStat = false, bool withData = false)
+internal readonly ref struct FilteredListRequest(ReadOnlySpan<byte> path, bool watch, ChildFilter filter, bool withStat = false, bool withData = false)
 {
     /// <summary>The path in UTF-8.</summary>
     public ReadOnlySpan<byte> Path { get; } = path;
@@ -129,7 +129,7 @@ public readonly ref struct FilteredListRequest(ReadOnlySpan<byte> path, bool wat
 }
 
 /// <summary>The children that a <see cref="FilteredListRequest"/> lists.</summary>
-public enum ChildFilter
+internal enum ChildFilter
 {
     /// <summary>All children.</summary>
     All = 0,

@@ -7,7 +7,7 @@ namespace GrainKeeper.Common.Jute;
 /// What a client states about itself. Nothing proves it, so it must never decide about access. Each text is limited,
 /// and is null if the client has not sent it.
 /// </summary>
-public sealed record ClientName(string? Application, string? Host, int? ProcessId, string? Version)
+internal sealed record ClientName(string? Application, string? Host, int? ProcessId, string? Version)
 {
     /// <summary>The name of a client that states nothing, as ZooKeeper's clients do.</summary>
     public static ClientName None { get; } = new(null, null, null, null);

@@ -9,7 +9,7 @@ namespace GrainKeeper.Common.Jute;
 /// <param name="sessionId">The session to reattach, or 0.</param>
 /// <param name="password">The password of the session. It must never be logged.</param>
 /// <param name="readOnly">Whether the client accepts a read-only server; null if the client is too old to send it.</param>
-public readonly ref struct ConnectRequest(
+internal readonly ref struct ConnectRequest(
     int protocolVersion, long lastZxidSeen, int timeout, long sessionId, ReadOnlySpan<byte> password, bool? readOnly)
 {
     /// <summary>Always 0.</summary>
@@ -64,7 +64,7 @@ public readonly ref struct ConnectRequest(
 /// <param name="sessionId">The session; 0 if it is invalid.</param>
 /// <param name="password">The password of the session, 16 bytes. It must never be logged.</param>
 /// <param name="readOnly">Whether the server is read-only; null to omit it.</param>
-public readonly ref struct ConnectResponse(int protocolVersion, int timeout, long sessionId, ReadOnlySpan<byte> password, bool? readOnly)
+internal readonly ref struct ConnectResponse(int protocolVersion, int timeout, long sessionId, ReadOnlySpan<byte> password, bool? readOnly)
 {
     /// <summary>0 for ZooKeeper clients. For GrainKeeper clients, the number of replies that the session caches for resent requests.</summary>
     public int ProtocolVersion { get; } = protocolVersion;
@@ -122,7 +122,7 @@ public readonly ref struct ConnectResponse(int protocolVersion, int timeout, lon
 /// version. A text is a length and UTF-8, and numbers are big-endian. The reply has the magic number, the server's id
 /// (int) and the refusal. The server's last frame has −100 (int), and the reason why the connection closes.
 /// </remarks>
-public sealed record HandshakeRequest(string Ensemble, string Tree, string Description, int ReplyCacheSize)
+internal sealed record HandshakeRequest(string Ensemble, string Tree, string Description, int ReplyCacheSize)
 {
     /// <summary>The maximum size of the frame in bytes.</summary>
     public const int MaxBytes = 1_024;
@@ -192,7 +192,7 @@ public sealed record HandshakeRequest(string Ensemble, string Tree, string Descr
 /// <summary>The answer to a <see cref="HandshakeRequest"/>. After a refusal the server closes the connection.</summary>
 /// <param name="Server">The id of the server.</param>
 /// <param name="Refusal">The reason why the server refuses the client; empty if it accepts.</param>
-public sealed record HandshakeResponse(int Server, string Refusal)
+internal sealed record HandshakeResponse(int Server, string Refusal)
 {
     /// <summary>Writes the record.</summary>
     public void Write(in JuteWriter writer)

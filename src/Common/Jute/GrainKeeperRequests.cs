@@ -25,7 +25,7 @@ namespace GrainKeeper.Common.Jute;
 /// ephemeral nodes that were created in the same page. One reply searches at most 16 MiB of the log.
 /// </para>
 /// </remarks>
-public readonly ref struct HistoryRequest(ReadOnlySpan<byte> path, bool isRecursive, long after, long upTo, int most)
+internal readonly ref struct HistoryRequest(ReadOnlySpan<byte> path, bool isRecursive, long after, long upTo, int most)
 {
     /// <summary>The node.</summary>
     public ReadOnlySpan<byte> Path { get; } = path;
@@ -72,7 +72,7 @@ public readonly ref struct HistoryRequest(ReadOnlySpan<byte> path, bool isRecurs
 /// <param name="prefix">Return only names with this prefix. For descendants: only paths that begin with the path of the node, a slash and this prefix.</param>
 /// <param name="after">Return only names, or paths, after this one; empty to start at the beginning.</param>
 /// <param name="limit">The maximum number of results; at least 1.</param>
-public readonly ref struct PageRequest(ReadOnlySpan<byte> path, ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> after, int limit)
+internal readonly ref struct PageRequest(ReadOnlySpan<byte> path, ReadOnlySpan<byte> prefix, ReadOnlySpan<byte> after, int limit)
 {
     /// <summary>The top node: its children or its descendants are listed.</summary>
     public ReadOnlySpan<byte> Path { get; } = path;
@@ -122,7 +122,7 @@ public readonly ref struct PageRequest(ReadOnlySpan<byte> path, ReadOnlySpan<byt
 /// The request may end with a path (buffer) and a zxid (long). The response then ends with a bool: whether ACLs may
 /// hide changes of that subtree after that zxid.
 /// </remarks>
-public readonly ref struct ResumeWatchesRequest(long zxid, int ordinal, int mostEvents, StringVector persistent, StringVector persistentRecursive)
+internal readonly ref struct ResumeWatchesRequest(long zxid, int ordinal, int mostEvents, StringVector persistent, StringVector persistentRecursive)
 {
     /// <summary>The last transaction seen; −1 to receive only new events.</summary>
     public long Zxid { get; } = zxid;
@@ -177,7 +177,7 @@ public readonly ref struct ResumeWatchesRequest(long zxid, int ordinal, int most
 }
 
 /// <summary>The state of the watches after a response to <see cref="OpCode.ResumeWatches"/>.</summary>
-public enum ResumeWatchesStatus
+internal enum ResumeWatchesStatus
 {
     /// <summary>There may be more events. The client must repeat the request from the returned position. No watch is set yet.</summary>
     More = 0,

@@ -9,7 +9,7 @@ namespace GrainKeeper.Common.Jute;
 /// bytes before anything is read. It is separate from the readers in <c>Core/Wire</c>, because ZooKeeper defines both the format and the reaction to
 /// malformed data.
 /// </summary>
-public ref struct JuteReader(ReadOnlySpan<byte> input)
+internal ref struct JuteReader(ReadOnlySpan<byte> input)
 {
     private readonly ReadOnlySpan<byte> _input = input;
     private int _position;
@@ -105,4 +105,4 @@ public ref struct JuteReader(ReadOnlySpan<byte> input)
 }
 
 /// <summary>Received bytes are not a valid record: too short, too long, a negative or too large length, or text that is not UTF-8.</summary>
-public sealed class JuteFormatException(string message) : FormatException(message);
+internal sealed class JuteFormatException(string message) : FormatException(message);

@@ -6,7 +6,7 @@ using GrainKeeper.Common.Wire;
 namespace GrainKeeper.Common.Jute;
 
 /// <summary>Writes jute's primitive types, big-endian.</summary>
-public readonly struct JuteWriter(IBufferWriter<byte> output)
+internal readonly struct JuteWriter(IBufferWriter<byte> output)
 {
     private readonly IBufferWriter<byte> _output = output;
 

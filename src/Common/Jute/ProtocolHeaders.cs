@@ -11,7 +11,7 @@ namespace GrainKeeper.Common.Jute;
 /// server answers only when it has also applied everything that was committed until then. On the wire this flag is a bit of the type that no
 /// ZooKeeper operation uses.
 /// </param>
-public readonly record struct RequestHeader(int Xid, OpCode Type, bool IsLinearizable = false)
+internal readonly record struct RequestHeader(int Xid, OpCode Type, bool IsLinearizable = false)
 {
     /// <summary>The size on the wire in bytes.</summary>
     public const int Size = 8;
@@ -51,7 +51,7 @@ public readonly record struct RequestHeader(int Xid, OpCode Type, bool IsLineari
 /// <param name="Xid">The number of the request; −1 for a watch event.</param>
 /// <param name="Zxid">The last transaction that the server has processed.</param>
 /// <param name="Error">The result. A body follows only if it is <see cref="ErrorCode.Ok"/>.</param>
-public readonly record struct ReplyHeader(int Xid, long Zxid, ErrorCode Error)
+internal readonly record struct ReplyHeader(int Xid, long Zxid, ErrorCode Error)
 {
     /// <summary>The size on the wire in bytes.</summary>
     public const int Size = 16;
@@ -75,7 +75,7 @@ public readonly record struct ReplyHeader(int Xid, long Zxid, ErrorCode Error)
 /// <param name="Type">The operation. It is −1 at the end of the list, and for an error result, which is followed by the error code (int).</param>
 /// <param name="Done">Whether this is the end.</param>
 /// <param name="Error">The result of the operation; −1 in requests and at the end.</param>
-public readonly record struct MultiHeader(OpCode Type, bool Done, ErrorCode Error)
+internal readonly record struct MultiHeader(OpCode Type, bool Done, ErrorCode Error)
 {
     /// <summary>The size on the wire in bytes.</summary>
     public const int Size = 9;
@@ -100,7 +100,7 @@ public readonly record struct MultiHeader(OpCode Type, bool Done, ErrorCode Erro
 }
 
 /// <summary>Request numbers with a special meaning.</summary>
-public static class ReservedXid
+internal static class ReservedXid
 {
     /// <summary>A watch event, in replies.</summary>
     public const int Notification = -1;

@@ -6,7 +6,7 @@ namespace GrainKeeper.Common.Jute;
 /// GrainKeeper extension: flags of a create request that restores a copy. The records are ZooKeeper's, so servers of
 /// earlier versions forward them and apply their transactions. An earlier leader answers BadArguments.
 /// </summary>
-public static class RestoreFlags
+internal static class RestoreFlags
 {
     /// <summary>
     /// Added to a <see cref="CreateMode"/>: the administrator may store an ACL that is not valid here. Imported nodes

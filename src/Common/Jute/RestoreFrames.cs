@@ -6,7 +6,7 @@ namespace GrainKeeper.Common.Jute;
 /// The limits of requests with <see cref="RequestHeader.IsRestore"/>. A node can need a longer request than the one
 /// that created it, because the server has appended a sequence number or replaced <c>auth</c> in its ACL.
 /// </summary>
-public static class RestoreFrames
+internal static class RestoreFrames
 {
     /// <summary>The maximum length of such a request in bytes, unless jute.maxbuffer is higher.</summary>
     public const int MaxLength = 16 * 1024 * 1024;

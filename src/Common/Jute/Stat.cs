@@ -32,7 +32,7 @@ public readonly record struct Stat(
     public const int Size = 68;
 
     /// <summary>Writes the record.</summary>
-    public void Write(in JuteWriter writer)
+    internal void Write(in JuteWriter writer)
     {
         var span = writer.GetSpan(Size);
         BinaryPrimitives.WriteInt64BigEndian(span, Czxid);
@@ -51,7 +51,7 @@ public readonly record struct Stat(
 
     /// <summary>Reads a record.</summary>
     /// <exception cref="JuteFormatException">The input is too short.</exception>
-    public static Stat Read(scoped ref JuteReader reader) => new(
+    internal static Stat Read(scoped ref JuteReader reader) => new(
         reader.ReadLong(),
         reader.ReadLong(),
         reader.ReadLong(),

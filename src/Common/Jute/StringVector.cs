@@ -1,7 +1,7 @@
 namespace GrainKeeper.Common.Jute;
 
 /// <summary>A vector of strings in its wire format, validated but not copied: <c>foreach (var text in vector)</c> returns UTF-8 spans.</summary>
-public readonly ref struct StringVector
+internal readonly ref struct StringVector
 {
     private readonly ReadOnlySpan<byte> _raw;
 

@@ -4,7 +4,7 @@ namespace GrainKeeper.Common.Jute;
 /// Arithmetic for the numbers of a session's writes: 1, 2, 3, …, and 1 again after <see cref="int.MaxValue"/>. There are no gaps, so the last number
 /// determines the next one. Because the numbers wrap around, a number precedes another one if it is less than half of the range behind it.
 /// </summary>
-public static class WriteSequenceNumber
+internal static class WriteSequenceNumber
 {
     private const int HalfWay = 1 << 30;
 

@@ -6,7 +6,7 @@ namespace GrainKeeper.Common.Jute;
 /// <param name="type">Always 0.</param>
 /// <param name="scheme">The scheme in UTF-8.</param>
 /// <param name="auth">The credentials. They must never be logged.</param>
-public readonly ref struct AuthPacket(int type, ReadOnlySpan<byte> scheme, ReadOnlySpan<byte> auth)
+internal readonly ref struct AuthPacket(int type, ReadOnlySpan<byte> scheme, ReadOnlySpan<byte> auth)
 {
     /// <summary>Always 0.</summary>
     public int Type { get; } = type;
@@ -43,7 +43,7 @@ public readonly ref struct AuthPacket(int type, ReadOnlySpan<byte> scheme, ReadO
 /// <param name="acl">The ACL.</param>
 /// <param name="flags">A <see cref="CreateMode"/>, not validated.</param>
 /// <param name="ttl">The time to live in milliseconds; createTTL only.</param>
-public readonly ref struct CreateRequest(
+internal readonly ref struct CreateRequest(
     ReadOnlySpan<byte> path, ReadOnlySpan<byte> data, bool dataIsNull, AclVector acl, int flags, long ttl = 0)
 {
     /// <summary>The path in UTF-8.</summary>
@@ -96,7 +96,7 @@ public readonly ref struct CreateRequest(
 /// <summary>Requests addWatch (with a mode), checkWatches and removeWatches (with a watcher type).</summary>
 /// <param name="path">The path in UTF-8.</param>
 /// <param name="mode">The mode, or the watcher type.</param>
-public readonly ref struct PathModeRequest(ReadOnlySpan<byte> path, int mode)
+internal readonly ref struct PathModeRequest(ReadOnlySpan<byte> path, int mode)
 {
     /// <summary>The path in UTF-8.</summary>
     public ReadOnlySpan<byte> Path { get; } = path;
@@ -126,7 +126,7 @@ public readonly ref struct PathModeRequest(ReadOnlySpan<byte> path, int mode)
 /// the response to create and sync.
 /// </summary>
 /// <param name="path">The path in UTF-8.</param>
-public readonly ref struct PathRecord(ReadOnlySpan<byte> path)
+internal readonly ref struct PathRecord(ReadOnlySpan<byte> path)
 {
     /// <summary>The path in UTF-8.</summary>
     public ReadOnlySpan<byte> Path { get; } = path;
@@ -149,7 +149,7 @@ public readonly ref struct PathRecord(ReadOnlySpan<byte> path)
 /// <summary>Requests delete and check.</summary>
 /// <param name="path">The path in UTF-8.</param>
 /// <param name="version">The required version; −1 for any.</param>
-public readonly ref struct PathVersionRequest(ReadOnlySpan<byte> path, int version)
+internal readonly ref struct PathVersionRequest(ReadOnlySpan<byte> path, int version)
 {
     /// <summary>The path in UTF-8.</summary>
     public ReadOnlySpan<byte> Path { get; } = path;
@@ -177,7 +177,7 @@ public readonly ref struct PathVersionRequest(ReadOnlySpan<byte> path, int versi
 /// <summary>Requests exists, getData, getChildren, getChildren2.</summary>
 /// <param name="path">The path in UTF-8.</param>
 /// <param name="watch">Whether to set a watch.</param>
-public readonly ref struct PathWatchRequest(ReadOnlySpan<byte> path, bool watch)
+internal readonly ref struct PathWatchRequest(ReadOnlySpan<byte> path, bool watch)
 {
     /// <summary>The path in UTF-8.</summary>
     public ReadOnlySpan<byte> Path { get; } = path;
@@ -207,7 +207,7 @@ public readonly ref struct PathWatchRequest(ReadOnlySpan<byte> path, bool watch)
 /// <param name="leaving">The ids of the servers to remove, comma-separated.</param>
 /// <param name="newMembers">All members, as an alternative to the other two.</param>
 /// <param name="currentConfiguration">The required version of the present configuration; −1 for any.</param>
-public readonly ref struct ReconfigRequest(
+internal readonly ref struct ReconfigRequest(
     ReadOnlySpan<byte> joining,
     ReadOnlySpan<byte> leaving,
     ReadOnlySpan<byte> newMembers,
@@ -250,7 +250,7 @@ public readonly ref struct ReconfigRequest(
 /// <param name="path">The path in UTF-8.</param>
 /// <param name="acl">The ACL.</param>
 /// <param name="version">The required version; −1 for any.</param>
-public readonly ref struct SetAclRequest(ReadOnlySpan<byte> path, AclVector acl, int version)
+internal readonly ref struct SetAclRequest(ReadOnlySpan<byte> path, AclVector acl, int version)
 {
     /// <summary>The path in UTF-8.</summary>
     public ReadOnlySpan<byte> Path { get; } = path;
@@ -285,7 +285,7 @@ public readonly ref struct SetAclRequest(ReadOnlySpan<byte> path, AclVector acl,
 /// <param name="data">The data; empty if it is null.</param>
 /// <param name="dataIsNull">Whether the data is null rather than empty.</param>
 /// <param name="version">The required version; −1 for any.</param>
-public readonly ref struct SetDataRequest(ReadOnlySpan<byte> path, ReadOnlySpan<byte> data, bool dataIsNull, int version)
+internal readonly ref struct SetDataRequest(ReadOnlySpan<byte> path, ReadOnlySpan<byte> data, bool dataIsNull, int version)
 {
     /// <summary>The path in UTF-8.</summary>
     public ReadOnlySpan<byte> Path { get; } = path;
@@ -325,7 +325,7 @@ public readonly ref struct SetDataRequest(ReadOnlySpan<byte> path, ReadOnlySpan<
 /// <param name="child">Nodes with a watch on their children.</param>
 /// <param name="persistent">The nodes with a persistent watch.</param>
 /// <param name="persistentRecursive">The nodes with a persistent recursive watch.</param>
-public readonly ref struct SetWatchesRequest(
+internal readonly ref struct SetWatchesRequest(
     long relativeZxid, StringVector data, StringVector exist, StringVector child, StringVector persistent, StringVector persistentRecursive)
 {
     /// <summary>The last zxid that the client has seen.</summary>

@@ -5,7 +5,7 @@ namespace GrainKeeper.Common.Jute;
 /// <summary>Responses create2, createContainer and createTTL.</summary>
 /// <param name="path">The path in UTF-8.</param>
 /// <param name="stat">The node's stat.</param>
-public readonly ref struct Create2Response(ReadOnlySpan<byte> path, Stat stat)
+internal readonly ref struct Create2Response(ReadOnlySpan<byte> path, Stat stat)
 {
     /// <summary>The path in UTF-8.</summary>
     public ReadOnlySpan<byte> Path { get; } = path;
@@ -33,7 +33,7 @@ public readonly ref struct Create2Response(ReadOnlySpan<byte> path, Stat stat)
 /// <summary>Response getACL.</summary>
 /// <param name="acl">The ACL.</param>
 /// <param name="stat">The node's stat.</param>
-public readonly ref struct GetAclResponse(AclVector acl, Stat stat)
+internal readonly ref struct GetAclResponse(AclVector acl, Stat stat)
 {
     /// <summary>The ACL.</summary>
     public AclVector Acl { get; } = acl;
@@ -61,7 +61,7 @@ public readonly ref struct GetAclResponse(AclVector acl, Stat stat)
 /// <summary>Response getChildren2.</summary>
 /// <param name="children">The names.</param>
 /// <param name="stat">The node's stat.</param>
-public readonly ref struct GetChildren2Response(StringVector children, Stat stat)
+internal readonly ref struct GetChildren2Response(StringVector children, Stat stat)
 {
     /// <summary>The names.</summary>
     public StringVector Children { get; } = children;
@@ -88,7 +88,7 @@ public readonly ref struct GetChildren2Response(StringVector children, Stat stat
 
 /// <summary>Responses getChildren and getEphemerals.</summary>
 /// <param name="children">The names, or the paths of ephemerals.</param>
-public readonly ref struct GetChildrenResponse(StringVector children)
+internal readonly ref struct GetChildrenResponse(StringVector children)
 {
     /// <summary>The names, or the paths of ephemerals.</summary>
     public StringVector Children { get; } = children;
@@ -112,7 +112,7 @@ public readonly ref struct GetChildrenResponse(StringVector children)
 /// <param name="data">The data; empty if it is null.</param>
 /// <param name="dataIsNull">Whether the data is null rather than empty.</param>
 /// <param name="stat">The node's stat.</param>
-public readonly ref struct GetDataResponse(ReadOnlySpan<byte> data, bool dataIsNull, Stat stat)
+internal readonly ref struct GetDataResponse(ReadOnlySpan<byte> data, bool dataIsNull, Stat stat)
 {
     /// <summary>The data; empty if it is null.</summary>
     public ReadOnlySpan<byte> Data { get; } = data;
@@ -144,7 +144,7 @@ public readonly ref struct GetDataResponse(ReadOnlySpan<byte> data, bool dataIsN
 /// <param name="type">The type of the event (WatchEventType).</param>
 /// <param name="state">The state of the client; 3 means connected.</param>
 /// <param name="path">The path in UTF-8.</param>
-public readonly ref struct WatcherEvent(int type, int state, ReadOnlySpan<byte> path)
+internal readonly ref struct WatcherEvent(int type, int state, ReadOnlySpan<byte> path)
 {
     /// <summary>The type of the event (WatchEventType).</summary>
     public int Type { get; } = type;
@@ -175,7 +175,7 @@ public readonly ref struct WatcherEvent(int type, int state, ReadOnlySpan<byte> 
 }
 
 /// <summary>Response whoAmI: the identities of the connection in their wire format, <c>foreach (var item in response)</c>.</summary>
-public readonly ref struct WhoAmIResponse
+internal readonly ref struct WhoAmIResponse
 {
     private readonly ReadOnlySpan<byte> _raw;
 

@@ -5,7 +5,7 @@ namespace GrainKeeper.Common.Migration;
 /// <summary>
 /// An administrator's action in the migration from a running ZooKeeper ensemble. The server that receives it distributes the resulting decision to all servers of its ensemble.
 /// </summary>
-public enum MigrationAction
+internal enum MigrationAction
 {
     /// <summary>Only return the status.</summary>
     None = 0,
@@ -24,7 +24,7 @@ public enum MigrationAction
 }
 
 /// <summary>The progress of a migration on one server.</summary>
-public enum MigrationState
+internal enum MigrationState
 {
     /// <summary>The server follows no ZooKeeper ensemble.</summary>
     None = 0,
@@ -47,7 +47,7 @@ public enum MigrationState
 
 /// <summary>A request about the migration. Only the administrator may send it.</summary>
 [Immutable, Alias("gk.MigrationRequest")]
-public sealed record MigrationRequest
+internal sealed record MigrationRequest
 {
     /// <summary>The maximum number of addresses in <see cref="Source"/>.</summary>
     public const int MaxServers = 255;

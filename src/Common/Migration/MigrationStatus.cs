@@ -2,7 +2,7 @@ namespace GrainKeeper.Common.Migration;
 
 /// <summary>The answer to a <see cref="MigrationRequest"/>: the progress of the migration on one server.</summary>
 [Immutable, Alias("gk.MigrationStatus")]
-public sealed record MigrationStatus
+internal sealed record MigrationStatus
 {
     /// <summary>The number of epochs that ZooKeeper may use during a migration. The switch raises the epochs of the new servers by at least this number.</summary>
     public const int EpochsOfMigration = 1_000_000;

@@ -2,7 +2,7 @@ namespace GrainKeeper.Common.Quorum;
 
 /// <summary>The number of a leadership period: the high half of a <see cref="Zxid"/>. Range 0 (none yet) to 2^31 − 1.</summary>
 /// <param name="Value">The number.</param>
-public readonly record struct Epoch(int Value) : IComparable<Epoch>
+internal readonly record struct Epoch(int Value) : IComparable<Epoch>
 {
     /// <summary>The epoch before the first leader.</summary>
     public static Epoch None => default;

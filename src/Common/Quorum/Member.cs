@@ -7,4 +7,4 @@ namespace GrainKeeper.Common.Quorum;
 /// <param name="Role">Whether it votes.</param>
 /// <param name="Weight">The weight, 0 or more; default 1. The vote of a participant with weight 0 does not count, and it cannot lead. ZooKeeper's <c>weight.N</c>.</param>
 /// <param name="Group">The group in a hierarchical quorum, or null without groups. ZooKeeper's <c>group.N</c>.</param>
-public sealed record Member(ServerId Id, MemberRole Role, int Weight = 1, int? Group = null);
+internal sealed record Member(ServerId Id, MemberRole Role, int Weight = 1, int? Group = null);

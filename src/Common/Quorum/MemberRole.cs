@@ -14,7 +14,7 @@ public enum MemberRole
 }
 
 /// <summary>The role of a server in one tree, for election, broadcast and monitoring. Election messages contain the values as bytes.</summary>
-public enum ReplicaRole
+internal enum ReplicaRole
 {
     /// <summary>Has no leader and looks for one.</summary>
     Looking = 0,

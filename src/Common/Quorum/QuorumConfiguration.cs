@@ -6,7 +6,7 @@ namespace GrainKeeper.Common.Quorum;
 /// The members of an ensemble, and the rule for quorums among its participants: a weighted majority or, with groups, a weighted majority in each of a
 /// majority of the groups (ZooKeeper's QuorumMaj and QuorumHierarchical). Immutable.
 /// </summary>
-public sealed class QuorumConfiguration
+internal sealed class QuorumConfiguration
 {
     /// <summary>The maximum number of servers in an ensemble.</summary>
     public const int MaxServers = 255;

@@ -9,7 +9,7 @@ namespace GrainKeeper.Common.Quorum;
 /// of each, big-endian. The encoding is self-delimiting, so other data may follow. An id takes one byte in format 1 and two in format 2, which is
 /// used only if an id does not fit one byte.
 /// </summary>
-public static class QuorumConfigurationCodec
+internal static class QuorumConfigurationCodec
 {
     // The formats. The value is also the number of bytes that an id takes.
     private const byte ShortIds = 1;

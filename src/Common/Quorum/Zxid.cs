@@ -5,7 +5,7 @@ namespace GrainKeeper.Common.Quorum;
 /// Counters start at 1; counter 0 denotes the start of an epoch.
 /// </summary>
 /// <param name="Value">The 64 bits as ZooKeeper sends them.</param>
-public readonly record struct Zxid(long Value) : IComparable<Zxid>
+internal readonly record struct Zxid(long Value) : IComparable<Zxid>
 {
     /// <summary>The counter after which a leader must start a new epoch.</summary>
     public const uint LastCounter = uint.MaxValue;

@@ -42,7 +42,7 @@ public readonly record struct HistoryId
 /// <param name="Id">The identity that it has stored, or <see cref="HistoryId.None"/>.</param>
 /// <param name="HasTransactions">Whether it has transactions. Without any, it may adopt another identity.</param>
 /// <param name="EmptyReason">Valid only while the server has not entered an epoch.</param>
-public readonly record struct HistoryOrigin(HistoryId Id, bool HasTransactions, EmptyReason EmptyReason)
+internal readonly record struct HistoryOrigin(HistoryId Id, bool HasTransactions, EmptyReason EmptyReason)
 {
     /// <summary>Begins the problem of a foreign replica. Version 0.4.0 recognizes it by these words.</summary>
     public const string Conflict = "its data has another origin";
@@ -59,7 +59,7 @@ public readonly record struct HistoryOrigin(HistoryId Id, bool HasTransactions, 
 }
 
 /// <summary>Why a replica has never entered an epoch. The values are sent between servers.</summary>
-public enum EmptyReason
+internal enum EmptyReason
 {
     /// <summary>The server is new, or it has lost its data.</summary>
     Unknown = 0,

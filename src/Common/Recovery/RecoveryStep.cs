@@ -3,7 +3,7 @@ using System.Diagnostics;
 namespace GrainKeeper.Common.Recovery;
 
 /// <summary>An order of a <c>RecoveryPlan</c> for one replica. The values are sent to servers.</summary>
-public enum RecoveryStep
+internal enum RecoveryStep
 {
     /// <summary>Take part in an election: <c>ZabInput.RecoveryOrdered</c>.</summary>
     Elect = 0,

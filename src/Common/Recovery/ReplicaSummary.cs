@@ -8,7 +8,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Common.Recovery;
 
 /// <summary>The condition of one server's data of one tree. The values are sent between servers.</summary>
-public enum ReplicaCondition
+internal enum ReplicaCondition
 {
     /// <summary>The replica is not loaded yet, or does not answer.</summary>
     Unknown = 0,
@@ -33,7 +33,7 @@ public enum ReplicaCondition
 }
 
 /// <summary>Classifies conditions.</summary>
-public static class ReplicaConditions
+internal static class ReplicaConditions
 {
     /// <summary>Whether the replica must copy the leader's data before its vote proves anything.</summary>
     public static bool NeedsCopy(this ReplicaCondition condition) => condition
@@ -44,7 +44,7 @@ public static class ReplicaConditions
 /// <summary>What a server has of a tree, as it reports it to its peers and to <c>RecoveryPlan</c>.</summary>
 /// <param name="Server">The server.</param>
 /// <param name="Condition">The condition of its data.</param>
-public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
+internal sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
 {
     /// <summary>The identity of the history; none if the server has none, or runs 0.4.0 or earlier.</summary>
     public HistoryId History { get; init; }
@@ -273,4 +273,4 @@ public sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
 /// <summary>The end of an epoch in a history. A snapshot does not show which earlier zxids it contains.</summary>
 /// <param name="Last">The last transaction of the epoch.</param>
 /// <param name="Next">The epoch of the next transaction.</param>
-public readonly record struct EpochEnd(Zxid Last, Epoch Next);
+internal readonly record struct EpochEnd(Zxid Last, Epoch Next);

@@ -8,7 +8,7 @@ namespace GrainKeeper.Common.Servers;
 /// <param name="Trees">The names of the trees running on it, sorted, including the root tree.</param>
 /// <param name="Version">The product's version.</param>
 [Immutable, Alias("gk.ServerInfo")]
-public sealed record ServerInfo(
+internal sealed record ServerInfo(
     int Server,
     ServerDescription[] Servers,
     string[] Trees,
@@ -20,7 +20,7 @@ public sealed record ServerInfo(
 /// </summary>
 /// <param name="ConnectString">The ensemble's gateways, the host's own first.</param>
 /// <param name="ClusterId">The ensemble's name.</param>
-public sealed record CohostedClientDefaults(string ConnectString, string ClusterId)
+internal sealed record CohostedClientDefaults(string ConnectString, string ClusterId)
 {
     /// <summary>The reason why a client without TLS cannot use these servers; null if it can.</summary>
     internal string? PlaintextProblem { get; init; }

@@ -25,7 +25,7 @@ namespace GrainKeeper.Common.Standby;
 /// Distinguishes a detached standby from the ensemble that it has copied; 0 in the original. Tickets and the ids
 /// of programs' transactions include it, so that neither ensemble finishes the other's transactions.
 /// </param>
-public readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, long Copy)
+internal readonly record struct Lineage(Epoch CompleteFrom, Epoch AcceptorsFrom, long Copy)
 {
     /// <summary>The virtual node from which clients read the lineage, below any chroot.</summary>
     public const string Path = "/zookeeper/lineage";

@@ -1,7 +1,7 @@
 namespace GrainKeeper.Common.Standby;
 
 /// <summary>The role of an ensemble in a pair or migration. The numbers are part of the protocol.</summary>
-public enum PairRole
+internal enum PairRole
 {
     /// <summary>The server runs version 0.3.0, which reports no role.</summary>
     Unknown = 0,

@@ -4,7 +4,7 @@ using GrainKeeper.Contracts.Transactions;
 namespace GrainKeeper.Common.Standby;
 
 /// <summary>An operation on a pair of ensembles (an active one and its standby). It is sent to one server's replica of a tree.</summary>
-public enum StandbyAction
+internal enum StandbyAction
 {
     /// <summary>Only return the report. Needs no permission.</summary>
     None = 0,
@@ -56,7 +56,7 @@ public enum StandbyAction
 }
 
 /// <summary>A request about a pair of ensembles. Only the administrator, or a server of the pair, may change anything.</summary>
-public sealed record StandbyRequest
+internal sealed record StandbyRequest
 {
     /// <summary>What to do.</summary>
     public StandbyAction Action { get; init; }
@@ -143,7 +143,7 @@ public sealed record StandbyRequest
 }
 
 /// <summary>The response to a <see cref="StandbyRequest"/>: one server's view of the pair, in one tree.</summary>
-public sealed record StandbyReport
+internal sealed record StandbyReport
 {
     /// <summary>Why the request was refused, and the remedy; empty if it was carried out.</summary>
     public string Refusal { get; init; } = string.Empty;

@@ -7,7 +7,7 @@ namespace GrainKeeper.Common.Transactions;
 /// <param name="Problem">Why it cannot take part at present; null if it can, or if this server does not drive it.</param>
 /// <param name="Prepared">This ensemble's transactions that were prepared in it at the last successful query, oldest first.</param>
 [Immutable, Alias("gk.DatabaseSummary")]
-public sealed record DatabaseSummary(string Participant, string? Problem, PreparedInDatabase[] Prepared)
+internal sealed record DatabaseSummary(string Participant, string? Problem, PreparedInDatabase[] Prepared)
 {
     /// <summary>
     /// The tree whose log stores the database's transaction records. The leader of that tree drives the database: it prepares and finishes transactions in it.

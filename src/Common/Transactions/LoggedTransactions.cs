@@ -7,7 +7,7 @@ namespace GrainKeeper.Common.Transactions;
 /// <param name="Trees">The state of the server's copy of each tree.</param>
 /// <param name="IsCut">Whether the list was truncated at the limit.</param>
 [Immutable, Alias("gk.LoggedTransactions")]
-public sealed record LoggedTransactions(TransactionSummary[] Parties, TreeStanding[] Trees, bool IsCut);
+internal sealed record LoggedTransactions(TransactionSummary[] Parties, TreeStanding[] Trees, bool IsCut);
 
 /// <summary>
 /// Merges the transaction roles (parties) that the servers host with the roles that are found in their logs. A tree's leader has the most recent

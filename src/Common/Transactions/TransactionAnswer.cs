@@ -11,7 +11,7 @@ namespace GrainKeeper.Common.Transactions;
 /// server 0; <see cref="KnownLeader"/> distinguishes the two.</param>
 /// <param name="AskWithin">With <see cref="TransactionStatus.Allotted"/>: the time in milliseconds from now during which a repeated submission returns the outcome; after that the servers may have forgotten it.</param>
 [Immutable, Alias("gk.TransactionAnswer")]
-public sealed record TransactionAnswer(
+internal sealed record TransactionAnswer(
     TransactionStatus Status,
     string? Transaction,
     string Reason,

@@ -8,7 +8,7 @@ namespace GrainKeeper.Common.Transactions;
 /// <param name="Seal">The seal that was issued with the id; empty for callers that did not allocate it.</param>
 /// <param name="Proofs">The caller's proofs of identity; at most <see cref="TransactionProof.MaxCount"/>.</param>
 [Immutable, Alias("gk.TransactionQuery")]
-public sealed record TransactionQuery(
+internal sealed record TransactionQuery(
     string Transaction,
     long Until,
     byte[] Seal,

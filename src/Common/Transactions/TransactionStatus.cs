@@ -2,7 +2,7 @@ namespace GrainKeeper.Common.Transactions;
 
 /// <summary>The status of a transaction, or the result of a request about one.</summary>
 [GenerateSerializer, Alias("gk.TransactionStatus")]
-public enum TransactionStatus
+internal enum TransactionStatus
 {
     /// <summary>It is running; there is no outcome yet.</summary>
     Running = 0,

@@ -13,7 +13,7 @@ namespace GrainKeeper.Common.Transactions;
 /// <param name="Sites">For Paxos Commit: the servers that host the 2F+1 acceptors. Choose an odd number of the servers that were returned with the
 /// id, and use the same servers in every submission of that id. Empty for other protocols.</param>
 [Immutable, Alias("gk.TransactionSubmission")]
-public sealed record TransactionSubmission(
+internal sealed record TransactionSubmission(
     string Transaction,
     int Protocol,
     string[] Participants,

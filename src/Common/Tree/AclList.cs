@@ -204,7 +204,7 @@ public sealed class AclList : IReadOnlyList<AclEntry>, IEquatable<AclList>
 }
 
 /// <summary>Converts ACLs from and to ZooKeeper's wire format.</summary>
-public static class AclJuteConverter
+internal static class AclJuteConverter
 {
     /// <summary>Creates a list from a vector. Permissions, schemes and ids are not checked, and unknown permission bits are kept.</summary>
     /// <exception cref="JuteFormatException">There are more than <see cref="AclList.MaxEntries"/> entries, or text is not UTF-8.</exception>

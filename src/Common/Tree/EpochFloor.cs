@@ -12,7 +12,7 @@ namespace GrainKeeper.Common.Tree;
 /// An ordinary client that raises the floor of the root tree must not raise other trees' tokens. So the leader marks
 /// its number with a leading zero, and other trees do not follow it.
 /// </remarks>
-public static class EpochFloor
+internal static class EpochFloor
 {
     /// <summary>The node. Its data is the epoch as a decimal number.</summary>
     public const string Path = "/zookeeper/config/epoch";

@@ -7,7 +7,7 @@ namespace GrainKeeper.Common.Tree;
 /// Validates UTF-8 paths by the rules of ZooKeeper's PathUtils. Characters outside Unicode's Basic Multilingual Plane are not allowed, because Java
 /// represents them as surrogates, which ZooKeeper rejects.
 /// </summary>
-public static class PathValidator
+internal static class PathValidator
 {
     /// <summary>Validates a path.</summary>
     /// <param name="path">The path in UTF-8.</param>
@@ -89,7 +89,7 @@ public static class PathValidator
 /// <summary>The result of a path validation.</summary>
 /// <param name="Rule">The violated rule; <see cref="PathRule.None"/> if the path is valid.</param>
 /// <param name="Position">The position of the problem, in characters from the start of the path.</param>
-public readonly record struct PathValidationResult(PathRule Rule, int Position)
+internal readonly record struct PathValidationResult(PathRule Rule, int Position)
 {
     /// <summary>Whether the path is valid.</summary>
     public bool IsValid => Rule == PathRule.None;
@@ -110,7 +110,7 @@ public readonly record struct PathValidationResult(PathRule Rule, int Position)
 }
 
 /// <summary>The rules for paths (ZooKeeper's PathUtils).</summary>
-public enum PathRule
+internal enum PathRule
 {
     /// <summary>The path is valid.</summary>
     None = 0,

@@ -6,7 +6,7 @@ namespace GrainKeeper.Common.Tree;
 /// A virtual node with the settings of a server that affect its clients, as lines of <c>key=value</c>. Only getData
 /// finds it. It contains no secrets, because every admitted client may read it.
 /// </summary>
-public static class SettingsNode
+internal static class SettingsNode
 {
     /// <summary>The node.</summary>
     public const string Path = "/zookeeper/settings";

@@ -10,7 +10,7 @@ namespace GrainKeeper.Common.Watches;
 /// <param name="Ordinal">
 /// The event's number within the transaction, from 1. A node that is created, changed or deleted has one event. After a creation or deletion, another one follows for the parent's children.
 /// </param>
-public readonly record struct WatchEventPosition(Zxid Zxid, int Ordinal) : IComparable<WatchEventPosition>
+internal readonly record struct WatchEventPosition(Zxid Zxid, int Ordinal) : IComparable<WatchEventPosition>
 {
     /// <summary>The number after all events of a transaction.</summary>
     public const int End = int.MaxValue;

@@ -98,7 +98,7 @@ internal static class BufferWriterExtensions
 }
 
 /// <summary>A buffer writer that can reference long byte sequences instead of copying them.</summary>
-public interface IGatheringWriter : IBufferWriter<byte>
+internal interface IGatheringWriter : IBufferWriter<byte>
 {
     /// <summary>Appends existing bytes without a copy.</summary>
     /// <param name="bytes">The bytes, which must not change from now on.</param>

@@ -5,7 +5,7 @@ namespace GrainKeeper.Common.Wire;
 /// limit of a container. So an allocation can fail although half of the heap is free. This class then forces a compacting collection that releases
 /// the regions, and tries again. The collection takes as long as moving all live objects, so it runs only after a failure.
 /// </summary>
-public static class RetryingAllocator
+internal static class RetryingAllocator
 {
     /// <summary>Allocates an array with undefined content.</summary>
     /// <exception cref="OutOfMemoryException">The memory is insufficient even after the collection.</exception>

@@ -3,6 +3,7 @@ using GrainKeeper.Client.Administration;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Status;
 using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Servers;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Console.Live;
 using GrainKeeper.Console.Standby;

@@ -9,7 +9,7 @@ namespace GrainKeeper.Contracts.Administration;
 /// earlier versions do not implement this interface.
 /// </summary>
 [Alias("gk.ITreeAdministrationGrain")]
-public interface ITreeAdministrationGrain : IGrainWithStringKey
+internal interface ITreeAdministrationGrain : IGrainWithStringKey
 {
     /// <summary>Transfers the tree's leadership to another server. Works only on the current leader.</summary>
     [AlwaysInterleave, Alias("HandOver")]
@@ -62,20 +62,20 @@ public interface ITreeAdministrationGrain : IGrainWithStringKey
 /// <param name="Successor">The server that should lead; null selects the one that leads the fewest trees.</param>
 /// <param name="Proofs">The caller's proofs of identity.</param>
 [GenerateSerializer, Immutable, Alias("gk.HandOverRequest")]
-public sealed record LeadershipTransferRequest([property: Id(0)] int? Successor, [property: Id(1)] TransactionProof[] Proofs);
+internal sealed record LeadershipTransferRequest([property: Id(0)] int? Successor, [property: Id(1)] TransactionProof[] Proofs);
 
 /// <summary>The result of a request to transfer a tree's leadership.</summary>
 /// <param name="Successor">The new leader; null if leadership does not change.</param>
 /// <param name="Leader">If the called server does not lead the tree: the leader that it knows. Null if it leads, or knows no leader.</param>
 /// <param name="Reason">Why leadership does not change; empty if it does.</param>
 [GenerateSerializer, Immutable, Alias("gk.HandOverAnswer")]
-public sealed record LeadershipTransferResponse([property: Id(0)] int? Successor, [property: Id(1)] int? Leader, [property: Id(2)] string Reason);
+internal sealed record LeadershipTransferResponse([property: Id(0)] int? Successor, [property: Id(1)] int? Leader, [property: Id(2)] string Reason);
 
 /// <summary>A consistent cut of several trees.</summary>
 /// <param name="Zxids">The last transaction of each tree in the cut, in the order of the request; empty if no cut was found.</param>
 /// <param name="Reason">Why no cut was found; empty if one was.</param>
 [GenerateSerializer, Immutable, Alias("gk.MomentAnswer")]
-public sealed record ConsistentCutResponse([property: Id(0)] long[] Zxids, [property: Id(1)] string Reason);
+internal sealed record ConsistentCutResponse([property: Id(0)] long[] Zxids, [property: Id(1)] string Reason);
 
 /// <summary>A request to pause a tree's writes, or to query the tree during a pause.</summary>
 /// <param name="PauseId">The pause's number, not 0.</param>
@@ -83,7 +83,7 @@ public sealed record ConsistentCutResponse([property: Id(0)] long[] Zxids, [prop
 /// <param name="QueriedTransactions">The ids of additional distributed transactions whose state the answer must include.</param>
 /// <param name="Proofs">The caller's proofs of identity.</param>
 [GenerateSerializer, Immutable, Alias("gk.PauseRequest")]
-public sealed record WritePauseRequest(
+internal sealed record WritePauseRequest(
     [property: Id(0)] long PauseId,
     [property: Id(1)] bool StartsPause,
     [property: Id(2)] string[] QueriedTransactions,
@@ -103,7 +103,7 @@ public sealed record WritePauseRequest(
 /// <param name="Transactions">The distributed transactions that the tree has voted for and not finished, and those that the request has named.</param>
 /// <param name="Reason">Why the tree is not paused; empty if it is.</param>
 [GenerateSerializer, Immutable, Alias("gk.PauseAnswer")]
-public sealed record WritePauseResponse([property: Id(0)] int Epoch, [property: Id(1)] long LastChange, [property: Id(2)] PausedTreeTransaction[] Transactions, [property: Id(3)] string Reason);
+internal sealed record WritePauseResponse([property: Id(0)] int Epoch, [property: Id(1)] long LastChange, [property: Id(2)] PausedTreeTransaction[] Transactions, [property: Id(3)] string Reason);
 
 /// <summary>The state of a distributed transaction (an atomic commit) in a paused tree.</summary>
 /// <param name="Transaction">Its id.</param>
@@ -111,4 +111,4 @@ public sealed record WritePauseResponse([property: Id(0)] int Epoch, [property: 
 /// <param name="IsCommitted">Whether the tree's records contain its commit.</param>
 /// <param name="Protocol">1 2PC, 2 3PC, 3 Paxos Commit; 0 if unknown.</param>
 [GenerateSerializer, Immutable, Alias("gk.PausedParty")]
-public sealed record PausedTreeTransaction([property: Id(0)] string Transaction, [property: Id(1)] bool IsOpen, [property: Id(2)] bool IsCommitted, [property: Id(3)] int Protocol);
+internal sealed record PausedTreeTransaction([property: Id(0)] string Transaction, [property: Id(1)] bool IsOpen, [property: Id(2)] bool IsCommitted, [property: Id(3)] int Protocol);

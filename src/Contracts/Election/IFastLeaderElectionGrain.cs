@@ -9,7 +9,7 @@ namespace GrainKeeper.Contracts.Election;
 /// which silo owns the tree's writes.
 /// </summary>
 [Alias("gk.IFastLeaderElectionGrain")]
-public interface IFastLeaderElectionGrain : IPeerGrain
+internal interface IFastLeaderElectionGrain : IPeerGrain
 {
     /// <summary>Returns this server's current vote and state.</summary>
     [AlwaysInterleave, Alias("GetStatus")]
@@ -27,7 +27,7 @@ public interface IFastLeaderElectionGrain : IPeerGrain
 /// <param name="VoteEpoch">That server's epoch, from the vote.</param>
 /// <param name="Decisions">The number of elections that this process has completed.</param>
 [GenerateSerializer, Immutable, Alias("gk.ElectionStatus")]
-public sealed record ElectionStatus(
+internal sealed record ElectionStatus(
     [property: Id(0)] string Tree,
     [property: Id(1)] int Server,
     [property: Id(2)] int Algorithm,

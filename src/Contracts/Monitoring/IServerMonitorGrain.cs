@@ -11,7 +11,7 @@ namespace GrainKeeper.Contracts.Monitoring;
 /// this interface. A call returns no data unless it proves that the caller is a server (see <see cref="DelegatedCredentials"/>).
 /// </summary>
 [Alias("gk.IServerMonitorGrain")]
-public interface IServerMonitorGrain : IGrainWithStringKey
+internal interface IServerMonitorGrain : IGrainWithStringKey
 {
     /// <summary>Returns those of the given sessions that are connected to this server.</summary>
     /// <param name="call">The user's credentials, with the calling server's proof.</param>
@@ -108,7 +108,7 @@ public interface IServerMonitorGrain : IGrainWithStringKey
 /// <param name="Watches">The number of paths that it watches.</param>
 /// <param name="Paths">The first of these paths that the requesting user may see.</param>
 [GenerateSerializer, Immutable, Alias("gk.ConnectedSession")]
-public sealed record ConnectedSession(
+internal sealed record ConnectedSession(
     [property: Id(0)] long Session,
     [property: Id(1)] int Server,
     [property: Id(2)] string Address,
@@ -122,13 +122,13 @@ public sealed record ConnectedSession(
 /// <param name="Flushes">Flushes of the log to disk, by latency.</param>
 /// <param name="Leader">The leader of the root tree at the end of the interval, as known to the server; null if it knew none.</param>
 [GenerateSerializer, Immutable, Alias("gk.LoadSample")]
-public sealed record LoadSample([property: Id(0)] int[] Reads, [property: Id(1)] int[] Updates, [property: Id(2)] int[] Flushes, [property: Id(3)] int? Leader);
+internal sealed record LoadSample([property: Id(0)] int[] Reads, [property: Id(1)] int[] Updates, [property: Id(2)] int[] Flushes, [property: Id(3)] int? Leader);
 
 /// <summary>The client load of a server in the last minutes.</summary>
 /// <param name="Now">The server's clock, in ms: the wall clock at its start plus the monotonic time since then, so that it never jumps.</param>
 /// <param name="Samples">The samples, oldest first; the last one ended at the last full interval before <paramref name="Now"/>.</param>
 [GenerateSerializer, Immutable, Alias("gk.ServerLoad")]
-public sealed record ServerLoad([property: Id(0)] long Now, [property: Id(1)] LoadSample[] Samples)
+internal sealed record ServerLoad([property: Id(0)] long Now, [property: Id(1)] LoadSample[] Samples)
 {
     /// <summary>The length of a sample's interval, in milliseconds.</summary>
     public const int Step = 2_000;
@@ -144,7 +144,7 @@ public sealed record ServerLoad([property: Id(0)] long Now, [property: Id(1)] Lo
 /// <param name="EncodedCredentials">The user's encoded credentials.</param>
 /// <param name="Proof">An HMAC under the ensemble's secret over the called server and <paramref name="EncodedCredentials"/>.</param>
 [GenerateSerializer, Immutable, Alias("gk.MonitorCall")]
-public sealed record DelegatedCredentials([property: Id(0)] byte[] EncodedCredentials, [property: Id(1)] byte[] Proof);
+internal sealed record DelegatedCredentials([property: Id(0)] byte[] EncodedCredentials, [property: Id(1)] byte[] Proof);
 
 /// <summary>A message between servers, or another protocol event, as recorded by a server.</summary>
 /// <param name="At">The time by the server's clock, in microseconds since the Unix epoch.</param>
@@ -155,7 +155,7 @@ public sealed record DelegatedCredentials([property: Id(0)] byte[] EncodedCreden
 /// <param name="IsRoutine">Whether it is only a heartbeat.</param>
 /// <param name="What">The message or the event.</param>
 [GenerateSerializer, Immutable, Alias("gk.ProtocolEvent")]
-public sealed record ProtocolEvent(
+internal sealed record ProtocolEvent(
     [property: Id(0)] long At,
     [property: Id(1)] string Tree,
     [property: Id(2)] int Server,
@@ -168,13 +168,13 @@ public sealed record ProtocolEvent(
 /// <param name="Hosted">The transaction roles that it hosts or has hosted.</param>
 /// <param name="Logged">The content of its copies of the trees' logs.</param>
 [GenerateSerializer, Immutable, Alias("gk.ServerTransactions")]
-public sealed record ServerTransactions([property: Id(0)] TransactionSummary[] Hosted, [property: Id(1)] LoggedTransactions Logged);
+internal sealed record ServerTransactions([property: Id(0)] TransactionSummary[] Hosted, [property: Id(1)] LoggedTransactions Logged);
 
 /// <summary>The status of a server in all of its trees.</summary>
 /// <param name="Trees">The status of each tree, up to a second old. <see cref="ServerStatus.Trees"/> is omitted.</param>
 /// <param name="Problem">Problems of its machine with their remedies, one a line; null if the machine has none.</param>
 [GenerateSerializer, Immutable, Alias("gk.ServerTrees")]
-public sealed record ServerTrees([property: Id(0)] ServerStatus[] Trees, [property: Id(1)] string? Problem)
+internal sealed record ServerTrees([property: Id(0)] ServerStatus[] Trees, [property: Id(1)] string? Problem)
 {
     /// <summary>The same problems as values. Servers of 0.4.0 or earlier send none.</summary>
     [Id(2)]
@@ -190,4 +190,4 @@ public sealed record ServerTrees([property: Id(0)] ServerStatus[] Trees, [proper
 /// <param name="Last">The number of the last message: pass it to the next call.</param>
 /// <param name="Missed">The number of messages dropped since the trace began.</param>
 [GenerateSerializer, Immutable, Alias("gk.TracedMessages")]
-public sealed record TracedMessages([property: Id(0)] ProtocolEvent[] Events, [property: Id(1)] long Last, [property: Id(2)] long Missed);
+internal sealed record TracedMessages([property: Id(0)] ProtocolEvent[] Events, [property: Id(1)] long Last, [property: Id(2)] long Missed);

@@ -5,7 +5,7 @@ namespace GrainKeeper.Contracts.Monitoring;
 /// <param name="Text">The condition, without a final period.</param>
 /// <param name="Remedy">What the operator should do, likewise.</param>
 [GenerateSerializer, Immutable, Alias("gk.Problem")]
-public sealed record Problem(
+internal sealed record Problem(
     [property: Id(0)] ProblemKind Kind, [property: Id(1)] string Text, [property: Id(2)] string Remedy)
 {
     private const string Separator = ". ";
@@ -21,7 +21,7 @@ public sealed record Problem(
 }
 
 /// <summary>The kinds of <see cref="Problem"/>. The values are sent between servers.</summary>
-public enum ProblemKind
+internal enum ProblemKind
 {
     /// <summary>A server of 0.4.0 or earlier has sent only the text.</summary>
     Unknown = 0,

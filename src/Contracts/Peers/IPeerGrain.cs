@@ -4,7 +4,7 @@ namespace GrainKeeper.Contracts.Peers;
 
 /// <summary>A grain that receives batches of messages from peers.</summary>
 [Alias("gk.IPeerGrain")]
-public interface IPeerGrain : IGrainWithStringKey
+internal interface IPeerGrain : IGrainWithStringKey
 {
     /// <summary>Queues the messages of a batch and returns immediately, without waiting for their processing.</summary>
     [AlwaysInterleave, Alias("DeliverPeerBatch")]
@@ -26,7 +26,7 @@ public interface IPeerGrain : IGrainWithStringKey
 /// <param name="Proof">Proves that the sender knows the ensemble's secret; the same for all batches of a link. Clients of a gateway cannot create it.</param>
 /// <remarks>Version 0.1.0 uses the ids 8 to 10 for other fields: do not use them again.</remarks>
 [GenerateSerializer, Immutable, Alias("gk.PeerBatch")]
-public sealed record PeerBatch(
+internal sealed record PeerBatch(
     [property: Id(0)] int Sender,
     [property: Id(1)] long SenderIncarnation,
     [property: Id(2)] long Link,
@@ -45,7 +45,7 @@ public sealed record PeerBatch(
 /// <param name="ReceiverIncarnation">The incarnation of the receiver. If it differs from earlier answers, the receiver has lost its state of the link.</param>
 /// <param name="Reason">Why the batch was not accepted, for the log; null if it was.</param>
 [GenerateSerializer, Immutable, Alias("gk.PeerBatchAck")]
-public sealed record PeerBatchAck(
+internal sealed record PeerBatchAck(
     [property: Id(0)] PeerBatchOutcome Outcome,
     [property: Id(1)] long ReceiverIncarnation,
     [property: Id(2)] string? Reason)
@@ -56,7 +56,7 @@ public sealed record PeerBatchAck(
 
 /// <summary>The result of delivering a batch.</summary>
 [GenerateSerializer, Alias("gk.PeerBatchOutcome")]
-public enum PeerBatchOutcome
+internal enum PeerBatchOutcome
 {
     /// <summary>The batch is, or was already, queued for the receiver's core: send the next number.</summary>
     Accepted = 0,

@@ -7,7 +7,7 @@ namespace GrainKeeper.Contracts.Servers;
 /// its gateway, and then calls the grains of that server, so that its traffic needs no second hop.
 /// </summary>
 [Alias("gk.IServerInfoGrain")]
-public interface IServerInfoGrain : IGrainWithIntegerKey
+internal interface IServerInfoGrain : IGrainWithIntegerKey
 {
     /// <summary>Returns the id of the answering server, and the ensemble as it knows it.</summary>
     [Alias("GetInfo")]

@@ -6,7 +6,7 @@ namespace GrainKeeper.Contracts.Servers;
 /// <param name="message">The server and the remedy.</param>
 [GenerateSerializer]
 [Alias("GrainKeeper.ServerUnavailable")]
-public sealed class ServerUnavailableException(string message) : Exception(message), IFailure
+internal sealed class ServerUnavailableException(string message) : Exception(message), IFailure
 {
     bool IFailure.IsNotApplied => true;
 

@@ -5,7 +5,7 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Contracts.Servers;
 
 /// <summary>The silo name of a server, <c>gk-N</c>, by which a server is found in any Orleans membership table.</summary>
-public static class SiloNames
+internal static class SiloNames
 {
     private const string Prefix = "gk-";
 

@@ -6,7 +6,7 @@ namespace GrainKeeper.Contracts.Transactions;
 /// <summary>A grain that hosts transaction roles, such as coordinators and participants, and receives messages for them from other servers.</summary>
 /// <remarks>Servers of other versions use these names of the interface, its method and <see cref="CommitBatch"/>, so they do not change.</remarks>
 [Alias("gk.ICommitGrain")]
-public interface ICommitGrain : IGrainWithStringKey
+internal interface ICommitGrain : IGrainWithStringKey
 {
     /// <summary>
     /// Queues the messages of a batch and returns immediately, without waiting for their processing. Batches are never repeated: whatever the result, the roles resend the messages that they still need.
@@ -17,7 +17,7 @@ public interface ICommitGrain : IGrainWithStringKey
 
 /// <summary>A server's Paxos Commit acceptor for all transactions, and the recovery leaders that run beside it. Key: <see cref="ServerGrainKey"/> of the root tree. Its promises are stored on that server's disk.</summary>
 [Alias("gk.IAcceptorGrain")]
-public interface IAcceptorGrain : ICommitGrain;
+internal interface IAcceptorGrain : ICommitGrain;
 
 /// <summary>Messages between transaction roles, from one server to another. Their order does not matter.</summary>
 /// <param name="Sender">The id of the sending server.</param>
@@ -26,7 +26,7 @@ public interface IAcceptorGrain : ICommitGrain;
 /// <param name="Payload">The messages, each preceded by its length as 4 bytes, big-endian: the protocol as a byte, then the envelope. Immutable. At most <see cref="MaxPayload"/> bytes.</param>
 /// <param name="Proof">Proves that the sender knows the ensemble's secret. Clients of a gateway have no such proof.</param>
 [GenerateSerializer, Immutable, Alias("gk.CommitBatch")]
-public sealed record CommitBatch(
+internal sealed record CommitBatch(
     [property: Id(0)] int Sender,
     [property: Id(1)] long SenderIncarnation,
     [property: Id(2)] int Count,

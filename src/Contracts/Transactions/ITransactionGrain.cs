@@ -9,7 +9,7 @@ namespace GrainKeeper.Contracts.Transactions;
 /// the tree; otherwise it returns <see cref="TransactionStatus.NotLeader"/> and the leader.
 /// </summary>
 [Alias("gk.ITransactionGrain")]
-public interface ITransactionGrain : ICommitGrain
+internal interface ITransactionGrain : ICommitGrain
 {
     /// <summary>
     /// Like <see cref="ICommitGrain.DeliverCommitBatch"/>, without an answer. Only for a grain that has just answered
@@ -67,7 +67,7 @@ public interface ITransactionGrain : ICommitGrain
 /// <param name="Redo">The data to commit it.</param>
 /// <param name="Undo">The data to abort it.</param>
 [GenerateSerializer, Immutable, Alias("gk.HeldTransaction")]
-public sealed record PreparedTransaction([property: Id(0)] string Transaction, [property: Id(1)] byte[] Redo, [property: Id(2)] byte[] Undo);
+internal sealed record PreparedTransaction([property: Id(0)] string Transaction, [property: Id(1)] byte[] Redo, [property: Id(2)] byte[] Undo);
 
 /// <summary>
 /// Sent by an activation of a participant's grain to register itself as the valid activation of that participant. It
@@ -78,7 +78,7 @@ public sealed record PreparedTransaction([property: Id(0)] string Transaction, [
 /// <param name="IsNewActivation">Whether it was just activated. The claims of earlier activations are then invalid.</param>
 /// <param name="HeldTransactions">The transactions for which it holds locks; at most <see cref="MaxHeld"/>.</param>
 [GenerateSerializer, Immutable, Alias("gk.ParticipantClaim")]
-public sealed record ParticipantClaim(
+internal sealed record ParticipantClaim(
     [property: Id(0)] ParticipantCall Call,
     [property: Id(1)] Guid Activation,
     [property: Id(2)] bool IsNewActivation,
@@ -102,7 +102,7 @@ public sealed record ParticipantClaim(
 /// <param name="FinishedTransactions">Transactions of the claim that are finished or were never prepared. The grain must release their locks.</param>
 /// <param name="PreparedTransactions">All transactions that are prepared and not yet committed or aborted. The grain must take their locks.</param>
 [GenerateSerializer, Immutable, Alias("gk.ParticipantHoldings")]
-public sealed record ParticipantClaimResult(
+internal sealed record ParticipantClaimResult(
     [property: Id(0)] TransactionStatus Status,
     [property: Id(1)] string Reason,
     [property: Id(2)] string[] FinishedTransactions,

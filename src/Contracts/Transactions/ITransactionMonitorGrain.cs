@@ -5,7 +5,7 @@ namespace GrainKeeper.Contracts.Transactions;
 
 /// <summary>Returns the transactions for which a server hosts roles, or has hosted them. Key: <see cref="ServerGrainKey"/> of the root tree. Read-only; answers on leaders and followers.</summary>
 [Alias("gk.ITransactionMonitorGrain")]
-public interface ITransactionMonitorGrain : IGrainWithStringKey
+internal interface ITransactionMonitorGrain : IGrainWithStringKey
 {
     /// <summary>Returns the transaction roles hosted on this server: unfinished ones first, then by age, oldest first.</summary>
     /// <param name="limit">The maximum number to list, 1 to 10,000; other values are clamped.</param>
@@ -55,7 +55,7 @@ public interface ITransactionMonitorGrain : IGrainWithStringKey
 /// <param name="Participants">The participants.</param>
 /// <param name="Paths">The locked paths; only for the administrator, because node names can be confidential.</param>
 [GenerateSerializer, Immutable, Alias("gk.InDoubtSummary")]
-public sealed record InDoubtSummary(
+internal sealed record InDoubtSummary(
     [property: Id(0)] string Transaction,
     [property: Id(1)] string Tree,
     [property: Id(2)] int Server,

@@ -10,7 +10,7 @@ namespace GrainKeeper.Contracts.Trees;
 /// the session continues, and a new connection to any server can re-attach it.
 /// </summary>
 [Alias("gk.IZNodeTreeGrain")]
-public interface IZNodeTreeGrain : IPeerGrain
+internal interface IZNodeTreeGrain : IPeerGrain
 {
     /// <summary>Opens a virtual connection.</summary>
     /// <returns>
@@ -56,7 +56,7 @@ public interface IZNodeTreeGrain : IPeerGrain
 /// keep at most 1,024, and return the number in the first field of the connect response. 0: none, as in ZooKeeper.
 /// </param>
 [GenerateSerializer, Immutable, Alias("gk.ConnectionOptions")]
-public sealed record VirtualConnectionOptions([property: Id(0)] string Description = "", [property: Id(1)] int KeptResults = 0)
+internal sealed record VirtualConnectionOptions([property: Id(0)] string Description = "", [property: Id(1)] int KeptResults = 0)
 {
     /// <summary>The maximum wait of one <see cref="IZNodeTreeGrain.Receive"/>, in milliseconds: below Orleans' response timeout.</summary>
     public const int MaxWait = 10_000;
@@ -84,7 +84,7 @@ public sealed record VirtualConnectionOptions([property: Id(0)] string Descripti
 /// <param name="Number">The batch's number on its connection, from 1, without gaps.</param>
 /// <param name="Bytes">Complete frames, each preceded by its length as 4 bytes, big-endian. Immutable. At most <see cref="MaxBytes"/>, or one frame.</param>
 [GenerateSerializer, Immutable, Alias("gk.FrameBatch")]
-public sealed record FrameBatch(
+internal sealed record FrameBatch(
     [property: Id(0)] long Number,
     [property: Id(1)] byte[] Bytes)
 {
@@ -97,14 +97,14 @@ public sealed record FrameBatch(
 /// <param name="Bytes">Complete frames, each preceded by its length as 4 bytes, big-endian.</param>
 /// <param name="ClosedReason">Why the connection has ended; null while it is open. No further batches follow.</param>
 [GenerateSerializer, Immutable, Alias("gk.ReceivedBatch")]
-public sealed record ReceivedBatch(
+internal sealed record ReceivedBatch(
     [property: Id(0)] long Number,
     [property: Id(1)] byte[] Bytes,
     [property: Id(2)] string? ClosedReason);
 
 /// <summary>The result of sending frames.</summary>
 [GenerateSerializer, Alias("gk.SendOutcome")]
-public enum SendOutcome
+internal enum SendOutcome
 {
     /// <summary>The frames are queued. <see cref="IZNodeTreeGrain.Receive"/> returns the replies.</summary>
     Accepted = 0,

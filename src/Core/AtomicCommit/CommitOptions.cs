@@ -66,7 +66,7 @@ public sealed record CommitOptions
     public Func<TransactionId, bool>? MayHaveLostVotes { get; init; }
 
     /// <summary>The range of each option. In addition, <see cref="Validate"/> checks their order.</summary>
-    public static OptionRanges<CommitOptions> Ranges { get; } = new(
+    internal static OptionRanges<CommitOptions> Ranges { get; } = new(
         (nameof(VoteTimeout), o => o.VoteTimeout, 10, Hour),
         (nameof(LockWait), o => o.LockWait, 1, Hour),
         (nameof(ResourcePatience), o => o.ResourcePatience, 1, Hour),

@@ -13,7 +13,7 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// <param name="Decision">The decision; null for a participant that has voted ReadOnly.</param>
 /// <param name="Descriptor">The participants and the protocol; null if unknown.</param>
 /// <param name="Deadline">The monotonic time in ms at which the role is forgotten, or an acceptor asks again.</param>
-public sealed record FinishedRole(
+internal sealed record FinishedRole(
     CommitProtocol Protocol, Decision? Decision, TransactionDescriptor? Descriptor, long Deadline)
 {
     /// <summary>The reason of an abort.</summary>

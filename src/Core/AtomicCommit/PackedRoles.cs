@@ -10,7 +10,7 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// Entries are appended to chunks, and never change. A chunk is released when all its entries are removed, so entries
 /// should be removed in about the order of their insertion.
 /// </remarks>
-public sealed class PackedRoles
+internal sealed class PackedRoles
 {
     private const int OrdinalBits = 7;
     private const int ChunkEntries = 1 << OrdinalBits;

@@ -4,7 +4,7 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// The participant's side of <see cref="LockOrder"/>. To withdraw a vote, it forces an abort record, releases its
 /// locks, and removes its records. So a failure at any step leaves an ordinary abort, or nothing.
 /// </summary>
-public abstract partial class ParticipantStateMachine
+internal abstract partial class ParticipantStateMachine
 {
     private LockTurn _turn;
     private TurnStage _stage;

@@ -14,7 +14,7 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// answer. The record that a decision is carried out is not forced; it keeps the next leader from repeating the call.
 /// Redo and undo have at most 1 MiB each.
 /// </remarks>
-public abstract partial class ParticipantStateMachine : TransactionStateMachine
+internal abstract partial class ParticipantStateMachine : TransactionStateMachine
 {
     private readonly List<TransactionRole> _waiting = [];
     private IReadOnlyList<TransactionRecord> _records;
@@ -590,7 +590,7 @@ public abstract partial class ParticipantStateMachine : TransactionStateMachine
 }
 
 /// <summary>The states of a participant.</summary>
-public enum ParticipantState
+internal enum ParticipantState
 {
     /// <summary>It has no records of the transaction.</summary>
     Initial = 0,

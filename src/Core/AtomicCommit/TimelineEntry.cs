@@ -11,7 +11,7 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// <param name="Message">For a message: the message.</param>
 /// <param name="Record">For a log write: the record.</param>
 /// <param name="Note">For other events: a description.</param>
-public sealed record TimelineEntry(
+internal sealed record TimelineEntry(
     long At, TransactionRole Role, TimelineKind Kind, TransactionRole? Peer = null, TransactionMessage? Message = null, TransactionRecord? Record = null, string? Note = null)
 {
     /// <summary>The description of the event, without time and role.</summary>
@@ -46,7 +46,7 @@ public sealed record TimelineEntry(
 }
 
 /// <summary>A kind of event in a transaction's timeline.</summary>
-public enum TimelineKind
+internal enum TimelineKind
 {
     /// <summary>A state machine was created from its log records.</summary>
     Started = 1,

@@ -5,7 +5,7 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// <summary>A message and the protocol of its sender, which a receiver without records needs for its answer.</summary>
 /// <param name="Protocol">The protocol.</param>
 /// <param name="Envelope">The message with its sender and receiver.</param>
-public sealed record TransactionDelivery(CommitProtocol Protocol, TransactionEnvelope Envelope)
+internal sealed record TransactionDelivery(CommitProtocol Protocol, TransactionEnvelope Envelope)
 {
     /// <summary>Whether a caller waits until the receiver has carried out this decision. Only a hint.</summary>
     internal bool IsAwaited { get; init; }

@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// <param name="incarnation">The incarnation, which is greater than every earlier one, for example the epoch of the home tree's leader.</param>
 /// <param name="first">The sequence number before the first id. If a tree is created again under the same name, its incarnations are numbered from
 /// the start again. It must then use a distant range of sequence numbers.</param>
-public sealed class TransactionIdSequence(string home, long incarnation, long first = 0)
+internal sealed class TransactionIdSequence(string home, long incarnation, long first = 0)
 {
     private readonly long _first = first;
     private long _last = first;

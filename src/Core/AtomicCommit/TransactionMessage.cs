@@ -7,7 +7,7 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// A message between the roles of a transaction (see docs/inside/atomic-commit.md). Messages may be lost, duplicated, delayed and
 /// reordered, within the limits that the guarantees of a protocol state.
 /// </summary>
-public abstract record TransactionMessage
+internal abstract record TransactionMessage
 {
     private TransactionMessage()
     {
@@ -142,4 +142,4 @@ public abstract record TransactionMessage
 /// <param name="From">The sender.</param>
 /// <param name="To">The receiver.</param>
 /// <param name="Message">The message.</param>
-public sealed record TransactionEnvelope(TransactionId Id, TransactionRole From, TransactionRole To, TransactionMessage Message);
+internal sealed record TransactionEnvelope(TransactionId Id, TransactionRole From, TransactionRole To, TransactionMessage Message);

@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// Encodes a <see cref="TransactionEnvelope"/>: a format byte, a type byte, the transaction, sender and receiver, then the fields of the message in
 /// order. Nothing may follow.
 /// </summary>
-public static class TransactionMessageCodec
+internal static class TransactionMessageCodec
 {
     private const byte Format = 1;
 

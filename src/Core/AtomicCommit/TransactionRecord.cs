@@ -4,7 +4,7 @@ using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 namespace GrainKeeper.Core.AtomicCommit;
 
 /// <summary>A log record of a role. After a restart the role is rebuilt from its records, in their order.</summary>
-public abstract record TransactionRecord
+internal abstract record TransactionRecord
 {
     private TransactionRecord()
     {
@@ -79,7 +79,7 @@ public abstract record TransactionRecord
 /// <param name="Id">The transaction.</param>
 /// <param name="Role">The role that owns the record.</param>
 /// <param name="Record">The record.</param>
-public sealed record KeyedTransactionRecord(TransactionId Id, TransactionRole Role, TransactionRecord Record)
+internal sealed record KeyedTransactionRecord(TransactionId Id, TransactionRole Role, TransactionRecord Record)
 {
     /// <summary>Whether another record will soon begin a round, which this one can share. Not stored.</summary>
     internal bool MayWait { get; init; }

@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// Encodes a <see cref="KeyedTransactionRecord"/>: a format byte, a type byte, the transaction and the owner, then the fields of the record in order.
 /// Nothing may follow. The log adds length and checksum.
 /// </summary>
-public static class TransactionRecordCodec
+internal static class TransactionRecordCodec
 {
     /// <summary>The position of the key in an entry. It has the format of <see cref="EncodeKey"/>.</summary>
     internal const int KeyOffset = 2;

@@ -7,7 +7,7 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// <param name="Kind">The kind of role.</param>
 /// <param name="Participant">The participant; default for other kinds.</param>
 /// <param name="Number">The number of the acceptor or leader, from 1; otherwise 0.</param>
-public readonly record struct TransactionRole(TransactionRoleKind Kind, ParticipantId Participant, int Number)
+internal readonly record struct TransactionRole(TransactionRoleKind Kind, ParticipantId Participant, int Number)
 {
     /// <summary>The coordinator.</summary>
     public static TransactionRole Coordinator => new(TransactionRoleKind.Coordinator, default, 0);
@@ -33,7 +33,7 @@ public readonly record struct TransactionRole(TransactionRoleKind Kind, Particip
 }
 
 /// <summary>The kinds of roles in a transaction.</summary>
-public enum TransactionRoleKind
+internal enum TransactionRoleKind
 {
     /// <summary>2PC's and 3PC's coordinator, and Paxos Commit's first leader.</summary>
     Coordinator = 1,
@@ -51,7 +51,7 @@ public enum TransactionRoleKind
 /// <summary>The key of a role's records.</summary>
 /// <param name="Id">The transaction.</param>
 /// <param name="Role">The role.</param>
-public readonly record struct TransactionRoleKey(TransactionId Id, TransactionRole Role)
+internal readonly record struct TransactionRoleKey(TransactionId Id, TransactionRole Role)
 {
     /// <inheritdoc/>
     public override string ToString() => $"{Id} {Role}";

@@ -4,7 +4,7 @@ using GrainKeeper.Core.AtomicCommit.PaxosCommit;
 namespace GrainKeeper.Core.AtomicCommit;
 
 /// <summary>Extracts information from records, messages and state machines.</summary>
-public static class TransactionRoleInfo
+internal static class TransactionRoleInfo
 {
     /// <summary>Returns the protocol that the records identify; 0 if they do not.</summary>
     public static CommitProtocol ProtocolOf(TransactionRoleKey key, IReadOnlyList<TransactionRecord> records)

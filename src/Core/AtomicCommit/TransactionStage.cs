@@ -1,7 +1,7 @@
 namespace GrainKeeper.Core.AtomicCommit;
 
 /// <summary>A step of a transaction that takes memory. The value is its limit, in eighths of the lowest one.</summary>
-public enum TransactionStage
+internal enum TransactionStage
 {
     /// <summary>A coordinator begins a transaction. Above the limit the caller must try again.</summary>
     Begin = 8,

@@ -12,7 +12,7 @@ namespace GrainKeeper.Core.AtomicCommit;
 /// <see cref="TransactionInput.Start"/>. While a forced record is being written, all other inputs are queued, so that derived classes never have to
 /// handle an incomplete write. Not thread-safe.
 /// </summary>
-public abstract class TransactionStateMachine
+internal abstract class TransactionStateMachine
 {
     private const int MaxDeferred = 256;
 
@@ -315,7 +315,7 @@ public abstract class TransactionStateMachine
 }
 
 /// <summary>An input of a <see cref="TransactionStateMachine"/>.</summary>
-public abstract record TransactionInput
+internal abstract record TransactionInput
 {
     private TransactionInput()
     {
@@ -388,7 +388,7 @@ public abstract record TransactionInput
 }
 
 /// <summary>An effect of a <see cref="TransactionStateMachine"/>, which its host must carry out in order.</summary>
-public abstract record TransactionEffect : Effect
+internal abstract record TransactionEffect : Effect
 {
     private TransactionEffect()
     {
@@ -484,7 +484,7 @@ internal enum TransactionTimer
 }
 
 /// <summary>Creates the state machine of a role.</summary>
-public static class TransactionStateMachineFactory
+internal static class TransactionStateMachineFactory
 {
     /// <summary>Creates the state machine of a finished role. It needs no first input.</summary>
     /// <param name="key">The transaction and the role.</param>

@@ -11,7 +11,7 @@ namespace GrainKeeper.Core.Balance;
 /// </summary>
 /// <param name="self">The server that decides.</param>
 /// <param name="quiet">The length of the quiet period in milliseconds.</param>
-public sealed class LeaderBalancePolicy(ServerId self, long quiet)
+internal sealed class LeaderBalancePolicy(ServerId self, long quiet)
 {
     // The tree that ZooKeeper clients use and that lists all others. It moves last.
     private const string RootTree = "root";
@@ -133,7 +133,7 @@ public sealed class LeaderBalancePolicy(ServerId self, long quiet)
 /// <param name="Tree">The tree.</param>
 /// <param name="From">The present leader.</param>
 /// <param name="To">The next leader.</param>
-public sealed record LeadershipTransfer(string Tree, ServerId From, ServerId To);
+internal sealed record LeadershipTransfer(string Tree, ServerId From, ServerId To);
 
 /// <summary>The report of one server about its replica of one tree.</summary>
 /// <param name="Tree">The tree.</param>
@@ -142,4 +142,4 @@ public sealed record LeadershipTransfer(string Tree, ServerId From, ServerId To)
 /// <param name="Epoch">The epoch of the replica.</param>
 /// <param name="Incarnation">The number of the replica's present start. It changes when the replica restarts.</param>
 /// <param name="Committed">The last zxid that the replica knows to be committed.</param>
-public sealed record ReportedReplica(string Tree, ServerId Server, ServerId? Leader, Epoch Epoch, long Incarnation, Zxid Committed);
+internal sealed record ReportedReplica(string Tree, ServerId Server, ServerId? Leader, Epoch Epoch, long Incarnation, Zxid Committed);

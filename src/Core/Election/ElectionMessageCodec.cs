@@ -13,7 +13,7 @@ namespace GrainKeeper.Core.Election;
 /// truncated or extended message is always rejected, and each field has a fixed offset. The id of the server voted for takes one byte in format 1 and two in
 /// format 2. Format 2 is used only for ids that format 1 cannot encode.
 /// </summary>
-public static class ElectionMessageCodec
+internal static class ElectionMessageCodec
 {
     /// <summary>The maximum length of a message in bytes.</summary>
     public const int MaxLength = HeaderLength + LongId + NotificationLength + SignatureLength;
@@ -215,10 +215,10 @@ public static class ElectionMessageCodec
 }
 
 /// <summary>A message between the servers of one election group. The sealed cases are declared in the folders of the algorithms.</summary>
-public abstract record ElectionMessage;
+internal abstract record ElectionMessage;
 
 /// <summary>Formats election messages for traces, the election history and the laboratory's diagrams, in the terms of the ZooKeeper literature.</summary>
-public static class ElectionMessageFormatter
+internal static class ElectionMessageFormatter
 {
     /// <summary>Formats a message.</summary>
     public static string Format(ElectionMessage message) => message switch

@@ -31,7 +31,7 @@ public sealed record ElectionOptions
     public ReadOnlyMemory<byte> Secret { get; init; }
 
     /// <summary>The range of each option. In addition, <see cref="Validate"/> checks their order.</summary>
-    public static OptionRanges<ElectionOptions> Ranges { get; } = new(
+    internal static OptionRanges<ElectionOptions> Ranges { get; } = new(
         (nameof(ResendMin), o => o.ResendMin, 1, 60_000),
         (nameof(ResendMax), o => o.ResendMax, 1, 3_600_000),
         (nameof(FinalizeWait), o => o.FinalizeWait, 0, 60_000),

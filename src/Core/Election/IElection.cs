@@ -12,7 +12,7 @@ namespace GrainKeeper.Core.Election;
 /// algorithms: <c>electionAlg</c> 0 (LeaderElection), 2 (AuthFastLeaderElection) and 3 (FastLeaderElection, the default). Messages may be lost,
 /// repeated or forged; invalid ones are ignored and counted.
 /// </summary>
-public interface IElection
+internal interface IElection
 {
     /// <summary>This server.</summary>
     ServerId Self { get; }
@@ -52,7 +52,7 @@ public interface IElection
 /// <param name="Forged">With a wrong signature: the sender does not know the secret.</param>
 /// <param name="Replayed">With a valid signature, but seen before, out of order, or meant for an earlier incarnation of this server.</param>
 /// <param name="Unchallenged">With a valid signature, but the sender did not know this server's challenge yet. This is normal at first contact.</param>
-public readonly record struct ElectionCounters(
+internal readonly record struct ElectionCounters(
     long UnknownSenders,
     long Malformed,
     long OtherAlgorithm,
@@ -62,7 +62,7 @@ public readonly record struct ElectionCounters(
     long Unchallenged);
 
 /// <summary>An effect of an election, which its host must carry out.</summary>
-public abstract record ElectionEffect : Effect
+internal abstract record ElectionEffect : Effect
 {
     private ElectionEffect()
     {
@@ -84,7 +84,7 @@ public abstract record ElectionEffect : Effect
 }
 
 /// <summary>Creates the election that a configuration requests.</summary>
-public static class ElectionFactory
+internal static class ElectionFactory
 {
     /// <summary>Creates an election. It does nothing until its first <see cref="ElectionInput.StartLooking"/>.</summary>
     /// <param name="electionAlg">ZooKeeper's key: 0 LeaderElection, 2 AuthFastLeaderElection, 3 FastLeaderElection (the default).</param>
@@ -108,7 +108,7 @@ public static class ElectionFactory
 }
 
 /// <summary>An input of an election.</summary>
-public abstract record ElectionInput
+internal abstract record ElectionInput
 {
     private ElectionInput()
     {

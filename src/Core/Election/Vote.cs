@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.Election;
 /// <param name="Leader">The server voted for.</param>
 /// <param name="LastZxid">The last zxid in that server's log.</param>
 /// <param name="PeerEpoch">That server's current epoch.</param>
-public readonly record struct Vote(ServerId Leader, Zxid LastZxid, Epoch PeerEpoch) : IComparable<Vote>
+internal readonly record struct Vote(ServerId Leader, Zxid LastZxid, Epoch PeerEpoch) : IComparable<Vote>
 {
     /// <inheritdoc/>
     public int CompareTo(Vote other)

@@ -285,26 +285,6 @@ internal static class EnsembleDiagnostics
     }
 }
 
-/// <summary>The health of an ensemble.</summary>
-internal enum HealthLevel
-{
-    /// <summary>There are no problems.</summary>
-    [JsonStringEnumMemberName("well")]
-    Well,
-
-    /// <summary>The ensemble or a server does not serve at the moment, but will recover automatically.</summary>
-    [JsonStringEnumMemberName("passing")]
-    Passing,
-
-    /// <summary>The ensemble serves, but needs attention.</summary>
-    [JsonStringEnumMemberName("weakened")]
-    Weakened,
-
-    /// <summary>The ensemble does not serve, and will not recover automatically.</summary>
-    [JsonStringEnumMemberName("down")]
-    Down,
-}
-
 /// <summary>A problem.</summary>
 /// <param name="Condition">Its effect on the ensemble.</param>
 /// <param name="What">The problem in one sentence.</param>

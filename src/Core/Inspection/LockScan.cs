@@ -13,7 +13,7 @@ namespace GrainKeeper.Core.Inspection;
 /// Finds the locks at and below a node among the ephemeral nodes. It also reads the other locks with waiters, because a
 /// cycle may include them.
 /// </summary>
-public sealed class LockScan : TreeScan
+internal sealed class LockScan : TreeScan
 {
     /// <summary>The limit for the entries of one lock, and for the holders of a semaphore.</summary>
     private const int MaxEntriesOfLock = 1_000;

@@ -13,7 +13,7 @@ using GrainKeeper.Core.Tree;
 namespace GrainKeeper.Core.Inspection;
 
 /// <summary>Begins the scans of one replica for one caller. Use it only between the steps of the replica.</summary>
-public sealed class ReplicaInspector
+internal sealed class ReplicaInspector
 {
     private readonly ReplicaState _state;
     private readonly ConnectedClients _connections;
@@ -72,7 +72,7 @@ public sealed class ReplicaInspector
 }
 
 /// <summary>Describes sessions. Only the server of a session's client knows its connection and watches.</summary>
-public sealed class SessionScan : TreeScan
+internal sealed class SessionScan : TreeScan
 {
     private const int MaxExaminedPaths = 2_000;
 

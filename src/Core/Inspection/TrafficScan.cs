@@ -5,7 +5,7 @@ using GrainKeeper.Core.Requests;
 namespace GrainKeeper.Core.Inspection;
 
 /// <summary>Sums up the sampled operations of this server's clients during the last minute.</summary>
-public sealed class TrafficScan : TreeScan
+internal sealed class TrafficScan : TreeScan
 {
     private readonly TrafficSamplers _samplers;
     private readonly ReplicaState _state;

@@ -14,7 +14,7 @@ namespace GrainKeeper.Core.Inspection;
 /// has the caller's identities.
 /// </summary>
 /// <param name="tree">The tree of the log.</param>
-public sealed class TransactionAuthors(string tree)
+internal sealed class TransactionAuthors(string tree)
 {
     private readonly Dictionary<TransactionRoleKey, Credentials> _prepared = [];
 

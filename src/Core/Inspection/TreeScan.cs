@@ -10,7 +10,7 @@ namespace GrainKeeper.Core.Inspection;
 /// A query that reads a tree in steps of about a millisecond, between which the tree may change. It shows only what the
 /// caller could find by listing nodes.
 /// </summary>
-public abstract class TreeScan
+internal abstract class TreeScan
 {
     /// <summary>What <see cref="ChildrenOf"/> returns instead of a node when the step must end.</summary>
     private protected const int Pause = NodeStore.None;

@@ -5,7 +5,7 @@ using GrainKeeper.Core.Tree;
 namespace GrainKeeper.Core.Inspection;
 
 /// <summary>Finds the largest subtrees of a node. It visits only children, because each node has its totals.</summary>
-public sealed class UsageScan : TreeScan
+internal sealed class UsageScan : TreeScan
 {
     private const int MaxDepth = 32;
 

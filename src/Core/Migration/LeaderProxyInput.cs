@@ -6,7 +6,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Migration;
 
 /// <summary>An input of <see cref="ZooKeeperLeaderProxy"/>.</summary>
-public abstract record LeaderProxyInput
+internal abstract record LeaderProxyInput
 {
     private LeaderProxyInput()
     {
@@ -57,7 +57,7 @@ public abstract record LeaderProxyInput
 }
 
 /// <summary>An effect of <see cref="ZooKeeperLeaderProxy"/>. Messages to the replica are <see cref="ZabEffect.Send"/>.</summary>
-public abstract record LeaderProxyEffect : Effect
+internal abstract record LeaderProxyEffect : Effect
 {
     private LeaderProxyEffect()
     {
@@ -102,7 +102,7 @@ public abstract record LeaderProxyEffect : Effect
 }
 
 /// <summary>The options of a <see cref="ZooKeeperLeaderProxy"/>. All times in milliseconds.</summary>
-public sealed record LeaderProxyOptions
+internal sealed record LeaderProxyOptions
 {
     /// <summary>This server.</summary>
     public required ServerId Self { get; init; }
@@ -136,7 +136,7 @@ public sealed record LeaderProxyOptions
 }
 
 /// <summary>The phase of a migration on one server.</summary>
-public enum LeaderProxyPhase
+internal enum LeaderProxyPhase
 {
     /// <summary>No connection, or not yet synchronized.</summary>
     Connecting,
@@ -161,7 +161,7 @@ public enum LeaderProxyPhase
 /// <param name="Differences">How often the tree differed from ZooKeeper's.</param>
 /// <param name="VerifiedZxid">The last transaction after which both trees had the same hash.</param>
 /// <param name="VerifiedHash">That hash.</param>
-public sealed record LeaderProxyStatus(LeaderProxyPhase Phase, Zxid SourceZxid, int CopiedNodes, int Differences, Zxid VerifiedZxid, ulong VerifiedHash)
+internal sealed record LeaderProxyStatus(LeaderProxyPhase Phase, Zxid SourceZxid, int CopiedNodes, int Differences, Zxid VerifiedZxid, ulong VerifiedHash)
 {
     /// <summary>
     /// The monotonic time in ms of the last ping from ZooKeeper's leader; 0 if there was none. It outlasts the

@@ -6,7 +6,7 @@ namespace GrainKeeper.Core.Migration;
 /// Turns servers that have joined ZooKeeper's ensemble into observers again. After its success, ZooKeeper can no longer
 /// commit the reconfiguration that ends its ensemble, so the copies may be deleted. A server carries out the steps.
 /// </summary>
-public sealed class LeaveProcedure
+internal sealed class LeaveProcedure
 {
     /// <summary>
     /// The obstacle while ZooKeeper has no leader, which is the case while it waits for the new servers, and after the
@@ -46,7 +46,7 @@ public sealed class LeaveProcedure
 }
 
 /// <summary>What the host of a <see cref="LeaveProcedure"/> does next.</summary>
-public enum LeaveStep
+internal enum LeaveStep
 {
     /// <summary>Succeeds if ZooKeeper commits all its proposals, and still lists a server of its own.</summary>
     CheckCommits,

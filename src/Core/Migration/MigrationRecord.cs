@@ -14,7 +14,7 @@ namespace GrainKeeper.Core.Migration;
 /// Completed overrides all other decisions of the same migration. After Joined, a cancellation is refused unless
 /// ZooKeeper commits without the new servers.
 /// </remarks>
-public sealed record MigrationRecord
+internal sealed record MigrationRecord
 {
     /// <summary>The maximum size of a record from another server, in bytes.</summary>
     public const int MaxBytes = 256 * 1024;
@@ -202,7 +202,7 @@ public sealed record MigrationRecord
 }
 
 /// <summary>The progress of a migration. The numbers are stored in records, and sent to clients.</summary>
-public enum MigrationStage
+internal enum MigrationStage
 {
     /// <summary>The ensemble does not follow ZooKeeper.</summary>
     None = 0,

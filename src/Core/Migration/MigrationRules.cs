@@ -10,7 +10,7 @@ namespace GrainKeeper.Core.Migration;
 /// The conditions under which a server may decide about a migration. Each <c>Find</c> method returns the reason for a
 /// refusal with its remedy, or null.
 /// </summary>
-public static class MigrationRules
+internal static class MigrationRules
 {
     /// <summary>The number of epochs that ZooKeeper may use during a migration.</summary>
     public const int EpochsOfMigration = MigrationStatus.EpochsOfMigration;

@@ -4,7 +4,7 @@ namespace GrainKeeper.Core.Migration;
 
 /// <summary>The new servers as a <see cref="SwitchProcedure"/> sees them.</summary>
 /// <param name="Servers">All servers, including those that do not answer.</param>
-public sealed record MigrationView(IReadOnlyList<MigrationServerView> Servers)
+internal sealed record MigrationView(IReadOnlyList<MigrationServerView> Servers)
 {
     /// <summary>The greatest zxid that ZooKeeper has reported to any server.</summary>
     public Zxid SourceZxid => Servers.Max(s => s.LastZxid);
@@ -46,4 +46,4 @@ public sealed record MigrationView(IReadOnlyList<MigrationServerView> Servers)
 /// <param name="IsVoter">Whether it votes.</param>
 /// <param name="Stage">Its stage; null if it does not answer.</param>
 /// <param name="LastZxid">The greatest zxid that it has applied, or that ZooKeeper has reported to it.</param>
-public sealed record MigrationServerView(int Id, bool IsVoter, MigrationStage? Stage, Zxid LastZxid = default);
+internal sealed record MigrationServerView(int Id, bool IsVoter, MigrationStage? Stage, Zxid LastZxid = default);

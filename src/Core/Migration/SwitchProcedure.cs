@@ -19,7 +19,7 @@ namespace GrainKeeper.Core.Migration;
 /// <param name="view">The new servers at the start.</param>
 /// <param name="isSourceStopped">Whether the operator has stopped ZooKeeper's servers permanently.</param>
 /// <param name="timeout">The maximum wait for the new servers at each step, in ms.</param>
-public sealed class SwitchProcedure(MigrationView view, bool isSourceStopped, long timeout)
+internal sealed class SwitchProcedure(MigrationView view, bool isSourceStopped, long timeout)
 {
     private const int CommitWait = 5_000;
     private const int Pause = 200;
@@ -157,7 +157,7 @@ public sealed class SwitchProcedure(MigrationView view, bool isSourceStopped, lo
 }
 
 /// <summary>What the host of a <see cref="SwitchProcedure"/> does next.</summary>
-public abstract record SwitchStep
+internal abstract record SwitchStep
 {
     private SwitchStep()
     {
@@ -200,5 +200,5 @@ public abstract record SwitchStep
 /// <param name="View">The last view of <see cref="SwitchStep.Await"/>.</param>
 /// <param name="Error">The answer to <see cref="SwitchStep.Reconfigure"/>; ConnectionLoss if it is unknown.</param>
 /// <param name="Serving">The server that <see cref="SwitchStep.FindServing"/> has found, with its last zxid.</param>
-public readonly record struct SwitchResult(
+internal readonly record struct SwitchResult(
     MigrationView? View = null, ErrorCode Error = ErrorCode.Ok, (string Address, Zxid Last)? Serving = null);

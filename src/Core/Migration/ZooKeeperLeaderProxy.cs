@@ -32,7 +32,7 @@ namespace GrainKeeper.Core.Migration;
 /// With that version, the pzxid of a parent may be too low if a session with ephemeral nodes ends during the copy. Each
 /// new server buffers at most 1 GiB of transactions during the copy.</para>
 /// </remarks>
-public sealed class ZooKeeperLeaderProxy
+internal sealed class ZooKeeperLeaderProxy
 {
     private const int MaxChunksInTransit = 16;
     private const int NotCounted = -1;

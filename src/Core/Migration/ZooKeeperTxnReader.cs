@@ -7,7 +7,7 @@ namespace GrainKeeper.Core.Migration;
 /// Decodes a transaction of ZooKeeper 3.4 to 3.9 in place (zookeeper.jute, module txn): a header, a record that depends on its type, and from 3.6 on a
 /// hash of the tree. <c>var reader = new ZooKeeperTxnReader(bytes); while (reader.MoveNext(out var operation)) …</c>. All methods throw <see cref="JuteFormatException"/> for invalid bytes.
 /// </summary>
-public ref struct ZooKeeperTxnReader
+internal ref struct ZooKeeperTxnReader
 {
     private const int HashVersion = 2;
     private const int HashLength = sizeof(int) + sizeof(long);
@@ -170,7 +170,7 @@ public ref struct ZooKeeperTxnReader
 }
 
 /// <summary>An operation of a <see cref="ZooKeeperTxnReader"/>. Spans refer to the input. <see cref="Type"/> determines which properties are set.</summary>
-public ref struct ZooKeeperTxnOperation
+internal ref struct ZooKeeperTxnOperation
 {
     /// <summary>The type.</summary>
     public OpCode Type { get; internal set; }

@@ -5,7 +5,7 @@ namespace GrainKeeper.Core.Quorum;
 /// <summary>The servers of an ensemble with their addresses, and the reconfiguration that activated them.</summary>
 /// <param name="Version">The zxid of the reconfiguration; <see cref="Zxid.Zero"/> for a list from files.</param>
 /// <param name="Servers">All servers, ordered by id.</param>
-public sealed record MembershipList(Zxid Version, IReadOnlyList<ServerEntry> Servers)
+internal sealed record MembershipList(Zxid Version, IReadOnlyList<ServerEntry> Servers)
 {
     /// <summary>Creates the quorum configuration of the list.</summary>
     /// <exception cref="ArgumentException">No quorum could ever form, or only some participants have a group.</exception>

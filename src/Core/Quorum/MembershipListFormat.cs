@@ -4,7 +4,7 @@ using GrainKeeper.Common.Quorum;
 namespace GrainKeeper.Core.Quorum;
 
 /// <summary>Formats and parses the server list in ZooKeeper's notation, as in <c>/zookeeper/config</c>, <c>conf</c> and the file of the last reconfiguration.</summary>
-public static class MembershipListFormat
+internal static class MembershipListFormat
 {
     /// <summary>
     /// The key of the line that names the witness. ZooKeeper's clients ignore this line. The witness's own <c>server.N</c> line has no client port, and has

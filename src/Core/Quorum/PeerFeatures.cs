@@ -4,7 +4,7 @@ namespace GrainKeeper.Core.Quorum;
 
 /// <summary>The features that a server announces to its peers. The values are sent, and must not change.</summary>
 [Flags]
-public enum PeerFeature
+internal enum PeerFeature
 {
     /// <summary>Version 0.2.0.</summary>
     None = 0,
@@ -42,7 +42,7 @@ public enum PeerFeature
 }
 
 /// <summary>The other servers' features at one moment, and which servers prevent the use of each. Immutable.</summary>
-public sealed class PeerFeatures
+internal sealed class PeerFeatures
 {
     private readonly Peer[] _peers;
     private readonly ServerId[][] _lacking;

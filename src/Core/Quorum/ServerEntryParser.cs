@@ -3,7 +3,7 @@ using System.Globalization;
 namespace GrainKeeper.Core.Quorum;
 
 /// <summary>Parses the value of <c>server.N</c>: <c>host:siloPort:gatewayPort[:participant|observer|witness][;[clientHost:]clientPort]</c>.</summary>
-public static class ServerEntryParser
+internal static class ServerEntryParser
 {
     /// <summary>The expected form, for error messages.</summary>
     public const string Syntax = "host:siloPort:gatewayPort[:participant|observer|witness][;[clientHost:]clientPort]";

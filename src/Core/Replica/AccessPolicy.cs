@@ -12,7 +12,7 @@ namespace GrainKeeper.Core.Replica;
 /// also applies to the gateway port.
 /// </remarks>
 /// <param name="options">The administrator's identities and the required schemes.</param>
-public sealed class AccessPolicy(ReplicaOptions options)
+internal sealed class AccessPolicy(ReplicaOptions options)
 {
     private readonly string[] _required = [.. options.RequiredSchemes];
 

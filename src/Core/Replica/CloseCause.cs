@@ -1,7 +1,7 @@
 namespace GrainKeeper.Core.Replica;
 
 /// <summary>Why a server closes the connection of a client.</summary>
-public enum CloseCause
+internal enum CloseCause
 {
     /// <summary>The client has asked for it, or all clients are disconnected by an event that is logged.</summary>
     Routine,

@@ -46,7 +46,7 @@ namespace GrainKeeper.Core.Replica;
 /// when it stops serving. When ZAB asks for a restart, this core ends, and the host builds another one from the disk.
 /// </para>
 /// </remarks>
-public sealed class ReplicaCore : IZabApplication
+internal sealed class ReplicaCore : IZabApplication
 {
     // Session ids must not repeat after a restart. The first id is firstChannel * 8, and the host sets firstChannel to 8,192 * the start time
     // in milliseconds. So each start has 65,536 ids for every millisecond until the next start.

@@ -11,7 +11,7 @@ using GrainKeeper.Core.Standby;
 namespace GrainKeeper.Core.Replica;
 
 /// <summary>An effect of <see cref="ReplicaCore"/>, which its host must carry out. The same list also has the effects of ZAB (<see cref="Core.Zab.ZabEffect"/>).</summary>
-public abstract record ReplicaEffect : Effect
+internal abstract record ReplicaEffect : Effect
 {
     private ReplicaEffect()
     {

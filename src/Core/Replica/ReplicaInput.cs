@@ -15,7 +15,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica;
 
 /// <summary>An input of <see cref="ReplicaCore"/>.</summary>
-public abstract record ReplicaInput
+internal abstract record ReplicaInput
 {
     private ReplicaInput()
     {
@@ -236,7 +236,7 @@ public abstract record ReplicaInput
 
 /// <summary>The number of a client's connection to one server. The host assigns each number only once within a process.</summary>
 /// <param name="Value">The number.</param>
-public readonly record struct ConnectionId(long Value) : IComparable<ConnectionId>
+internal readonly record struct ConnectionId(long Value) : IComparable<ConnectionId>
 {
     /// <inheritdoc/>
     public int CompareTo(ConnectionId other) => Value.CompareTo(other.Value);

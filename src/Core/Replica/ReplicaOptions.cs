@@ -195,7 +195,7 @@ public sealed record ReplicaOptions
     public int StandbyRangeBytes { get; init; } = 128 * 1024;
 
     /// <summary>The valid range of each option.</summary>
-    public static OptionRanges<ReplicaOptions> Ranges { get; } = new(
+    internal static OptionRanges<ReplicaOptions> Ranges { get; } = new(
         (nameof(TickTime), o => o.TickTime, 10, 3_600_000),
         (nameof(MaxFrame), o => o.MaxFrame, 1_024, MaxFrameLimit),
         (nameof(MaxReplyBytes), o => o.MaxReplyBytes, MinReplyBytes, 1024 * 1024 * 1024),

@@ -27,7 +27,7 @@ namespace GrainKeeper.Core.Replica;
 /// <param name="Proposals">Proposals that no quorum has yet; 0 unless this server leads.</param>
 /// <param name="Serving">Whether clients are served with reads and writes.</param>
 /// <param name="IsHistoryLost">Whether the server lost transactions that it has acknowledged. It is excluded from quorums until it has a complete history again.</param>
-public sealed record ReplicaStatus(
+internal sealed record ReplicaStatus(
     string Tree,
     ServerId Self,
     ReplicaRole Role,

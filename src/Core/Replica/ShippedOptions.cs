@@ -6,7 +6,7 @@ namespace GrainKeeper.Core.Replica;
 /// The options with which a server runs its cores. The laboratory, the simulator and the tests start from them too, so
 /// they run the protocol that users run.
 /// </summary>
-public static class ShippedOptions
+internal static class ShippedOptions
 {
     /// <summary>The options of ZAB in a server whose configuration sets none. They lack the identity.</summary>
     public static ZabOptions Zab { get; } = new() { LearnsSilence = true, ThriftyDelay = 16 };

@@ -165,7 +165,7 @@ internal static class AuthSchemes
 }
 
 /// <summary>The identities of ZooKeeper's <c>digest</c> scheme.</summary>
-public static class DigestIdentity
+internal static class DigestIdentity
 {
     /// <summary>The user's name, a colon, and the digest of name and password, as in ACLs and <c>superDigest</c>.</summary>
     public static string Of(string user, string password) => $"{user}:{Convert.ToBase64String(SHA1.HashData(Encoding.UTF8.GetBytes($"{user}:{password}")))}";

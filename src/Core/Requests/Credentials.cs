@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Requests;
 /// All identities of one connection, and their encoded form, which is sent with forwarded requests. Immutable. The leader checks ACLs
 /// against them, so a learner sends only identities that it has verified itself.
 /// </summary>
-public sealed class Credentials
+internal sealed class Credentials
 {
     /// <summary>The maximum number of identities of one connection.</summary>
     public const int MaxIdentities = 64;

@@ -43,7 +43,7 @@ internal sealed class DataCapacityTracker
 /// <param name="PersistentData">For data of persistent nodes.</param>
 /// <param name="EphemeralData">For data of ephemeral nodes, and for changes to small values. It is larger, so that locks and elections continue to work.</param>
 /// <param name="Log">For the log, whether or not a tree grows. When nothing is left, only deletes are accepted.</param>
-public readonly record struct AvailableCapacity(long PersistentData, long EphemeralData, long Log)
+internal readonly record struct AvailableCapacity(long PersistentData, long EphemeralData, long Log)
 {
     /// <summary>A capacity that is effectively unlimited, but small enough that sums do not overflow.</summary>
     private const long MaxCapacity = long.MaxValue / 4;

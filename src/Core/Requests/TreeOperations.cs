@@ -11,7 +11,7 @@ namespace GrainKeeper.Core.Requests;
 /// create, create2, createContainer, createTTL, delete, setData and check. The encoded form is the payload that the tree receives as a participant,
 /// and also its redo record. The component that encodes it must have verified the identities.
 /// </summary>
-public sealed class TreeOperations
+internal sealed class TreeOperations
 {
     private const byte Format = 1;
 

@@ -6,7 +6,7 @@ namespace GrainKeeper.Core.Sasl;
 /// <summary>The server side of DIGEST-MD5 (RFC 2831) as ZooKeeper's clients use it: without a security layer on the connection.</summary>
 /// <param name="users">The users that may authenticate.</param>
 /// <param name="nonce">An unpredictable value of letters and digits that no other exchange uses.</param>
-public sealed class DigestMd5Exchange(DigestMd5Users users, string nonce) : ISaslExchange
+internal sealed class DigestMd5Exchange(DigestMd5Users users, string nonce) : ISaslExchange
 {
     private const int MaxResponseLength = 4_096;
     private const int MaxLoggedNameLength = 100;

@@ -4,7 +4,7 @@ using System.Text;
 namespace GrainKeeper.Core.Sasl;
 
 /// <summary>The client side of DIGEST-MD5 (RFC 2831), without a security layer on the connection.</summary>
-public static class DigestMd5Response
+internal static class DigestMd5Response
 {
     /// <summary>Answers a server's challenge.</summary>
     /// <param name="challenge">The challenge.</param>

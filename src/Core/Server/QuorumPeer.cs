@@ -16,7 +16,7 @@ namespace GrainKeeper.Core.Server;
 /// connected, or for the third time in a row. An unreadable disk or lost large packets can cause that. A server that is
 /// shutting down is no candidate either, and one whose disk hangs takes no part in elections.
 /// </remarks>
-public sealed class QuorumPeer
+internal sealed class QuorumPeer
 {
     private const int MaxFailedLeaderships = 3;
 
@@ -164,7 +164,7 @@ public sealed class QuorumPeer
 }
 
 /// <summary>An effect of <see cref="QuorumPeer"/>. The effects keep election and replica consistent.</summary>
-public abstract record QuorumPeerEffect : Effect
+internal abstract record QuorumPeerEffect : Effect
 {
     private QuorumPeerEffect()
     {
@@ -193,7 +193,7 @@ public abstract record QuorumPeerEffect : Effect
 }
 
 /// <summary>An input of <see cref="QuorumPeer"/>: an event that concerns the leadership of the tree.</summary>
-public abstract record QuorumPeerInput
+internal abstract record QuorumPeerInput
 {
     private QuorumPeerInput()
     {

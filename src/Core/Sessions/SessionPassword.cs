@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Sessions;
 /// ensemble's secret as key, truncated to 16 bytes. Every server can check it without having seen the session before, and
 /// it cannot be guessed without the secret.
 /// </summary>
-public static class SessionPassword
+internal static class SessionPassword
 {
     /// <summary>The length in bytes, as in ZooKeeper.</summary>
     public const int Length = 16;

@@ -6,7 +6,7 @@ namespace GrainKeeper.Core.Sessions;
 /// The sessions of the ensemble, according to the log: a part of the replicated state. It does not depend on a clock. Only the leader's <see cref="SessionTracker"/> decides that a session
 /// has expired, and ends it by a transaction.
 /// </summary>
-public sealed class SessionTable
+internal sealed class SessionTable
 {
     /// <summary>
     /// The timeout that marks a session whose nodes are being deleted by several transactions. A client must never
@@ -96,7 +96,7 @@ public sealed class SessionTable
 /// </summary>
 /// <param name="self">The server.</param>
 /// <param name="first">The start of the counter, above all values of earlier starts. Only its low 56 bits are used.</param>
-public sealed class SessionIdGenerator(ServerId self, long first)
+internal sealed class SessionIdGenerator(ServerId self, long first)
 {
     private const int ShortIdBits = 56;
     private const int LongIdBits = 40;

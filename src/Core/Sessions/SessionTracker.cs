@@ -24,7 +24,7 @@ namespace GrainKeeper.Core.Sessions;
 /// the election.
 /// </para>
 /// </remarks>
-public sealed class SessionTracker(int tick)
+internal sealed class SessionTracker(int tick)
 {
     private readonly Dictionary<long, Entry> _sessions = [];
     private readonly Dictionary<long, List<Entry>> _buckets = [];
@@ -313,7 +313,7 @@ public sealed class SessionTracker(int tick)
 }
 
 /// <summary>The leader's answer to a request of a session.</summary>
-public enum SessionValidity
+internal enum SessionValidity
 {
     /// <summary>The session is active and belongs to the server that asks.</summary>
     Valid,

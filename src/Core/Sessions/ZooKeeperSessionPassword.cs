@@ -7,7 +7,7 @@ namespace GrainKeeper.Core.Sessions;
 /// The password that ZooKeeper 3.5 to 3.10 gives to a session. It depends only on the session's id, so a client that sees the id, for example as the owner of an ephemeral node, can calculate it.
 /// Sessions that move between ZooKeeper and this product need it; all others have a <see cref="SessionPassword"/>.
 /// </summary>
-public static class ZooKeeperSessionPassword
+internal static class ZooKeeperSessionPassword
 {
     private const long Constant = 0xB3415C00;
 

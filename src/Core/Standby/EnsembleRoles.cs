@@ -3,7 +3,7 @@ using GrainKeeper.Common.Standby;
 namespace GrainKeeper.Core.Standby;
 
 /// <summary>Decides which roles an ensemble may take. Pairs and migrations begin only with its consent.</summary>
-public static class EnsembleRoles
+internal static class EnsembleRoles
 {
     /// <summary>Returns why an ensemble cannot take a role in a new pair or migration; null if it can.</summary>
     public static string? FindProblem(PairRole from, PairRole to) => (from, to) switch

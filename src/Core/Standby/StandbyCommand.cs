@@ -5,7 +5,7 @@ using GrainKeeper.Core.Replica.State;
 namespace GrainKeeper.Core.Standby;
 
 /// <summary>An administrative command for an active/standby pair of ensembles, addressed to the replica of one tree.</summary>
-public abstract record StandbyCommand
+internal abstract record StandbyCommand
 {
     private StandbyCommand()
     {
@@ -93,7 +93,7 @@ public abstract record StandbyCommand
 /// <param name="Record">The record; null if this ensemble belongs to no pair.</param>
 /// <param name="Generation">The highest generation that this server knows. If it exceeds the generation of the record, the other ensemble was promoted, and this ensemble must follow it.</param>
 /// <param name="ServesUntil">The monotonic time in ms until which this server may serve clients, unless the root tree reports a new state; 0 if the server may not serve.</param>
-public sealed record RootStandbyState(StandbyRecord? Record, int Generation, long ServesUntil)
+internal sealed record RootStandbyState(StandbyRecord? Record, int Generation, long ServesUntil)
 {
     /// <summary>The lineage of the ensemble, which remains after the end of a pair.</summary>
     public Lineage Lineage { get; init; }
@@ -124,7 +124,7 @@ public sealed record RootStandbyState(StandbyRecord? Record, int Generation, lon
 }
 
 /// <summary>The mode in which a replica operates in a pair of ensembles.</summary>
-public enum StandbyMode
+internal enum StandbyMode
 {
     /// <summary>The ensemble belongs to no pair.</summary>
     None,
@@ -143,7 +143,7 @@ public enum StandbyMode
 /// <param name="Record">The record of the pair, as stored in the root tree.</param>
 /// <param name="Mode">The mode of the replica.</param>
 /// <param name="IsPermitted">Whether the replica may serve clients.</param>
-public sealed record StandbyStatus(StandbyRecord Record, StandbyMode Mode, bool IsPermitted)
+internal sealed record StandbyStatus(StandbyRecord Record, StandbyMode Mode, bool IsPermitted)
 {
     /// <summary>The role of the ensemble.</summary>
     public PairRole Role { get; init; }

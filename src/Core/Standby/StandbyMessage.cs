@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.Standby;
 /// <summary>A request from a replica in one ensemble to a replica of the same tree in the other ensemble. A request may be lost, and may be repeated.</summary>
 /// <param name="Pair">The number that identifies the pair of ensembles.</param>
 /// <param name="Generation">The highest generation that the sender knows.</param>
-public abstract record StandbyQuestion(long Pair, int Generation)
+internal abstract record StandbyQuestion(long Pair, int Generation)
 {
     /// <summary>Requests the committed transactions after a given zxid. If no such transaction exists yet, the receiver waits briefly for the next commit.</summary>
     /// <param name="Pair">The number that identifies the pair of ensembles.</param>
@@ -203,7 +203,7 @@ internal enum RefusalKind
 }
 
 /// <summary>The response to a <see cref="StandbyQuestion"/>.</summary>
-public abstract record StandbyAnswer
+internal abstract record StandbyAnswer
 {
     private StandbyAnswer()
     {

@@ -22,7 +22,7 @@ namespace GrainKeeper.Core.Standby;
 /// standby then moves to a later epoch, so two leaders never serve in the same one. A server reports no generation from
 /// a log that may still be truncated.</para>
 /// </remarks>
-public sealed record StandbyRecord
+internal sealed record StandbyRecord
 {
     /// <summary>The maximum number of servers of an ensemble in a pair.</summary>
     public const int MaxServers = 255;
@@ -393,7 +393,7 @@ public sealed record StandbyRecord
 /// <summary>One ensemble of a pair.</summary>
 /// <param name="Name">Its display name.</param>
 /// <param name="Servers">Its voting servers.</param>
-public sealed record StandbyEnsemble(string Name, IReadOnlyList<StandbyServer> Servers)
+internal sealed record StandbyEnsemble(string Name, IReadOnlyList<StandbyServer> Servers)
 {
     /// <summary>Its <c>clusterId</c>.</summary>
     public string ClusterId { get; init; } = string.Empty;
@@ -405,9 +405,9 @@ public sealed record StandbyEnsemble(string Name, IReadOnlyList<StandbyServer> S
 /// <summary>A server that the other ensemble can call.</summary>
 /// <param name="Id">The server's id. A server of the other ensemble may have the same id.</param>
 /// <param name="Address">A client address, <c>host:port</c>.</param>
-public readonly record struct StandbyServer(ServerId Id, string Address);
+internal readonly record struct StandbyServer(ServerId Id, string Address);
 
 /// <summary>The point at which a promoted standby has continued the history of one tree.</summary>
 /// <param name="Generation">The generation that began with the promotion.</param>
 /// <param name="Last">The last transaction before the promotion.</param>
-public readonly record struct StandbyFork(int Generation, Zxid Last);
+internal readonly record struct StandbyFork(int Generation, Zxid Last);

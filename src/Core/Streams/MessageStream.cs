@@ -6,7 +6,7 @@ using GrainKeeper.Common.Wire;
 namespace GrainKeeper.Core.Streams;
 
 /// <summary>One end of one stream of a <see cref="StreamMultiplexer"/>: the messages that wait to be sent, and the large message that is being received.</summary>
-public sealed class MessageStream
+internal sealed class MessageStream
 {
     /// <summary>The size of the header that precedes each part of a large message: the offset of the part, and the length of the whole message.</summary>
     internal const int PartHeader = 2 * sizeof(int);

@@ -23,7 +23,7 @@ namespace GrainKeeper.Core.Streams;
 /// This server's first choice of a connection gets the number after this one. That number must exceed the choices of any earlier process of this server,
 /// because the peer may mistake the earlier process for this one.
 /// </param>
-public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnection, long lastChoice = 0)
+internal sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnection, long lastChoice = 0)
 {
     /// <summary>The maximum size of a frame without its length, but with its type. A stream sends one frame per turn.</summary>
     public const int MaxFrame = 16 * 1024;
@@ -483,10 +483,10 @@ public sealed class StreamMultiplexer(StreamLimits limits, bool choosesConnectio
 /// <summary>A received message, or the loss of a stream.</summary>
 /// <param name="Stream">The stream.</param>
 /// <param name="Message">The message, which may refer to the frame's bytes; null when the peer has closed its end, and messages that were sent to it may be lost.</param>
-public readonly record struct StreamEvent(MessageStream Stream, ReadOnlyMemory<byte>? Message);
+internal readonly record struct StreamEvent(MessageStream Stream, ReadOnlyMemory<byte>? Message);
 
 /// <summary>The types of a <see cref="StreamMultiplexer"/>'s frames. Frames of other types may use the same connection.</summary>
-public enum StreamFrameType : byte
+internal enum StreamFrameType : byte
 {
     /// <summary>This connection carries the streams from now on.</summary>
     Begin = 15,
@@ -505,7 +505,7 @@ public enum StreamFrameType : byte
 }
 
 /// <summary>The limits of a <see cref="StreamMultiplexer"/>. Times are in milliseconds, sizes in bytes.</summary>
-public sealed record StreamLimits
+internal sealed record StreamLimits
 {
     /// <summary>The time for which messages wait for a connection.</summary>
     public int ConnectTimeout { get; init; } = 500;

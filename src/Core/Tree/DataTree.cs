@@ -10,7 +10,7 @@ namespace GrainKeeper.Core.Tree;
 /// The tree of nodes. Only committed transactions change it, in zxid order; reads take place between them. A new tree contains <c>/</c>,
 /// <c>/zookeeper</c>, <c>/zookeeper/quota</c>, <c>/zookeeper/config</c> and <c>/zookeeper/trees</c>.
 /// </summary>
-public sealed class DataTree
+internal sealed class DataTree
 {
     /// <summary>The approximate size of a node in bytes, without its path and data.</summary>
     public const int BytesOfNode = 100;
@@ -288,7 +288,7 @@ internal delegate bool PathFilter(ReadOnlySpan<byte> path);
 /// values that this operation has set. Spans and handles are valid only during the call. An implementation must not change the tree, and must not
 /// throw, because the transaction would be applied in part.
 /// </summary>
-public interface ITreeChangeListener
+internal interface ITreeChangeListener
 {
     /// <summary>A node was created.</summary>
     /// <param name="zxid">The transaction.</param>
@@ -341,7 +341,7 @@ public interface ITreeChangeListener
 }
 
 /// <summary>Builds a tree from nodes with all their values, for example from the files of another service. Parents must be added before their children.</summary>
-public sealed class TreeBuilder
+internal sealed class TreeBuilder
 {
     private readonly NodeStore _store = new();
     private bool _completed;

@@ -6,7 +6,7 @@ namespace GrainKeeper.Core.Tree;
 /// <summary>The content of ZooKeeper's ephemeralOwner field: a node's kind and its owner or TTL.</summary>
 /// <param name="Kind">The node's kind.</param>
 /// <param name="Value">The session of an ephemeral node, the milliseconds of a TTL node, otherwise 0.</param>
-public readonly record struct EphemeralOwner(NodeKind Kind, long Value)
+internal readonly record struct EphemeralOwner(NodeKind Kind, long Value)
 {
     private const long ExtendedMask = unchecked((long)0xff00_0000_0000_0000);
     private const long FeatureMask = 0x00ff_ff00_0000_0000;

@@ -4,7 +4,7 @@ namespace GrainKeeper.Core.Tree;
 /// An enumerable of nodes without allocation: the children of a node, the ephemeral nodes of a session, containers or TTL nodes. The order is
 /// undefined. The tree must not change during the enumeration.
 /// </summary>
-public readonly struct NodeList
+internal readonly struct NodeList
 {
     private readonly NodeStore _store;
     private readonly Source _source;

@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Tree;
 /// <summary>
 /// A node of a <see cref="DataTree"/>. The reference and its spans are valid until the next change of the tree.
 /// </summary>
-public readonly struct NodeRef
+internal readonly struct NodeRef
 {
     private readonly NodeStore _store;
     private readonly int _index;

@@ -256,7 +256,7 @@ internal sealed class QuotaTracker(NodeStore store)
 /// <param name="Bytes">The soft limit of data in bytes.</param>
 /// <param name="CountHard">The enforced limit of nodes.</param>
 /// <param name="BytesHard">The enforced limit of data in bytes.</param>
-public readonly record struct QuotaLimits(long Count, long Bytes, long CountHard, long BytesHard)
+internal readonly record struct QuotaLimits(long Count, long Bytes, long CountHard, long BytesHard)
 {
     /// <summary>Parses the data of a <c>zookeeper_limits</c> node.</summary>
     /// <param name="data">The data.</param>
@@ -293,7 +293,7 @@ public readonly record struct QuotaLimits(long Count, long Bytes, long CountHard
 /// <summary>The usage of a subtree with a quota.</summary>
 /// <param name="Count">The number of nodes, including the top of the subtree.</param>
 /// <param name="Bytes">The size of their data in bytes.</param>
-public readonly record struct QuotaUsage(long Count, long Bytes)
+internal readonly record struct QuotaUsage(long Count, long Bytes)
 {
     /// <summary>Returns the sum with further nodes and bytes.</summary>
     public QuotaUsage Plus(long count, long bytes) => new(Count + count, Bytes + bytes);

@@ -140,7 +140,7 @@ internal sealed class TreeDigest(NodeStore store)
 /// <summary>The hash of a tree after a transaction.</summary>
 /// <param name="Zxid">The transaction.</param>
 /// <param name="Digest">The hash.</param>
-public readonly record struct ZxidDigest(Zxid Zxid, long Digest)
+internal readonly record struct ZxidDigest(Zxid Zxid, long Digest)
 {
     /// <summary>Identifies the hash function. It is not ZooKeeper's, which has version 2.</summary>
     public const int Version = 101;

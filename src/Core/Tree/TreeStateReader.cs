@@ -11,7 +11,7 @@ namespace GrainKeeper.Core.Tree;
 /// <see cref="Section"/>. Nodes are copied in the order of their numbers, which never change in one store.
 /// So a node that exists throughout the copy is in the snapshot exactly once.
 /// </summary>
-public sealed class TreeStateReader
+internal sealed class TreeStateReader
 {
     /// <summary>The first byte of each slice, which identifies the part of the state. Other parts in the same stream use other values.</summary>
     public const byte Section = (byte)'T';

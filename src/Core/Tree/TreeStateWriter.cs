@@ -11,7 +11,7 @@ namespace GrainKeeper.Core.Tree;
 /// the snapshot began, or both have been deleted.
 /// </summary>
 /// <remarks>The methods that run for each node bypass tiered compilation, which would leave them unoptimized for seconds during a server's start.</remarks>
-public sealed class TreeStateWriter
+internal sealed class TreeStateWriter
 {
     /// <summary>The number of nodes that are entered in the hash table together. With fewer, most of the time is spent on cache misses of the page tables.</summary>
     private const int BatchSize = 32_768;

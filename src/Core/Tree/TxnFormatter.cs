@@ -7,7 +7,7 @@ using GrainKeeper.Core.Jute;
 namespace GrainKeeper.Core.Tree;
 
 /// <summary>Formats each transaction as one line of text, for dumps of the log. Only the length of data is shown, because data may be secret.</summary>
-public static class TxnFormatter
+internal static class TxnFormatter
 {
     /// <summary>Describes a transaction. It never throws: a corrupt one is described as such.</summary>
     public static string Describe(ReadOnlySpan<byte> payload)

@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Tree;
 /// Decodes a transaction in place: <c>var reader = new TxnReader(payload); while (reader.MoveNext(out var operation)) …</c>. The last <see
 /// cref="MoveNext"/> verifies that the transaction is complete and that nothing follows it.
 /// </summary>
-public ref struct TxnReader
+internal ref struct TxnReader
 {
     /// <summary>The maximum number of paths in one closeSession.</summary>
     public const int MaxPaths = 16 * 1024 * 1024;
@@ -187,7 +187,7 @@ public ref struct TxnReader
 }
 
 /// <summary>The paths listed by a closeSession, enumerable in place: <c>foreach (var path in list)</c>.</summary>
-public readonly ref struct PathList
+internal readonly ref struct PathList
 {
     private readonly ReadOnlySpan<byte> _encoded;
 
@@ -242,7 +242,7 @@ public readonly ref struct PathList
 /// Whether every server caches the reply with the session, so that the client can resend the request under the same number. For createSession:
 /// whether the session caches replies.
 /// </param>
-public readonly record struct TxnHeader(long SessionId, int Cxid, long Time, OpCode Type, bool CachesReply = false)
+internal readonly record struct TxnHeader(long SessionId, int Cxid, long Time, OpCode Type, bool CachesReply = false)
 {
     /// <summary>
     /// The <see cref="Cxid"/> that marks a createSession or closeSession as copied from ZooKeeper, while this ensemble follows ZooKeeper in a
@@ -256,7 +256,7 @@ public readonly record struct TxnHeader(long SessionId, int Cxid, long Time, OpC
 }
 
 /// <summary>One decoded operation of a transaction. Spans reference the payload. <see cref="Type"/> determines which properties are set.</summary>
-public ref struct TxnOperation
+internal ref struct TxnOperation
 {
     /// <summary>The type of the operation.</summary>
     public OpCode Type { get; internal set; }

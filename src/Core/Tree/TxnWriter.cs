@@ -12,7 +12,7 @@ namespace GrainKeeper.Core.Tree;
 /// UTF-8, and the caller must have validated them (<see cref="PathValidator"/>).
 /// </summary>
 /// <param name="output">Receives the bytes.</param>
-public readonly struct TxnWriter(IBufferWriter<byte> output)
+internal readonly struct TxnWriter(IBufferWriter<byte> output)
 {
     /// <summary>The first byte of an ordinary transaction: the version of the format.</summary>
     internal const byte Format = 1;

@@ -15,7 +15,7 @@ namespace GrainKeeper.Core.Watches;
 /// MiB, or 4 MiB with little memory, the server closes the connections with the most events. The deletion of 100,000
 /// nodes sends 14 MB to each recursive watch.
 /// </remarks>
-public sealed class WatchManager : ITreeChangeListener
+internal sealed class WatchManager : ITreeChangeListener
 {
     /// <summary>
     /// The number of event positions that a deletion uses, whether or not events are delivered: one for the node, and one for the change of its parent's
@@ -304,7 +304,7 @@ public sealed class WatchManager : ITreeChangeListener
 }
 
 /// <summary>Receives watch events. <see cref="WatchManager"/> calls it on the thread that applies the change, while it enumerates watches: an implementation must not add or remove any.</summary>
-public interface IWatchSink
+internal interface IWatchSink
 {
     /// <summary>
     /// Whether the watcher may read a node with this ACL. It is called when a watch fires. If the result is false, the event is withheld, but a one-shot watch is removed nevertheless.
@@ -322,7 +322,7 @@ public interface IWatchSink
 }
 
 /// <summary>The lists of a setWatches request.</summary>
-public enum ResumedWatchKind
+internal enum ResumedWatchKind
 {
     /// <summary>The node existed when the watch was set.</summary>
     Data,
@@ -341,7 +341,7 @@ public enum ResumedWatchKind
 }
 
 /// <summary>The result of adding a watch.</summary>
-public enum WatchAddResult
+internal enum WatchAddResult
 {
     /// <summary>The watch is new.</summary>
     Added,

@@ -338,7 +338,7 @@ internal sealed class WatchTable
 
 /// <summary>The kinds of watches.</summary>
 [Flags]
-public enum WatchKind : byte
+internal enum WatchKind : byte
 {
     /// <summary>Nothing.</summary>
     None = 0,

@@ -12,7 +12,7 @@ namespace GrainKeeper.Core.Zab;
 /// <see cref="ZabPeer.RequestConfirmation"/> from <see cref="Deliver"/> and <see cref="RoleChanged"/>; every other method that changes ZAB must wait until the
 /// step has returned. An implementation appends its effects to the list that is passed in. An exception other than the documented ones ends the server.
 /// </remarks>
-public interface IZabApplication
+internal interface IZabApplication
 {
     /// <summary>The last transaction applied to the state.</summary>
     Zxid LastApplied { get; }
@@ -100,7 +100,7 @@ public interface IZabApplication
 }
 
 /// <summary>A fuzzy snapshot of the application's state. The caller reads it between the steps of the replica and may abandon it at any time.</summary>
-public interface IStateReader
+internal interface IStateReader
 {
     /// <summary>The last transaction that is certainly in the snapshot. The log must be replayed after it.</summary>
     Zxid Zxid { get; }
@@ -111,7 +111,7 @@ public interface IStateReader
 }
 
 /// <summary>Builds a state from the slices of a snapshot, beside the present state. The caller may abandon it before <see cref="Complete"/>; the present state then stays unchanged.</summary>
-public interface IStateWriter
+internal interface IStateWriter
 {
     /// <summary>Announces the size of the snapshot, so that memory can be reserved. The call is optional.</summary>
     /// <param name="bytes">The approximate size of all slices in bytes.</param>

@@ -257,7 +257,7 @@ internal sealed class LearnerTable(ZabPeer peer)
 /// <param name="Server">The learner.</param>
 /// <param name="IsSynchronized">Whether it serves clients. If not, it is being synchronized.</param>
 /// <param name="Acknowledged">The last transaction that it has acknowledged; for an observer, the last one that it was sent.</param>
-public readonly record struct LearnerPosition(ServerId Server, bool IsSynchronized, Zxid Acknowledged)
+internal readonly record struct LearnerPosition(ServerId Server, bool IsSynchronized, Zxid Acknowledged)
 {
     /// <summary>Whether it keeps only the end of the log.</summary>
     public bool IsWitness { get; init; }

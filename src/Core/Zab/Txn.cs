@@ -9,4 +9,4 @@ namespace GrainKeeper.Core.Zab;
 /// <param name="Zxid">The position in the total order.</param>
 /// <param name="Kind">Whether ZAB itself must read the payload.</param>
 /// <param name="Payload">The bytes. They never change after the transaction is created.</param>
-public sealed record Txn(Zxid Zxid, TxnKind Kind, ReadOnlyMemory<byte> Payload);
+internal sealed record Txn(Zxid Zxid, TxnKind Kind, ReadOnlyMemory<byte> Payload);

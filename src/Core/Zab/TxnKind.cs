@@ -1,7 +1,7 @@
 namespace GrainKeeper.Core.Zab;
 
 /// <summary>The kinds of transactions that ZAB distinguishes.</summary>
-public enum TxnKind
+internal enum TxnKind
 {
     /// <summary>A change of the application's state.</summary>
     Application = 0,

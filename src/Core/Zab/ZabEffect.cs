@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.Zab;
 /// An effect of <see cref="ZabPeer"/>, which its host must carry out. Disk effects have increasing tokens and are carried out in order. When one is
 /// durable, the host confirms it by <see cref="ZabInput.Persisted"/>, which also confirms all earlier ones. A disk effect that fails ends the server.
 /// </summary>
-public abstract record ZabEffect : Effect
+internal abstract record ZabEffect : Effect
 {
     private ZabEffect()
     {

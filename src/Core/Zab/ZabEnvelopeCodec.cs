@@ -11,7 +11,7 @@ namespace GrainKeeper.Core.Zab;
 /// Encodes a <see cref="ZabEnvelope"/>: a format byte, a type byte, channel and sequence, then the fields of the message in order. Integers are
 /// little-endian, and byte arrays follow their 32-bit length. Nothing may follow the last field.
 /// </summary>
-public static class ZabEnvelopeCodec
+internal static class ZabEnvelopeCodec
 {
     private const byte Format = 1;
     private const int HeaderLength = 18;

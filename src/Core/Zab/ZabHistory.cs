@@ -406,7 +406,7 @@ internal sealed class ZabHistory
 /// <param name="Recent">The newest transactions of the log, in order, ending with <paramref name="LastLogged"/>; may be empty.</param>
 /// <param name="IsLost">Whether this server has lost transactions that it acknowledged. It is excluded from every quorum until it has received a
 /// whole history from a leader that was established without it. <paramref name="AcceptedEpoch"/> stays valid.</param>
-public sealed record RecoveredHistory(
+internal sealed record RecoveredHistory(
     Epoch AcceptedEpoch,
     Epoch CurrentEpoch,
     Zxid LastLogged,

@@ -5,7 +5,7 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Core.Zab;
 
 /// <summary>An input of <see cref="ZabPeer"/>.</summary>
-public abstract record ZabInput
+internal abstract record ZabInput
 {
     private ZabInput()
     {

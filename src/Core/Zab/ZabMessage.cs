@@ -11,7 +11,7 @@ namespace GrainKeeper.Core.Zab;
 /// cref="Pong"/>, <see cref="LeadershipConfirmed"/>, <see cref="SnapshotChunkReceived"/>, <see cref="HistoryPart"/>. Both directions: <see cref="Ack"/>, <see
 /// cref="Application"/>, <see cref="Leaving"/>. Leader to learner: all others.
 /// </summary>
-public abstract record ZabMessage
+internal abstract record ZabMessage
 {
     private ZabMessage()
     {
@@ -240,4 +240,4 @@ internal sealed class ZabChannel(ServerId peer, long number)
 /// <param name="Channel">The channel's number, chosen by the learner. It increases, and is unique for the pair of servers across restarts.</param>
 /// <param name="Sequence">The message's number in its direction, from 0.</param>
 /// <param name="Message">The message.</param>
-public sealed record ZabEnvelope(long Channel, long Sequence, ZabMessage Message);
+internal sealed record ZabEnvelope(long Channel, long Sequence, ZabMessage Message);

@@ -91,7 +91,7 @@ public sealed record ZabOptions
     internal bool ChecksOrigin => NewHistoryId != HistoryId.None;
 
     /// <summary>The range of each option. In addition, the timeouts are at least two heartbeats.</summary>
-    public static OptionRanges<ZabOptions> Ranges { get; } = new(
+    internal static OptionRanges<ZabOptions> Ranges { get; } = new(
         (nameof(HeartbeatInterval), o => o.HeartbeatInterval, 10, 60_000),
         (nameof(SyncTimeout), o => o.SyncTimeout, 20, 3_600_000),
         (nameof(InitTimeout), o => o.InitTimeout, 20, 3_600_000),

@@ -29,7 +29,7 @@ namespace GrainKeeper.Core.Zab;
 /// epochs and the configurations.
 /// </para>
 /// </remarks>
-public sealed class ZabPeer
+internal sealed class ZabPeer
 {
     private readonly Dictionary<ServerId, long> _channelsSeen = [];
     private readonly Dictionary<ServerId, long> _lostAt = [];
@@ -887,7 +887,7 @@ internal sealed class StallDetector(ZabOptions options)
 }
 
 /// <summary>The phase of a server within its role (ZAB, DSN 2011, section IV).</summary>
-public enum ZabPhase
+internal enum ZabPhase
 {
     /// <summary>The server has no leader yet.</summary>
     Election,

@@ -6,7 +6,7 @@ using GrainKeeper.Core.Replica.Reports;
 namespace GrainKeeper.Grains.Clients;
 
 /// <summary>Connects clients to the trees of this server within the process. Socket endpoints use it, so that a request needs no grain call. Thread-safe.</summary>
-public interface IReplicaConnections
+internal interface IReplicaConnections
 {
     /// <summary>Opens a connection to a tree.</summary>
     /// <param name="tree">The tree's name.</param>
@@ -41,7 +41,7 @@ public interface IReplicaConnections
 /// Receives a replica's output for one client. Called by the replica's event loop, or by a thread that runs inline in its place, never by two threads at a time. Implementations copy and queue the data and
 /// return: they must not block or throw.
 /// </summary>
-public interface IConnectionSink
+internal interface IConnectionSink
 {
     /// <summary>Adds complete frames with their length prefixes, in order. They need not be sent before <see cref="Flush"/>.</summary>
     /// <param name="frames">Valid only during the call: copy them, preferably into a pooled buffer.</param>
@@ -65,7 +65,7 @@ public interface IConnectionSink
 }
 
 /// <summary>A client's connection to a tree of this server. Thread-safe, but frames keep their order only if one caller posts them.</summary>
-public interface IReplicaConnection
+internal interface IReplicaConnection
 {
     /// <summary>The connection's number, which is never used again.</summary>
     ConnectionId Id { get; }
@@ -93,4 +93,4 @@ public interface IReplicaConnection
 /// <summary>A replica's state at one moment.</summary>
 /// <param name="Status">The replica's status.</param>
 /// <param name="Report">The requested lists.</param>
-public sealed record ReplicaView(ReplicaStatus Status, ReplicaReport Report);
+internal sealed record ReplicaView(ReplicaStatus Status, ReplicaReport Report);

@@ -23,7 +23,7 @@ namespace GrainKeeper.Grains.Clients;
 /// because the called one may have another configuration or an earlier version.
 /// </summary>
 /// <param name="grains">Creates the references to the grains of all servers.</param>
-public sealed class ServerCallHandler(IGrainFactory grains)
+internal sealed class ServerCallHandler(IGrainFactory grains)
 {
     /// <summary>Opens a connection for such requests.</summary>
     /// <param name="sink">Receives the replies.</param>

@@ -10,7 +10,7 @@ namespace GrainKeeper.Grains.Ensembles;
 /// The servers of the ensemble, as known to this server. The list comes from the configuration files until this server learns of a committed reconfiguration,
 /// from its own replica or from a peer. The newest version is used and saved to a file, so that the server finds its peers after a restart. Thread-safe.
 /// </summary>
-public sealed class EnsembleDirectory
+internal sealed class EnsembleDirectory
 {
     /// <summary>The name of the file of the last reconfiguration.</summary>
     public const string FileName = "ensemble.dynamic";

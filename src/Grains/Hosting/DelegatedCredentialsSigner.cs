@@ -6,7 +6,7 @@ using GrainKeeper.Core.Requests;
 namespace GrainKeeper.Grains.Hosting;
 
 /// <summary>Signs the user's credentials that this server passes to another one: an HMAC-SHA256 under the ensemble's secret.</summary>
-public sealed class DelegatedCredentialsSigner(GrainKeeperServerOptions options)
+internal sealed class DelegatedCredentialsSigner(GrainKeeperServerOptions options)
 {
     // The prefix is unique to this use of the secret.
     private const string Purpose = "GrainKeeper monitor 1";

@@ -21,7 +21,7 @@ using Microsoft.Extensions.Logging;
 namespace GrainKeeper.Grains.Hosting;
 
 /// <summary>Registers the grains of a server.</summary>
-public static class GrainKeeperGrainsExtensions
+internal static class GrainKeeperGrainsExtensions
 {
     /// <summary>
     /// Adds the services of a server of the ensemble: grains, peer links, the trees' start and stop, <see cref="IRootTreePreloader"/>, <see cref="IServerShutdown"/>,
@@ -128,7 +128,7 @@ public static class GrainKeeperGrainsExtensions
 /// Loads the root tree from disk while the silo starts, because with many nodes the load takes about as long as the silo's start. By default,
 /// loading begins when the silo starts. A host may begin it earlier, as soon as the host has exclusive access to its data directory.
 /// </summary>
-public interface IRootTreePreloader
+internal interface IRootTreePreloader
 {
     /// <summary>Starts loading, unless it has started. The data is released when the host is disposed. Errors are reported once the silo runs.</summary>
     void BeginLoading();
@@ -138,7 +138,7 @@ public interface IRootTreePreloader
 /// Shuts down this server's replicas of all trees gracefully: a leader notifies its followers, so that they elect a new one immediately; effects queued for the disk
 /// are written; logs are marked as cleanly closed. Runs automatically when the silo stops; a host may call it earlier. Further calls wait for the same shutdown.
 /// </summary>
-public interface IServerShutdown
+internal interface IServerShutdown
 {
     /// <summary>Transfers leaderships and closes the replicas.</summary>
     /// <param name="cancellationToken">Ends the wait for the followers. Effects queued for the disk are still written.</param>

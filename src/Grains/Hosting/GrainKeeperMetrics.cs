@@ -8,7 +8,7 @@ using GrainKeeper.Core.AtomicCommit;
 namespace GrainKeeper.Grains.Hosting;
 
 /// <summary>The meter <c>GrainKeeper</c>: metrics of one process for all its trees. Tags name the tree.</summary>
-public static class GrainKeeperMetrics
+internal static class GrainKeeperMetrics
 {
     /// <summary>The meter's name, for exporters.</summary>
     public const string MeterName = "GrainKeeper";

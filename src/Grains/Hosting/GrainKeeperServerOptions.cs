@@ -14,7 +14,7 @@ using GrainKeeper.Storage;
 namespace GrainKeeper.Grains.Hosting;
 
 /// <summary>The options of one server's grains. The host creates them from its configuration.</summary>
-public sealed record GrainKeeperServerOptions
+internal sealed record GrainKeeperServerOptions
 {
     /// <summary>The maximum of <see cref="MaxTrees"/>.</summary>
     public const int MostTrees = 10_000;

@@ -3,7 +3,7 @@ using GrainKeeper.Contracts.Monitoring;
 namespace GrainKeeper.Grains.Hosting;
 
 /// <summary>Monitors the machine of this server. Thread-safe.</summary>
-public interface IMachineMonitor
+internal interface IMachineMonitor
 {
     /// <summary>The problems and their remedies, one per line; null if the machine has none.</summary>
     string? Problem { get; }

@@ -5,7 +5,7 @@ using GrainKeeper.Storage.Files;
 namespace GrainKeeper.Grains.Hosting;
 
 /// <summary>A file that contains one number, replaced atomically and durably. A copy replaces it if damaged.</summary>
-public static class NumberFile
+internal static class NumberFile
 {
     private static readonly DiskFileSystem Files = DiskFileSystem.Instance;
 

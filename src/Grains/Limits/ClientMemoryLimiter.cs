@@ -11,7 +11,7 @@ namespace GrainKeeper.Grains.Limits;
 /// From half of the limit, large requests of new connections wait. From three quarters, all large requests wait, and
 /// clients that have stopped in the middle of a request, or do not read, are disconnected after a second.
 /// </remarks>
-public sealed partial class ClientMemoryLimiter : IDisposable
+internal sealed partial class ClientMemoryLimiter : IDisposable
 {
     /// <summary>Clients for which fewer bytes are held are not candidates for closing.</summary>
     private const long MinTrackedBytes = 1024;
@@ -318,7 +318,7 @@ public sealed partial class ClientMemoryLimiter : IDisposable
 }
 
 /// <summary>A client's connection for which memory is held.</summary>
-public interface IMemoryConsumer
+internal interface IMemoryConsumer
 {
     /// <summary>Identifies the client in the log: address and session.</summary>
     string Name { get; }

@@ -11,7 +11,7 @@ namespace GrainKeeper.Grains.Limits;
 /// <see cref="ClientMemoryLimiter"/> and <see cref="LargeRequestLimiter"/> use them to decide whether a client may send
 /// more. <see cref="DataCapacity"/> uses them to decide whether the trees may grow.
 /// </summary>
-public sealed record ServerLimits
+internal sealed record ServerLimits
 {
     /// <summary>The smallest <see cref="ClientMemory"/>, in bytes.</summary>
     public const long MinClientMemory = 4L << 20;

@@ -12,7 +12,7 @@ using GrainKeeper.Core.Migration;
 namespace GrainKeeper.Grains.Migration;
 
 /// <summary>Encrypts connections to ZooKeeper's quorum ports with this server's own certificate. Registered by hosts that have one.</summary>
-public interface IQuorumTls
+internal interface IQuorumTls
 {
     /// <summary>Authenticates both sides.</summary>
     /// <param name="stream">The connection.</param>

@@ -10,7 +10,7 @@ namespace GrainKeeper.Grains.Peers;
 /// One dispatcher raises the events, one at a time and in order: for each peer Up and Down alternate, starting with Up. Handlers must return quickly and must not throw. Subscribe before reading
 /// <see cref="IsUp"/>, otherwise a change may be missed.
 /// </remarks>
-public interface IPeerLiveness
+internal interface IPeerLiveness
 {
     /// <summary>A peer can be called: its silo is known to Orleans under <see cref="PeerLivenessChange.Generation"/> and answers.</summary>
     event Action<PeerLivenessChange>? PeerUp;
@@ -44,4 +44,4 @@ public interface IPeerLiveness
 /// <param name="Generation">The Orleans generation of the peer's silo while it was up. A larger generation means that the process has restarted.</param>
 /// <param name="Period">Numbers the periods in which a peer is up, across all peers since this process started. An Up event and the Down event that ends its period have the same number.</param>
 /// <param name="Reason">For the log: why it went down, or how it came up.</param>
-public sealed record PeerLivenessChange(ServerId Peer, int Generation, long Period, string Reason);
+internal sealed record PeerLivenessChange(ServerId Peer, int Generation, long Period, string Reason);

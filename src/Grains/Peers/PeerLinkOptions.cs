@@ -3,7 +3,7 @@ using GrainKeeper.Contracts.Peers;
 namespace GrainKeeper.Grains.Peers;
 
 /// <summary>Limits of the links between servers. Times in milliseconds, sizes in bytes.</summary>
-public sealed record PeerLinkOptions
+internal sealed record PeerLinkOptions
 {
     /// <summary>How long one call may take before its batch is sent again. 50 to 60,000; default 1,000.</summary>
     public int CallTimeout { get; init; } = 1_000;

@@ -9,7 +9,7 @@ namespace GrainKeeper.Grains.Peers;
 /// The connections to all peers, and the replicas that use them: opens one stream for each peer and replica. The host adds sockets after their other end has proven its identity (<see
 /// cref="PeerConnection.AddSocket"/>).
 /// </summary>
-public sealed class PeerTransport : IDisposable
+internal sealed class PeerTransport : IDisposable
 {
     /// <summary>The version of the streams, which a server announces over its sockets.</summary>
     public const byte Version = 1;

@@ -13,7 +13,7 @@ namespace GrainKeeper.Grains.Placement;
 [Immutable]
 [SuppressReferenceTracking]
 [Alias("GrainKeeper.LeaderPlacement")]
-public sealed class LeaderPlacement : PlacementStrategy
+internal sealed class LeaderPlacement : PlacementStrategy
 {
     /// <summary>The grain property with the tree. Orleans passes a director only a default strategy.</summary>
     internal const string TreeProperty = "grainkeeper-leader-tree";

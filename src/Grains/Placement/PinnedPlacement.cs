@@ -19,14 +19,14 @@ namespace GrainKeeper.Grains.Placement;
 [Immutable]
 [SuppressReferenceTracking]
 [Alias("GrainKeeper.PinnedPlacement")]
-public sealed class PinnedPlacement : PlacementStrategy
+internal sealed class PinnedPlacement : PlacementStrategy
 {
     /// <inheritdoc/>
     public override bool IsUsingGrainDirectory => false;
 }
 
 /// <summary>Finds the silo of a pinned grain.</summary>
-public sealed class PinnedPlacementDirector(ServerSiloMap map) : IPlacementDirector
+internal sealed class PinnedPlacementDirector(ServerSiloMap map) : IPlacementDirector
 {
     /// <inheritdoc/>
     public Task<SiloAddress> OnAddActivation(PlacementStrategy strategy, PlacementTarget target, IPlacementContext context)
@@ -49,10 +49,10 @@ public sealed class PinnedPlacementDirector(ServerSiloMap map) : IPlacementDirec
 /// and <c>[KeepAlive]</c>, and call <see cref="LocalServer.ParseLocalKey"/> when the grain is activated.
 /// </summary>
 [AttributeUsage(AttributeTargets.Class)]
-public sealed class PinnedToServerAttribute() : PlacementAttribute(new PinnedPlacement());
+internal sealed class PinnedToServerAttribute() : PlacementAttribute(new PinnedPlacement());
 
 /// <summary>Registers the pinning of grains to servers.</summary>
-public static class PinningExtensions
+internal static class PinningExtensions
 {
     /// <summary>Adds <see cref="LocalServer"/>, <see cref="ServerSiloMap"/>, the placement and the null directory to a silo.</summary>
     /// <param name="silo">The silo.</param>
@@ -69,7 +69,7 @@ public static class PinningExtensions
 
 /// <summary>Identifies the server of this process. A singleton in every silo.</summary>
 /// <param name="Id">The server's id.</param>
-public sealed record LocalServer(ServerId Id)
+internal sealed record LocalServer(ServerId Id)
 {
     /// <summary>
     /// Parses the key of an activation and verifies that the grain belongs to this server. Call it first in <c>OnActivateAsync</c>: a grain on the wrong silo

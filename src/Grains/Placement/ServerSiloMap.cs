@@ -5,7 +5,7 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Grains.Placement;
 
 /// <summary>Maps server ids to silos, from Orleans' membership. Thread-safe; a hit costs one version comparison and one lookup.</summary>
-public sealed class ServerSiloMap(IClusterMembershipService membership)
+internal sealed class ServerSiloMap(IClusterMembershipService membership)
 {
     private volatile Cached _cached = new(MembershipVersion.MinValue, FrozenDictionary<ServerId, SiloAddress>.Empty);
 

@@ -3,7 +3,7 @@ using GrainKeeper.Core.Standby;
 namespace GrainKeeper.Grains.Standby;
 
 /// <summary>Connections to the other ensemble of a pair. The host provides them. Thread-safe.</summary>
-public interface IRemoteEnsemble
+internal interface IRemoteEnsemble
 {
     /// <summary>The secret for <see cref="StandbyQuestion.Claim"/>. Empty if strangers could guess it.</summary>
     ReadOnlyMemory<byte> Secret => default;

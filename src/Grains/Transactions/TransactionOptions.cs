@@ -32,7 +32,7 @@ public sealed record TransactionOptions
     /// The allowed range of each option. <see cref="CallTimeout"/> must be below <see cref="TransactionSubmission.MaxWait"/>,
     /// so that a server's caller waits longer than the server waits for other servers.
     /// </summary>
-    public static OptionRanges<TransactionOptions> Ranges { get; } = new(
+    internal static OptionRanges<TransactionOptions> Ranges { get; } = new(
         (nameof(MaxParties), o => o.MaxParties, 16, 10_000_000),
         (nameof(LogPatience), o => o.LogPatience, 100, 600_000),
         (nameof(CallTimeout), o => o.CallTimeout, 50, TransactionSubmission.MaxWait - 1),

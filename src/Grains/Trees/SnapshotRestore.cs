@@ -19,7 +19,7 @@ namespace GrainKeeper.Grains.Trees;
 /// and nodes that are already equal do not change. Versions are raised, never lowered. Timestamps start again.
 /// </summary>
 /// <param name="trees">The trees of this server.</param>
-public sealed class SnapshotRestore(ITreeTransfer trees)
+internal sealed class SnapshotRestore(ITreeTransfer trees)
 {
     private const int MaxInFlight = 8;
     private const int MaxVersionsInFlight = 250;
@@ -228,4 +228,4 @@ public sealed class SnapshotRestore(ITreeTransfer trees)
 /// <param name="Changed">The number of nodes that got other data or another ACL.</param>
 /// <param name="Deleted">The number of deleted nodes, which the snapshot does not contain.</param>
 /// <param name="Warnings">Warnings for the administrator.</param>
-public sealed record RestoreReport(Zxid Last, int Created, int Changed, int Deleted, IReadOnlyList<string> Warnings);
+internal sealed record RestoreReport(Zxid Last, int Created, int Changed, int Deleted, IReadOnlyList<string> Warnings);

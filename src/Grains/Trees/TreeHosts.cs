@@ -198,7 +198,7 @@ internal sealed class TreeHosts(GrainKeeperServerOptions options) : IReplicaConn
 }
 
 /// <summary>Changes nodes on behalf of users without a session. Thread-safe.</summary>
-public interface ITreeEditor
+internal interface ITreeEditor
 {
     /// <summary>Sends a request in a temporary session with the user's identity: ACLs, limits, quotas and the audit log apply as for any client.</summary>
     /// <param name="tree">The tree.</param>
@@ -210,7 +210,7 @@ public interface ITreeEditor
 }
 
 /// <summary>The status of this server's trees, for administrators. Thread-safe.</summary>
-public interface ITreeStatusSource
+internal interface ITreeStatusSource
 {
     /// <summary>The names of the trees that run on this server, sorted; empty while the server starts.</summary>
     IReadOnlyList<string> Trees { get; }
@@ -234,7 +234,7 @@ public interface ITreeStatusSource
 }
 
 /// <summary>Exports and imports whole trees, for the administrator. Thread-safe.</summary>
-public interface ITreeTransfer
+internal interface ITreeTransfer
 {
     /// <summary>Copies the state after one transaction, while clients are served. Needs as much memory as the tree.</summary>
     /// <param name="tree">The tree.</param>
@@ -254,7 +254,7 @@ public interface ITreeTransfer
 }
 
 /// <summary>Reads this server's replicas on behalf of users without a session. Works also without a leader. Thread-safe.</summary>
-public interface ITreeViewer
+internal interface ITreeViewer
 {
     /// <summary>Returns a node.</summary>
     /// <param name="tree">The tree.</param>
@@ -284,7 +284,7 @@ public interface ITreeViewer
 /// <summary>The result of a change.</summary>
 /// <param name="Error">The server's result; null if there was no reply.</param>
 /// <param name="IsSent">Whether the change may have been executed although there was no reply.</param>
-public sealed record NodeChangeResult(ErrorCode? Error, bool IsSent)
+internal sealed record NodeChangeResult(ErrorCode? Error, bool IsSent)
 {
     /// <summary>The tree has no leader or is not running on this server: the request was not sent.</summary>
     public static NodeChangeResult NoLeader { get; } = new(null, false);
@@ -297,7 +297,7 @@ public sealed record NodeChangeResult(ErrorCode? Error, bool IsSent)
 /// <param name="OldestInDoubt">
 /// The start of the oldest transaction about which a participant is in doubt, in milliseconds since the Unix epoch; null if no participant is in doubt.
 /// </param>
-public sealed record TreeSample(ReplicaStatus Status, ReplicaReport Report, StorageMetrics Storage, long? OldestInDoubt)
+internal sealed record TreeSample(ReplicaStatus Status, ReplicaReport Report, StorageMetrics Storage, long? OldestInDoubt)
 {
     /// <summary>The number of bytes by which the tree's data may still grow while this server leads it, before the servers run out of memory; negative if new data is already rejected.</summary>
     public long DataCapacity { get; init; } = long.MaxValue;

@@ -8,7 +8,7 @@ using static GrainKeeper.Lab.Rendering.SvgWriter;
 namespace GrainKeeper.Lab.Rendering;
 
 /// <summary>Renders a trace as a self-contained page: text beside a sequence chart, for screens and phones, light and dark.</summary>
-public static class HtmlTraceRenderer
+internal static class HtmlTraceRenderer
 {
     /// <summary>Renders the page.</summary>
     /// <param name="scenarioTrace">The trace.</param>

@@ -7,7 +7,7 @@ using GrainKeeper.Lab.Traces;
 namespace GrainKeeper.Lab.Rendering;
 
 /// <summary>Renders a trace as JSON, event by event, for programs.</summary>
-public static class JsonTraceRenderer
+internal static class JsonTraceRenderer
 {
     private static readonly JsonSerializerOptions Options = new()
     {

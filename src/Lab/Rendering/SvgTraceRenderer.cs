@@ -5,7 +5,7 @@ using static GrainKeeper.Lab.Rendering.SvgWriter;
 namespace GrainKeeper.Lab.Rendering;
 
 /// <summary>Renders a trace's sequence chart as one picture for a document, light and dark, with the scenario's text above each step.</summary>
-public static class SvgTraceRenderer
+internal static class SvgTraceRenderer
 {
     private const double Margin = 10;
     private const double LetterSize = 13;

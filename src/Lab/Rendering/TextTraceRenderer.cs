@@ -5,7 +5,7 @@ using GrainKeeper.Lab.Traces;
 namespace GrainKeeper.Lab.Rendering;
 
 /// <summary>Renders a trace as text.</summary>
-public static class TextTraceRenderer
+internal static class TextTraceRenderer
 {
     private const int Width = 100;
 

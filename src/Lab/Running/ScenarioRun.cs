@@ -258,7 +258,7 @@ internal sealed class CrashSchedule
 }
 
 /// <summary>Runs scenarios: the product's own cores on one thread, in virtual time, with a simulated network and simulated disks.</summary>
-public static class ScenarioRunner
+internal static class ScenarioRunner
 {
     /// <summary>Runs a scenario. The same scenario and seed always produce the same trace.</summary>
     /// <param name="scenario">The scenario.</param>

@@ -3,7 +3,7 @@ using System.Reflection;
 namespace GrainKeeper.Lab.Scenarios;
 
 /// <summary>The built-in scenarios, in the order in which they are meant to be studied.</summary>
-public static class BuiltInScenarios
+internal static class BuiltInScenarios
 {
     private const string Extension = ".lab";
 

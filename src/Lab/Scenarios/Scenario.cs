@@ -7,7 +7,7 @@ using GrainKeeper.Lab.Traces;
 namespace GrainKeeper.Lab.Scenarios;
 
 /// <summary>A parsed scenario: its processes and its commands (docs/use/lab.md has the format).</summary>
-public sealed record Scenario
+internal sealed record Scenario
 {
     /// <summary>The maximum size of a file, in bytes.</summary>
     public const int MaxBytes = 64 * 1024;
@@ -143,7 +143,7 @@ internal sealed record ScenarioStep(int Line, string Text, ScenarioCommand Comma
 /// <summary>A scenario is invalid or cannot run; the message names the line, the problem and the remedy.</summary>
 /// <param name="line">The line, from 1; 0 for the whole file.</param>
 /// <param name="problem">The problem and the remedy.</param>
-public sealed class ScenarioException(int line, string problem)
+internal sealed class ScenarioException(int line, string problem)
     : Exception(line == 0 ? problem : string.Create(CultureInfo.InvariantCulture, $"line {line}: {problem}"))
 {
     /// <summary>The line, from 1; 0 for the whole file.</summary>

@@ -6,7 +6,7 @@ using GrainKeeper.Lab.Programs;
 namespace GrainKeeper.Lab.Scenarios;
 
 /// <summary>Parses scenario files. Each line has one statement; <c>#</c> starts a comment; processes are defined before the first command.</summary>
-public sealed class ScenarioParser
+internal sealed class ScenarioParser
 {
     private const int MaxText = 1_000;
 

@@ -7,7 +7,7 @@ namespace GrainKeeper.Lab.Traces;
 /// <param name="Seed">The seed.</param>
 /// <param name="Cast">The processes, in the order of a chart.</param>
 /// <param name="Events">The events, in order.</param>
-public sealed record ScenarioTrace(string Name, string Title, IReadOnlyList<string> About, long Seed, IReadOnlyList<ScenarioActor> Cast, IReadOnlyList<ScenarioEvent> Events)
+internal sealed record ScenarioTrace(string Name, string Title, IReadOnlyList<string> About, long Seed, IReadOnlyList<ScenarioActor> Cast, IReadOnlyList<ScenarioEvent> Events)
 {
     /// <summary>The results of all expectations.</summary>
     public IEnumerable<ScenarioEvent.Checked> Checks => Events.OfType<ScenarioEvent.Checked>();
@@ -22,10 +22,10 @@ public sealed record ScenarioTrace(string Name, string Title, IReadOnlyList<stri
 /// <summary>A process in a trace: a server, a client, or a party of transactions.</summary>
 /// <param name="Name">Its name in the scenario.</param>
 /// <param name="Role">Its role.</param>
-public sealed record ScenarioActor(string Name, string Role);
+internal sealed record ScenarioActor(string Name, string Role);
 
 /// <summary>The protocol of a message.</summary>
-public enum MessageFamily
+internal enum MessageFamily
 {
     /// <summary>The election of a leader.</summary>
     Election,
@@ -41,7 +41,7 @@ public enum MessageFamily
 }
 
 /// <summary>The kind of a process's action.</summary>
-public enum NoteKind
+internal enum NoteKind
 {
     /// <summary>Any other action.</summary>
     Plain,
@@ -63,7 +63,7 @@ public enum NoteKind
 }
 
 /// <summary>The category of a process's state, which determines how a chart displays the state.</summary>
-public enum StateMood
+internal enum StateMood
 {
     /// <summary>No operation is in progress.</summary>
     Calm,
@@ -83,7 +83,7 @@ public enum StateMood
 
 /// <summary>An event of a run. Times are virtual, in microseconds since the start of the run.</summary>
 /// <param name="At">The time.</param>
-public abstract record ScenarioEvent(long At)
+internal abstract record ScenarioEvent(long At)
 {
     /// <summary>A text of the scenario.</summary>
     /// <param name="At">The time.</param>

@@ -85,5 +85,5 @@ internal sealed class TraceRecorder(EventLoop loop)
 
 /// <summary>A run has more events than a trace can have.</summary>
 /// <param name="limit">The limit.</param>
-public sealed class TraceTooLongException(int limit)
+internal sealed class TraceTooLongException(int limit)
     : Exception($"the run has more than {limit} events: run the scenario for a shorter time, with fewer servers or fewer requests");

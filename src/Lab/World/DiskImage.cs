@@ -6,7 +6,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Lab.World;
 
 /// <summary>The durable data of a server: exactly this survives a crash.</summary>
-public sealed class DiskImage
+internal sealed class DiskImage
 {
     private readonly List<SnapshotFile> _snapshots = [];
     private readonly List<Txn> _log = [];
@@ -239,7 +239,7 @@ public sealed class DiskImage
 }
 
 /// <summary>Executes ZAB's disk effects on an image, in order. A snapshot from a leader becomes part of the image only when it is complete.</summary>
-public sealed class DiskImageWriter
+internal sealed class DiskImageWriter
 {
     private List<ReadOnlyMemory<byte>>? _installing;
 
@@ -300,10 +300,10 @@ public sealed class DiskImageWriter
 /// <summary>A complete snapshot on disk.</summary>
 /// <param name="Zxid">The log is replayed after this transaction.</param>
 /// <param name="Chunks">The slices, in order.</param>
-public sealed record SnapshotFile(Zxid Zxid, IReadOnlyList<ReadOnlyMemory<byte>> Chunks);
+internal sealed record SnapshotFile(Zxid Zxid, IReadOnlyList<ReadOnlyMemory<byte>> Chunks);
 
 /// <summary>Recovers a replica from a disk: the newest snapshot, then the log.</summary>
-public static class DiskImageRecovery
+internal static class DiskImageRecovery
 {
     /// <summary>Adds the identity that a server offers for a new history. A real server draws it at random.</summary>
     /// <param name="options">The options of all servers.</param>

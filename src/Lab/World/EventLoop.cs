@@ -6,7 +6,7 @@ namespace GrainKeeper.Lab.World;
 /// Virtual time in microseconds, and the scheduled events. Events at the same time run in the order in which they were
 /// scheduled, so that a run depends only on its seed.
 /// </summary>
-public sealed class EventLoop
+internal sealed class EventLoop
 {
     /// <summary>Microseconds in a millisecond.</summary>
     public const long Millisecond = 1_000;
@@ -64,7 +64,7 @@ public sealed class EventLoop
 /// <param name="clock">The core's clock.</param>
 /// <param name="random">Delays the timer a little, as real timers do; null disables this.</param>
 /// <param name="wake">Wakes the core.</param>
-public sealed class VirtualTimer(EventLoop loop, VirtualClock clock, SimRandom? random, Action wake)
+internal sealed class VirtualTimer(EventLoop loop, VirtualClock clock, SimRandom? random, Action wake)
 {
     private const int MaxWakeUpsPerInstant = 1_000;
 
@@ -111,7 +111,7 @@ public sealed class VirtualTimer(EventLoop loop, VirtualClock clock, SimRandom? 
 }
 
 /// <summary>A server's clocks. In this class both follow virtual time.</summary>
-public class VirtualClock(EventLoop loop)
+internal class VirtualClock(EventLoop loop)
 {
     /// <summary>The wall clock's time at the start of a run.</summary>
     public const long WallAtStart = 1_700_000_000_000;

@@ -11,7 +11,7 @@ namespace GrainKeeper.Lab.World;
 /// Executes the effects of a replica without a silo: in the simulator, in the laboratory and in tests of the cores. This class passes each effect to a method.
 /// Subclasses override the methods that they need; the other effects are ignored.
 /// </summary>
-public abstract class ReplicaHarness
+internal abstract class ReplicaHarness
 {
     /// <summary>Executes one effect of the replica.</summary>
     protected void Execute(Effect effect)
@@ -117,7 +117,7 @@ public abstract class ReplicaHarness
 }
 
 /// <summary>A server's replica: the real one, or ZAB alone with a trivial state machine.</summary>
-public interface IReplica
+internal interface IReplica
 {
     /// <summary>The monotonic time in ms of the next tick, or null.</summary>
     long? NextDeadline { get; }
@@ -132,7 +132,7 @@ public interface IReplica
 /// <summary>The real replica, with its tree, sessions and watches.</summary>
 /// <param name="core">The core.</param>
 /// <param name="state">The core's state.</param>
-public class ReplicaCoreAdapter(ReplicaCore core, ReplicaState state) : IReplica
+internal class ReplicaCoreAdapter(ReplicaCore core, ReplicaState state) : IReplica
 {
     /// <inheritdoc/>
     public long? NextDeadline => Core.NextDeadline;

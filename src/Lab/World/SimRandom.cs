@@ -6,7 +6,7 @@ namespace GrainKeeper.Lab.World;
 /// The simulator's only source of random numbers (SplitMix64). The same seed always gives the same numbers, on every machine and runtime,
 /// which <see cref="Random"/> does not guarantee.
 /// </summary>
-public sealed class SimRandom(ulong seed)
+internal sealed class SimRandom(ulong seed)
 {
     private ulong _state = seed;
 

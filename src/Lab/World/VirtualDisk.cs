@@ -5,7 +5,7 @@ namespace GrainKeeper.Lab.World;
 /// <summary>
 /// A server's disk. Effects are written in order with group commit: one flush writes the queued effects and confirms the highest token. A crash loses exactly what was not flushed.
 /// </summary>
-public class VirtualDisk(EventLoop loop, SimRandom random)
+internal class VirtualDisk(EventLoop loop, SimRandom random)
 {
     private readonly DiskImageWriter _writer = new();
     private readonly List<ZabEffect> _queue = [];

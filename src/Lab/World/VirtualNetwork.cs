@@ -6,7 +6,7 @@ namespace GrainKeeper.Lab.World;
 /// </summary>
 /// <param name="loop">Virtual time.</param>
 /// <param name="spacing">The minimum interval between the arrivals of two messages on a link.</param>
-public abstract class VirtualNetwork(EventLoop loop, long spacing = 0)
+internal abstract class VirtualNetwork(EventLoop loop, long spacing = 0)
 {
     private readonly Dictionary<Direction, NetworkLink> _links = [];
 
@@ -103,7 +103,7 @@ public abstract class VirtualNetwork(EventLoop loop, long spacing = 0)
 }
 
 /// <summary>A sender and receiver of messages: a process that can end and start again.</summary>
-public interface INetworkEndpoint
+internal interface INetworkEndpoint
 {
     /// <summary>Its name.</summary>
     string Name { get; }
@@ -116,7 +116,7 @@ public interface INetworkEndpoint
 }
 
 /// <summary>The link from one process to another in a <see cref="VirtualNetwork"/>.</summary>
-public sealed class NetworkLink
+internal sealed class NetworkLink
 {
     /// <summary>The time until which messages are blocked; <see cref="long.MaxValue"/> in a partition.</summary>
     public long CutUntil { get; set; }

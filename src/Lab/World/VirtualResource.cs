@@ -3,7 +3,7 @@ using GrainKeeper.Core.AtomicCommit;
 namespace GrainKeeper.Lab.World;
 
 /// <summary>A participant's resource with one exclusive lock. It continues to run if the participant's process crashes.</summary>
-public class VirtualResource(EventLoop loop, SimRandom random)
+internal class VirtualResource(EventLoop loop, SimRandom random)
 {
     private const long RetryInterval = 5 * EventLoop.Millisecond;
 

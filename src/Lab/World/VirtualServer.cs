@@ -13,7 +13,7 @@ namespace GrainKeeper.Lab.World;
 /// A complete server in virtual time: an election and a replica, connected by the quorum peer as in a silo, and a disk. It contains no protocol logic: it converts events to inputs and executes
 /// effects. The simulator adds faults and checks, the laboratory a trace.
 /// </summary>
-public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
+internal abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
 {
     private const long QueryInterval = 500 * EventLoop.Millisecond;
 
@@ -520,7 +520,7 @@ public abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
 }
 
 /// <summary>A client's connection as seen by the server.</summary>
-public interface IVirtualClientConnection
+internal interface IVirtualClientConnection
 {
     /// <summary>Its id, which is unique at a server.</summary>
     ConnectionId Id { get; }
@@ -538,4 +538,4 @@ public interface IVirtualClientConnection
 /// <summary>A message between servers, of exactly one of the two protocols.</summary>
 /// <param name="Election">A message of the election.</param>
 /// <param name="Zab">A message of ZAB.</param>
-public readonly record struct PeerMessage(ElectionMessage? Election, ZabEnvelope? Zab);
+internal readonly record struct PeerMessage(ElectionMessage? Election, ZabEnvelope? Zab);

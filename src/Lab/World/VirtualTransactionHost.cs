@@ -14,7 +14,7 @@ namespace GrainKeeper.Lab.World;
 /// <param name="random">Determines how long a party is unavailable after its log did not answer.</param>
 /// <param name="resource">The resource of a participant on this host.</param>
 /// <param name="options">The parties' options.</param>
-public abstract class VirtualTransactionHost(string name, EventLoop loop, SimRandom random, VirtualResource resource, CommitOptions options) : INetworkEndpoint
+internal abstract class VirtualTransactionHost(string name, EventLoop loop, SimRandom random, VirtualResource resource, CommitOptions options) : INetworkEndpoint
 {
     private readonly VirtualClock _clock = new(loop);
     private readonly Dictionary<TransactionRoleKey, TransactionStateMachine> _machines = [];

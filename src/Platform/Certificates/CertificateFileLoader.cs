@@ -8,7 +8,7 @@ using GrainKeeper.Platform.Native;
 namespace GrainKeeper.Platform.Certificates;
 
 /// <summary>Reads certificates and private keys from PEM and PKCS#12 files, Java key stores (JKS) and DER certificates. The format is detected from the content, not from the file's name.</summary>
-public static partial class CertificateFileLoader
+internal static partial class CertificateFileLoader
 {
     private const int JavaKeyStore = unchecked((int)0xFEEDFEED);
     private const int JavaCryptographyKeyStore = unchecked((int)0xCECECECE);
@@ -230,7 +230,7 @@ public static partial class CertificateFileLoader
 /// <summary>A certificate with its private key and the intermediate certificates up to a root. TLS sends the intermediate certificates too, because a peer that trusts only the root could not validate the certificate otherwise.</summary>
 /// <param name="Certificate">The certificate.</param>
 /// <param name="Intermediates">The other certificates in the file.</param>
-public sealed record CertificateWithChain(X509Certificate2 Certificate, X509Certificate2Collection Intermediates)
+internal sealed record CertificateWithChain(X509Certificate2 Certificate, X509Certificate2Collection Intermediates)
 {
     /// <summary>The certificate chain that TLS sends.</summary>
     public SslStreamCertificateContext Chain { get; } = SslStreamCertificateContext.Create(Certificate, Intermediates, offline: true);
@@ -270,7 +270,7 @@ internal static class StoredKeys
 /// Ensures that a home folder is defined. .NET looks for certificates in that folder whenever it validates a certificate, and fails if the folder is
 /// undefined. In containers, the process's user often has neither a name nor a HOME variable.
 /// </summary>
-public static class HomeDirectory
+internal static class HomeDirectory
 {
     private const string Variable = "HOME";
 

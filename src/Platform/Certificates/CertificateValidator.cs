@@ -4,7 +4,7 @@ using System.Security.Cryptography.X509Certificates;
 namespace GrainKeeper.Platform.Certificates;
 
 /// <summary>Validates certificates only against a given list of authorities, independent of those that the machine trusts.</summary>
-public static class CertificateValidator
+internal static class CertificateValidator
 {
     /// <summary>Limits how often a chain is rebuilt with other certificates of the same name.</summary>
     private const int MaxAttempts = 32;

@@ -29,7 +29,7 @@ public sealed record ConfigurationProblem(bool IsError, string Key, string? Wher
 
 /// <summary>The configuration has errors. The message lists all of them, one per line.</summary>
 /// <param name="problems">All problems found, errors and warnings.</param>
-public sealed class ConfigurationException(IReadOnlyList<ConfigurationProblem> problems)
+internal sealed class ConfigurationException(IReadOnlyList<ConfigurationProblem> problems)
     : Exception(string.Join(Environment.NewLine, problems.Where(p => p.IsError))), IFailure
 {
     /// <summary>All problems found, errors and warnings.</summary>

@@ -159,14 +159,14 @@ public sealed record ServerConfiguration
     internal ServerEntry? Own { get; init; }
 
     /// <summary>The quorum rules of the server list.</summary>
-    public QuorumConfiguration Quorum => new(Zxid.Zero, Servers.Select(s => new Member(s.Id, s.Role, s.Weight, s.Group)));
+    internal QuorumConfiguration Quorum => new(Zxid.Zero, Servers.Select(s => new Member(s.Id, s.Role, s.Weight, s.Group)));
 
     /// <summary>Returns this server's own line, or null while its id is unknown.</summary>
     internal ServerEntry? FindSelf() => Servers.FirstOrDefault(s => s.Id == Self);
 
     /// <summary>Returns the storage options of a tree's replica.</summary>
     /// <param name="tree">The tree's name.</param>
-    public StorageOptions StorageOf(string tree) => new()
+    internal StorageOptions StorageOf(string tree) => new()
     {
         Directory = Path.Combine(LogDirectory, "trees", tree),
         ClusterId = ClusterId,

@@ -5,7 +5,7 @@ using GrainKeeper.Silo.Hosting;
 namespace GrainKeeper.Silo.Configuration;
 
 /// <summary>Creates a <see cref="ServerConfiguration"/> from a zoo.cfg, .NET configuration, the environment and the command line.</summary>
-public static class ServerConfigurationLoader
+internal static class ServerConfigurationLoader
 {
     /// <summary>Loads and validates the configuration.</summary>
     /// <param name="request">The sources.</param>
@@ -92,7 +92,7 @@ public static class ServerConfigurationLoader
 internal sealed record ConfigurationReport(IReadOnlyList<Setting> Settings, IReadOnlyList<ConfigurationProblem> Problems, ServerConfiguration? Configuration);
 
 /// <summary>The sources of the configuration. Later ones have priority: appsettings.json, the file, the environment, the command line.</summary>
-public sealed record ConfigurationSources
+internal sealed record ConfigurationSources
 {
     /// <summary>A zoo.cfg, or a .json file with a section <c>GrainKeeper</c>; null for none.</summary>
     public string? File { get; init; }

@@ -18,7 +18,7 @@ using Orleans.Configuration;
 namespace GrainKeeper.Silo.Endpoint;
 
 /// <summary>Adds the ZooKeeper client ports to a server's host.</summary>
-public static class ClientEndpointExtensions
+internal static class ClientEndpointExtensions
 {
     // A client may request several nodes of the maximum size before it reads the first response.
     private const int MinPendingOutput = 16 * 1024 * 1024;
@@ -110,7 +110,7 @@ public static class ClientEndpointExtensions
 }
 
 /// <summary>Limits of the ZooKeeper client ports.</summary>
-public sealed record ClientEndpointOptions
+internal sealed record ClientEndpointOptions
 {
     /// <summary>The address to listen on (<c>clientPortAddress</c>). Default: all addresses.</summary>
     public IPAddress Address { get; init; } = ListenAddress.All;

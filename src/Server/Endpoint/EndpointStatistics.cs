@@ -5,7 +5,7 @@ using GrainKeeper.Core.Jute;
 namespace GrainKeeper.Silo.Endpoint;
 
 /// <summary>The traffic of client connections since the start or the last reset, and the open connections. Thread-safe.</summary>
-public sealed class EndpointStatistics
+internal sealed class EndpointStatistics
 {
     private readonly ConcurrentDictionary<ConnectionStatistics, byte> _open = new();
     private readonly LatencyHistogram[] _latencies = [.. RequestKinds.Names.Select(_ => new LatencyHistogram())];

@@ -23,7 +23,7 @@ using Orleans.Configuration;
 namespace GrainKeeper.Silo.Hosting;
 
 /// <summary>Configures a silo as a server of an ensemble.</summary>
-public static class GrainKeeperServer
+internal static class GrainKeeperServer
 {
     /// <summary>The Orleans service id of every ensemble.</summary>
     public const string ServiceId = "grainkeeper";

@@ -64,7 +64,7 @@ internal static class ProcessExit
 }
 
 /// <summary>The exit codes of the server's process.</summary>
-public static class ExitCodes
+internal static class ExitCodes
 {
     /// <summary>The server stopped as requested.</summary>
     public const int Stopped = 0;

@@ -10,7 +10,7 @@ using Orleans.Configuration;
 namespace GrainKeeper.Silo.Hosting;
 
 /// <summary>Builds the host of one server.</summary>
-public static class ServerHost
+internal static class ServerHost
 {
     private const int DirectoryCache = 10_000;
 
@@ -189,7 +189,7 @@ internal sealed class NullHostLifetime : IHostLifetime
 }
 
 /// <summary>Options for building a server's host. The defaults are not those of an installed server.</summary>
-public sealed record ServerHostOptions
+internal sealed record ServerHostOptions
 {
     /// <summary>Configures the silo further, after the server's own configuration.</summary>
     public Action<ISiloBuilder>? ConfigureSilo { get; init; }

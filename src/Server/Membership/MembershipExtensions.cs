@@ -18,7 +18,7 @@ namespace GrainKeeper.Silo.Membership;
 /// With static membership, Orleans' probes, table reads and load reports run a few times a minute, and its check of the
 /// thread pool twice a second. With their default rates, they would be half of an idle server's load.
 /// </remarks>
-public static class MembershipExtensions
+internal static class MembershipExtensions
 {
     /// <summary>
     /// Adds the membership provider that the configuration selects, the hello connections between servers, and <see cref="IPeerLiveness"/>.

@@ -143,7 +143,7 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
 }
 
 /// <summary>The certificate that this server presents to its peers, and the authorities that it trusts for their certificates.</summary>
-public sealed class PeerCertificates
+internal sealed class PeerCertificates
 {
     internal PeerCertificates(TlsFiles files, CertificateWithChain? own = null)
     {

@@ -18,7 +18,7 @@ namespace GrainKeeper.Storage;
 /// <remarks>
 /// A witness does not keep its damaged log, unless "gk recover" sets it aside.
 /// </remarks>
-public static class DamagedReplicaQuarantine
+internal static class DamagedReplicaQuarantine
 {
     /// <summary>The maximum number of sets. A further one replaces the last, unless that has an alarm.</summary>
     public const int MostSets = 3;

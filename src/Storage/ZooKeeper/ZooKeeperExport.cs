@@ -12,7 +12,7 @@ namespace GrainKeeper.Storage.ZooKeeper;
 /// Converts the data directory of a stopped GrainKeeper server, including all sessions, to a data directory from which ZooKeeper servers can start.
 /// See docs/use/migrate.md.
 /// </summary>
-public static class ZooKeeperExport
+internal static class ZooKeeperExport
 {
     private const string Final = "version-2";
     private const string Unfinished = "version-2.tmp";
@@ -150,7 +150,7 @@ public static class ZooKeeperExport
 }
 
 /// <summary>The data of a server cannot be exported to ZooKeeper. The message names the problem and the remedy.</summary>
-public sealed class ExportException(string message) : Exception(message);
+internal sealed class ExportException(string message) : Exception(message);
 
 /// <summary>The result of an export.</summary>
 /// <param name="Last">The last transaction.</param>
@@ -159,4 +159,4 @@ public sealed class ExportException(string message) : Exception(message);
 /// <param name="Sessions">The number of open sessions.</param>
 /// <param name="Ephemerals">The number of ephemeral nodes.</param>
 /// <param name="Warnings">Warnings for the operator.</param>
-public sealed record ZooKeeperExportReport(Zxid Last, Epoch Epoch, int Nodes, int Sessions, int Ephemerals, IReadOnlyList<string> Warnings);
+internal sealed record ZooKeeperExportReport(Zxid Last, Epoch Epoch, int Nodes, int Sessions, int Ephemerals, IReadOnlyList<string> Warnings);

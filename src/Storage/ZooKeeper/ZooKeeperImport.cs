@@ -17,7 +17,7 @@ namespace GrainKeeper.Storage.ZooKeeper;
 /// keep their pzxid. /zookeeper/config is that of the new ensemble, and nodes at /zookeeper/trees are omitted with a
 /// warning. Other entries of the target directory, such as myid, stay.
 /// </remarks>
-public static class ZooKeeperImport
+internal static class ZooKeeperImport
 {
     /// <summary>The maximum epoch of an imported server: the ensemble needs further epochs of its own.</summary>
     private const int LastEpoch = int.MaxValue - 1_000_000;
@@ -153,7 +153,7 @@ internal sealed class DamagedFileException(string file, long offset, string what
     : ImportException($"{file} is damaged at offset {offset}: {what}", inner!);
 
 /// <summary>A ZooKeeper data directory cannot be imported, or the target cannot be written. The message names the file, the problem and the remedy.</summary>
-public class ImportException : Exception
+internal class ImportException : Exception
 {
     /// <summary>Creates an exception.</summary>
     public ImportException(string message)
@@ -186,7 +186,7 @@ internal static class ImportLimits
 /// <param name="Sessions">The number of open sessions that were dropped.</param>
 /// <param name="Ephemerals">The number of ephemeral nodes that were dropped.</param>
 /// <param name="Warnings">Warnings for the operator.</param>
-public sealed record ImportReport(Zxid Last, Epoch Epoch, int Nodes, long Replayed, int Sessions, int Ephemerals, IReadOnlyList<string> Warnings);
+internal sealed record ImportReport(Zxid Last, Epoch Epoch, int Nodes, long Replayed, int Sessions, int Ephemerals, IReadOnlyList<string> Warnings);
 
 /// <summary>
 /// Finds nodes that no client may be able to change after the import, so that the import can warn about them. The ACL of such a node allows changes

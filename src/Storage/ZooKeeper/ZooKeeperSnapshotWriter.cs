@@ -11,7 +11,7 @@ namespace GrainKeeper.Storage.ZooKeeper;
 /// GrainKeeper's hidden nodes: the list of trees, and the key of session passwords.
 /// </summary>
 /// <param name="state">The state, which must no longer change.</param>
-public sealed class ZooKeeperSnapshotWriter(ReplicaState state)
+internal sealed class ZooKeeperSnapshotWriter(ReplicaState state)
 {
     private const int Magic = 0x5A4B534E; // ZKSN
     private const int Version = 2;

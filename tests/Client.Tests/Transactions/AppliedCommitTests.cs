@@ -24,7 +24,7 @@ public sealed class AppliedCommitTests : RecipeTest
     [InlineData(TransactionStatus.Committed, false, true, false)]
     [InlineData(TransactionStatus.Committed, false, false, false)]
     [InlineData(TransactionStatus.Running, false, false, false)]
-    public async Task Transaction_has_finished_if_its_coordinator_says_so_or_has_forgotten_it(
+    internal async Task Transaction_has_finished_if_its_coordinator_says_so_or_has_forgotten_it(
         TransactionStatus status, bool isFinished, bool isFinishing, bool expected)
     {
         var answer = TransactionAnswer.Of(status, Id) with { IsFinished = isFinished, IsFinishing = isFinishing };
@@ -66,7 +66,7 @@ public sealed class AppliedCommitTests : RecipeTest
     [InlineData(TransactionStatus.Running)]
     [InlineData(TransactionStatus.InDoubt)]
     [Trait("Tier", "Full")]
-    public async Task Query_of_a_session_reports_no_commit_that_its_tree_has_not_applied(TransactionStatus status)
+    internal async Task Query_of_a_session_reports_no_commit_that_its_tree_has_not_applied(TransactionStatus status)
     {
         var answer = TransactionAnswer.Of(status, Id, "no quorum") with { Unfinished = ["tree.root"] };
         _leader.Query = _ => Task.FromResult(answer);

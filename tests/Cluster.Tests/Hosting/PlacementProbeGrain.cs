@@ -20,7 +20,7 @@ public interface IPlacementProbeGrain : IGrainWithStringKey
 [PinnedToServer]
 [GrainDirectory(NullGrainDirectory.Name)]
 [Reentrant]
-public sealed class PlacementProbeGrain(LocalServer local) : Grain, IPlacementProbeGrain
+internal sealed class PlacementProbeGrain(LocalServer local) : Grain, IPlacementProbeGrain
 {
     private int _waiting;
 

@@ -196,7 +196,7 @@ public sealed class PeerLinkTests
     [InlineData(1, 6, 5, PeerBatchOutcome.Refused)]
     [InlineData(2, 5, 5, PeerBatchOutcome.Refused)]
     [InlineData(3, 5, 5, PeerBatchOutcome.NotReady)]
-    public async Task Batch_needs_the_proof_of_another_listed_server(
+    internal async Task Batch_needs_the_proof_of_another_listed_server(
         int sender, long incarnation, long proven, PeerBatchOutcome outcome)
     {
         await using var rig = new PeerLinkHarness();

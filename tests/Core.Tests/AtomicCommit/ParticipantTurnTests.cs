@@ -173,7 +173,7 @@ public sealed class ParticipantTurnTests
     [Theory]
     [InlineData(0, ParticipantState.Prepared)]
     [InlineData(1, ParticipantState.Finishing)]
-    public void Undo_beyond_the_limit_is_undone(int excess, ParticipantState state)
+    internal void Undo_beyond_the_limit_is_undone(int excess, ParticipantState state)
     {
         var p = Asked(LockTurn.Unordered);
         var data = new byte[TransactionRequest.MaxPayload + excess];

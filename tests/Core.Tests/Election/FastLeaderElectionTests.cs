@@ -44,7 +44,7 @@ public sealed class FastLeaderElectionTests
     [Theory]
     [InlineData(8, ReplicaRole.Leading)]
     [InlineData(7, ReplicaRole.Looking)]
-    public void Only_a_named_successor_leads_without_waiting_for_the_other_votes(int zxidOfVote, ReplicaRole state)
+    internal void Only_a_named_successor_leads_without_waiting_for_the_other_votes(int zxidOfVote, ReplicaRole state)
     {
         var probe = new ElectionProbe(2, Three).StartLooking(zxid: 7, epoch: 1);
 

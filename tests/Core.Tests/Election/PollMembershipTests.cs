@@ -97,7 +97,7 @@ public sealed class PollMembershipTests
     [Theory]
     [InlineData(Leading, false)]
     [InlineData(Looking, true)]
-    public void Foreign_leader_counts_again_when_it_looks(ReplicaRole state, bool counts)
+    internal void Foreign_leader_counts_again_when_it_looks(ReplicaRole state, bool counts)
     {
         var start = new ElectionInput.StartLooking(default, default) { ForeignLeader = new(3) };
         var server = FirstOf("ppp", 0).Step(start);

@@ -101,7 +101,7 @@ public sealed class VoteCountingTests
     [InlineData("ppp", 999, Looking, Looking)]
     [InlineData("ppp", 1_000, Looking, Following)]
     [InlineData("wpp", 0, Following, Following)]
-    public void Candidate_with_more_history_lets_a_new_leader_establish_its_epoch(
+    internal void Candidate_with_more_history_lets_a_new_leader_establish_its_epoch(
         string roles, int wait, ReplicaRole alone, ReplicaRole withQuorum)
     {
         var behind = VoteFor(3, 4, 1);

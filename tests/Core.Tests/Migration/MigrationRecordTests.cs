@@ -18,7 +18,7 @@ public sealed class MigrationRecordTests
     [InlineData(Following, 20, true, true, Joined, null, null, None, Completed)]
     [InlineData(Joined, 20, true, true, null, Following, Following, null, Completed)]
     [InlineData(Completed, 20, false, true, null, null, null, null, null)]
-    public void State_determines_the_permitted_decisions(
+    internal void State_determines_the_permitted_decisions(
         MigrationStage state, long root, bool isActive, bool needsProxy, MigrationStage? join, MigrationStage? observe,
         MigrationStage? follow, MigrationStage? cancel, MigrationStage? complete)
     {
@@ -54,7 +54,7 @@ public sealed class MigrationRecordTests
     [InlineData(4, Completed, 20, 5, None, 20)]
     [InlineData(6, Completed, 20, 5, Completed, 20)]
     [InlineData(6, Following, 21, 5, Completed, 20)]
-    public void All_servers_choose_the_same_of_two_records(
+    internal void All_servers_choose_the_same_of_two_records(
         long number, MigrationStage state, long copy, long oldNumber, MigrationStage oldState, long oldCopy)
     {
         var winner = Record with { Number = number, State = state, Copy = copy };

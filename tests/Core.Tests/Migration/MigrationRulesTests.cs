@@ -22,7 +22,7 @@ public sealed class MigrationRulesTests
     [InlineData(null, 3, 1, 0, 7)]
     [InlineData(None, 9, 6, 0, 9)]
     [InlineData(Completed, LastEpoch, 6, 20, LastEpoch)]
-    public void First_record_continues_the_numbers_and_exceeds_all_epochs(
+    internal void First_record_continues_the_numbers_and_exceeds_all_epochs(
         MigrationStage? earlier, int accepted, long number, long root, int last)
     {
         var before = earlier is { } state ? Record with { State = state, EpochOffset = 7 } : null;
@@ -42,7 +42,7 @@ public sealed class MigrationRulesTests
     [InlineData(3, 1, Completed, "other:2181", "zk:3888", "run again with their old data")]
     [InlineData(3, 1, Completed, "other:2181", "other:3888", null)]
     [InlineData(3, 1, None, "zk:2181", "zk:3888", null)]
-    public void Migration_begins_only_with_ids_epochs_and_a_source_that_was_not_replaced(
+    internal void Migration_begins_only_with_ids_epochs_and_a_source_that_was_not_replaced(
         int ids, int accepted, MigrationStage earlier, string source, string election, string? expected)
     {
         var before = Record with { State = earlier, Source = [source], ElectionAddresses = [election] };
@@ -76,7 +76,7 @@ public sealed class MigrationRulesTests
     [InlineData(Following, false, LeaderProxyPhase.Following, null)]
     [InlineData(Following, false, LeaderProxyPhase.Joined, null)]
     [InlineData(Following, true, LeaderProxyPhase.Connecting, null)]
-    public void Servers_join_only_after_they_have_followed(
+    internal void Servers_join_only_after_they_have_followed(
         MigrationStage? state, bool hasJoined, LeaderProxyPhase? phase, string? expected)
     {
         var record = state is { } known ? Record with { State = known, HasJoined = hasJoined } : null;

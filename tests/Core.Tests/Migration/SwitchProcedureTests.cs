@@ -26,7 +26,7 @@ public class SwitchProcedureTests
     [Theory]
     [InlineData(null)]
     [InlineData(None)]
-    public void No_reconfig_is_sent_while_a_voter_is_silent_or_knows_no_migration(MigrationStage? third)
+    internal void No_reconfig_is_sent_while_a_voter_is_silent_or_knows_no_migration(MigrationStage? third)
     {
         var procedure = Join();
         procedure.Next(0, new(Servers(Joined, Joined, null)));
@@ -79,7 +79,7 @@ public class SwitchProcedureTests
     [InlineData(PairRole.Active, "belongs to a pair")]
     [InlineData(PairRole.Standby, "belongs to a pair")]
     [InlineData(PairRole.Detached, "detached standby")]
-    public void Pair_and_migration_exclude_each_other(PairRole role, string reason)
+    internal void Pair_and_migration_exclude_each_other(PairRole role, string reason)
     {
         var ensemble = new Replica.TestEnsemble(1).Leader.Peer.Configuration;
 
@@ -99,7 +99,7 @@ public class SwitchProcedureTests
     [InlineData(Following, Following, false, false, "CheckPermission Confirm Join Await Abandon", "has changed")]
     [InlineData(Connecting, Connecting, false, true, "Confirm Join Await FindServing Abandon", "has changed")]
     [InlineData(Connecting, Connecting, false, false, "Confirm Join Await FindServing", "may still be waiting")]
-    public void Steps_depend_on_the_state_of_both_ensembles(
+    internal void Steps_depend_on_the_state_of_both_ensembles(
         MigrationStage first, MigrationStage later, bool isStopped, bool isServing, string expected, string? failure)
     {
         var (procedure, steps) = (new SwitchProcedure(Servers(first), isStopped, 1_000), new List<string>());

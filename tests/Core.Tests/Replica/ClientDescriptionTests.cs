@@ -76,7 +76,7 @@ public sealed class ClientDescriptionTests
     [InlineData(TrafficOrder.Writes, "/writes")]
     [InlineData(TrafficOrder.Bytes, "/bytes")]
     [InlineData(TrafficOrder.Load, "/writes /reads /bytes")]
-    public void Traffic_is_ordered_by_one_measure_and_the_load_names_each_main_cause(TrafficOrder order, string paths)
+    internal void Traffic_is_ordered_by_one_measure_and_the_load_names_each_main_cause(TrafficOrder order, string paths)
     {
         TrafficRow[] rows =
         [

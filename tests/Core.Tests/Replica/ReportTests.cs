@@ -29,7 +29,7 @@ public sealed class ReportTests
     [InlineData(ReplicaReportParts.InDoubt, 2, "/locked0 Abort | /locked1", false)]
     [InlineData(ReplicaReportParts.UnfinishedTransactions, 1, "/locked0 Abort", true)]
     [InlineData(ReplicaReportParts.UnfinishedTransactions, 2, "/locked0 Abort | /locked1", false)]
-    public void Report_has_only_the_requested_parts_up_to_its_limit(
+    internal void Report_has_only_the_requested_parts_up_to_its_limit(
         ReplicaReportParts parts, int limit, string expected, bool isCut)
     {
         for (var i = 0; i < 2; i++)
@@ -222,7 +222,7 @@ public sealed class ReportTests
     [InlineData("root", ReplicaReportParts.Trees, 2, "a b", false)]
     [InlineData("root", ReplicaReportParts.Sessions, 2, "", false)]
     [InlineData("shop", ReplicaReportParts.Trees, 2, "", false)]
-    public void Only_the_root_tree_reports_trees(
+    internal void Only_the_root_tree_reports_trees(
         string tree, ReplicaReportParts parts, int limit, string expected, bool isCut)
     {
         var server = new TestEnsemble(1, new ReplicaOptions { Tree = tree }).Leader;

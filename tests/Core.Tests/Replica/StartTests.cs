@@ -40,7 +40,7 @@ public class StartTests
     [Theory]
     [InlineData(true, EmptyReason.NothingToRecover)]
     [InlineData(false, EmptyReason.Unknown)]
-    public void Empty_tree_has_lost_nothing_if_a_leader_confirms_an_unfinished_restore(bool lasts, EmptyReason reason)
+    internal void Empty_tree_has_lost_nothing_if_a_leader_confirms_an_unfinished_restore(bool lasts, EmptyReason reason)
     {
         var set = After(Loaded with { IsRestoring = true });
         Assert.Empty(set.Step(ReplicaCondition.Complete, []));
@@ -150,7 +150,7 @@ public class StartTests
     [InlineData(ReplicaCondition.Damaged, 0, true)]
     [InlineData(ReplicaCondition.Damaged, 1, false)]
     [InlineData(ReplicaCondition.Complete, 0, false)]
-    public void Peer_has_lost_its_history_if_it_needs_a_copy_and_has_no_epoch(
+    internal void Peer_has_lost_its_history_if_it_needs_a_copy_and_has_no_epoch(
         ReplicaCondition condition, int epoch, bool hasLost)
     {
         var summary = new TestEnsemble(1).Leader.Core.Summary with { Condition = condition, CurrentEpoch = new(epoch) };

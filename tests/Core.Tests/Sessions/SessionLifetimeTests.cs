@@ -16,7 +16,7 @@ public sealed class SessionLifetimeTests
     [Theory]
     [InlineData(true, SessionValidity.Valid)]
     [InlineData(false, SessionValidity.Moved)]
-    public void Repeated_creation_restarts_the_timeout_and_keeps_the_last_write(bool moves, SessionValidity atTwo)
+    internal void Repeated_creation_restarts_the_timeout_and_keeps_the_last_write(bool moves, SessionValidity atTwo)
     {
         _tracker.Track(7, 1_000, One, 0, lastWrite: 0);
         _tracker.NoteWrite(7, 3);

@@ -145,7 +145,7 @@ public sealed class PairProcedureTests
     [InlineData(PairRole.Standby, 8, "", "the role of this ensemble has changed")]
     [InlineData(PairRole.Standby, 7, Mixed, "add --accept-mixed-trees")]
     [InlineData(null, 7, "", "this ensemble has no leader")]
-    public void Standby_that_changes_during_the_confirmation_is_not_detached(
+    internal void Standby_that_changes_during_the_confirmation_is_not_detached(
         PairRole? role, long pair, string inconsistency, string failure)
     {
         _after = step => _own = step != "Confirm" ? _own

@@ -413,7 +413,7 @@ public sealed class PermissionTests
     [Theory]
     [InlineData(8, PairRole.Alone)]
     [InlineData(7, PairRole.Active)]
-    public void Standby_leaves_only_its_own_pair_and_does_not_become_active_by_that(long pair, PairRole role)
+    internal void Standby_leaves_only_its_own_pair_and_does_not_become_active_by_that(long pair, PairRole role)
     {
         _server.Command(new StandbyCommand.SetRecord(_server.CreateRecord() with { IsSecond = true }));
 

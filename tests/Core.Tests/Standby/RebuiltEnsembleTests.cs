@@ -80,7 +80,7 @@ public class RebuiltEnsembleTests
     [Theory]
     [InlineData(29_999, PairRole.Detached)]
     [InlineData(30_000, null)]
-    public void Server_without_a_leader_keeps_a_claim_for_thirty_seconds(int wait, PairRole? role)
+    internal void Server_without_a_leader_keeps_a_claim_for_thirty_seconds(int wait, PairRole? role)
     {
         var server = new TestEnsemble(1, elect: false)[1];
         server.Step(Claim());

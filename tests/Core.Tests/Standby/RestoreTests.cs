@@ -47,7 +47,7 @@ public class RestoreTests
     [Theory]
     [InlineData(EmptyReason.Unknown)]
     [InlineData(EmptyReason.LossAccepted)]
-    public void Restored_tree_knows_what_it_may_have_lost_and_expires_the_clients_that_saw_it(EmptyReason reason)
+    internal void Restored_tree_knows_what_it_may_have_lost_and_expires_the_clients_that_saw_it(EmptyReason reason)
     {
         _ensemble[2].Empty(reason);
         _ensemble[3].Empty(reason);

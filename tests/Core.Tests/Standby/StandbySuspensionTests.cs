@@ -44,7 +44,7 @@ public class StandbySuspensionTests
     [InlineData(0, 0, ResumeWatchesStatus.Live)]
     [InlineData(1, 1, ResumeWatchesStatus.Lost)]
     [InlineData(0, 1, ResumeWatchesStatus.Lost)]
-    public void Persistent_watches_lose_events_if_any_has_seen_a_change_that_the_promotion_lost(int earliest, int latest, ResumeWatchesStatus status)
+    internal void Persistent_watches_lose_events_if_any_has_seen_a_change_that_the_promotion_lost(int earliest, int latest, ResumeWatchesStatus status)
     {
         var server = Promote();
         var last = server.Core.Status.Standby!.Record.Forks[0].Last.Value;

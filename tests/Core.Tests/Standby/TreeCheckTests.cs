@@ -100,7 +100,7 @@ public class TreeCheckTests
     [InlineData(DependencyResult.Reached, 0)]
     [InlineData(DependencyResult.Passed, 1)]
     [InlineData(DependencyResult.Abandoned, 1)]
-    public void All_servers_are_marked_when_a_decision_overtakes_another_tree(DependencyResult result, int marks)
+    internal void All_servers_are_marked_when_a_decision_overtakes_another_tree(DependencyResult result, int marks)
     {
         var tree = new TestEnsemble(3, new ReplicaOptions { Tree = "shop" });
         var leader = tree.Leader;

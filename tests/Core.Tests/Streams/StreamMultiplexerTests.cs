@@ -314,7 +314,7 @@ public sealed class StreamMultiplexerTests
     [InlineData(StreamFrameType.Part, "00000001 00000000 7fffffff 61")]
     [InlineData(StreamFrameType.Part, "00000001 00000001 00000002 61")]
     [InlineData((StreamFrameType)99, "00000001 00")]
-    public void Receive_rejects_malformed_frames(StreamFrameType type, string body)
+    internal void Receive_rejects_malformed_frames(StreamFrameType type, string body)
     {
         var pair = Connected("a");
         var error = Assert.Throws<FormatException>(() => pair.Ends.Ends[0].Receive(pair.Ends, type, Convert.FromHexString(body.Replace(" ", "", StringComparison.Ordinal)), []));

@@ -76,7 +76,7 @@ public class WatchManagerTests
     [InlineData("/a/b", WatchKind.Data, true)]
     [InlineData("/a", WatchKind.Child, true)]
     [InlineData("/", WatchKind.PersistentRecursive, true)]
-    public void Events_after_a_deleted_subtree_have_the_same_positions_whether_or_not_it_is_watched(string path, WatchKind kind, bool isWatched)
+    internal void Events_after_a_deleted_subtree_have_the_same_positions_whether_or_not_it_is_watched(string path, WatchKind kind, bool isWatched)
     {
         string[] children = ["/a/b", "/a/c", "/a/d", "/a/e"];
         Array.ForEach(children[1..], child => _tree.ApplyNext(TestTransactions.Create(_tree, child)));
@@ -298,7 +298,7 @@ public class WatchManagerTests
     [InlineData(ResumedWatchKind.Child, "/none", 9, "1 NodeDeleted /none")]
     [InlineData(ResumedWatchKind.Persistent, "/a", 0, "")]
     [InlineData(ResumedWatchKind.PersistentRecursive, "/none", 0, "")]
-    public void Resumed_watch_reports_a_missed_change_immediately_or_is_set_again(ResumedWatchKind kind, string path, int counter, string expected)
+    internal void Resumed_watch_reports_a_missed_change_immediately_or_is_set_again(ResumedWatchKind kind, string path, int counter, string expected)
     {
         var result = _watches.Resume(_tree, 1, Zxid.Of(new Epoch(1), (uint)counter), TreeText.Utf8(path), kind);
 
@@ -332,7 +332,7 @@ public class WatchManagerTests
     [InlineData(ResumedWatchKind.PersistentRecursive, "/a")]
     [InlineData(ResumedWatchKind.Persistent, "/a/hidden")]
     [InlineData(ResumedWatchKind.PersistentRecursive, "/a/hidden")]
-    public void Resumed_persistent_watch_never_reports_events_of_unreadable_nodes(ResumedWatchKind kind, string path)
+    internal void Resumed_persistent_watch_never_reports_events_of_unreadable_nodes(ResumedWatchKind kind, string path)
     {
         // CVE-2024-23944: paths below a watched node were reported to clients that could read only that node.
         var acl = new AclList([new AclEntry(Permissions.All, "digest", "bob:x")]);

@@ -15,7 +15,7 @@ public sealed class EmptyVoterTests
     [InlineData(EmptyReason.Unknown, true, Synchronizing, 2)]
     [InlineData(EmptyReason.LossAccepted, false, Synchronizing, 2)]
     [InlineData(EmptyReason.NothingToRecover, false, Synchronizing, 0)]
-    public void Quorum_that_may_lack_commits_records_a_loss(EmptyReason reason, bool isOrdered, string state, int loss)
+    internal void Quorum_that_may_lack_commits_records_a_loss(EmptyReason reason, bool isOrdered, string state, int loss)
     {
         var leader = Losing(Started()).Step(isOrdered ? Order() : new ZabInput.Tick());
 
@@ -63,7 +63,7 @@ public sealed class EmptyVoterTests
     [Theory]
     [InlineData(EmptyReason.Unknown, 0)]
     [InlineData(EmptyReason.LossAccepted, 2)]
-    public void Order_for_new_servers_waits_for_all_and_covers_no_accepted_loss(EmptyReason third, int loss)
+    internal void Order_for_new_servers_waits_for_all_and_covers_no_accepted_loss(EmptyReason third, int loss)
     {
         var leader = PromiseEmpty(Losing(Started()).Step(Order() with { AreEmptyVotersNew = true }), 2);
         Assert.Equal(Discovering, leader.State);
@@ -75,7 +75,7 @@ public sealed class EmptyVoterTests
     [InlineData(0, EmptyReason.Unknown)]
     [InlineData(1, EmptyReason.Unknown, true)]
     [InlineData(0, EmptyReason.LossAccepted, true)]
-    public void Empty_ensemble_has_a_loss_only_if_the_operator_states_it(
+    internal void Empty_ensemble_has_a_loss_only_if_the_operator_states_it(
         int lost, EmptyReason reason, params bool[] asked)
     {
         var (leader, questions) = (Emptied().Step(Order() with { Lost = new(lost) }), new List<bool>());
@@ -147,7 +147,7 @@ public sealed class EmptyVoterTests
     [InlineData(3, EmptyReason.Unknown, Synchronizing)]
     [InlineData(4, EmptyReason.Unknown, Discovering)]
     [InlineData(4, EmptyReason.LossAccepted, Synchronizing)]
-    public void Observer_with_more_data_stops_a_loss_that_is_not_accepted(uint last, EmptyReason reason, string state)
+    internal void Observer_with_more_data_stops_a_loss_that_is_not_accepted(uint last, EmptyReason reason, string state)
     {
         var report = Report(4) with { LastZxid = Z(1, last) };
 

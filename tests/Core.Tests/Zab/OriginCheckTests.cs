@@ -208,7 +208,7 @@ public sealed class OriginCheckTests
     [Theory]
     [InlineData(ReplicaCondition.Unknown)]
     [InlineData(ReplicaCondition.Complete)]
-    public void Epoch_of_a_possible_rival_without_a_branch_ends_no_leadership(ReplicaCondition condition)
+    internal void Epoch_of_a_possible_rival_without_a_branch_ends_no_leadership(ReplicaCondition condition)
     {
         ZabProbe Leader() => Started().Establish(2).Survey(Report(3, condition) with { History = Other });
 

@@ -11,7 +11,7 @@ namespace GrainKeeper.Core.Tests.Zab;
 /// </summary>
 public sealed class PeerProtocolViolationTests
 {
-    public static TheoryData<string, ZabMessage> InvalidMessagesToLeader => new()
+    public static IEnumerable<object[]> InvalidMessagesToLeader => new TheoryData<string, ZabMessage>
     {
         { "AckEpoch", new ZabMessage.AckEpoch(new Epoch(1), Z(1, 1), Zxid.Zero, true) },
         { "AckNewLeader", new ZabMessage.AckNewLeader(Z(1, 2)) },
@@ -28,7 +28,7 @@ public sealed class PeerProtocolViolationTests
         { "no message", new ZabMessage.Application("no message"u8.ToArray()) },
     };
 
-    public static TheoryData<string, ZabMessage> InvalidMessagesToFollower => new()
+    public static IEnumerable<object[]> InvalidMessagesToFollower => new TheoryData<string, ZabMessage>
     {
         { "LeaderInfo", new ZabMessage.LeaderInfo(new Epoch(3)) },
         { "SyncDiff", new ZabMessage.SyncDiff(Z(1, 2)) },
@@ -50,7 +50,7 @@ public sealed class PeerProtocolViolationTests
 
     [Theory]
     [MemberData(nameof(InvalidMessagesToLeader))]
-    public void Leader_drops_a_learner_that_violates_the_protocol_and_serves_the_others(string problem, ZabMessage message)
+    internal void Leader_drops_a_learner_that_violates_the_protocol_and_serves_the_others(string problem, ZabMessage message)
     {
         var leader = Leading();
         leader.Receive(1, message);
@@ -68,7 +68,7 @@ public sealed class PeerProtocolViolationTests
 
     [Theory]
     [MemberData(nameof(InvalidMessagesToFollower))]
-    public void Follower_abandons_a_leader_that_violates_the_protocol_and_keeps_its_log(string problem, ZabMessage message)
+    internal void Follower_abandons_a_leader_that_violates_the_protocol_and_keeps_its_log(string problem, ZabMessage message)
     {
         var follower = Following();
         follower.Receive(3, message);

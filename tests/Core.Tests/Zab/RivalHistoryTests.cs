@@ -50,7 +50,7 @@ public sealed class RivalHistoryTests
     [Theory]
     [InlineData(ReplicaCondition.Complete, true)]
     [InlineData(ReplicaCondition.Foreign, false)]
-    public void History_that_has_served_prevails_until_it_has_stopped_itself(ReplicaCondition condition, bool stays)
+    internal void History_that_has_served_prevails_until_it_has_stopped_itself(ReplicaCondition condition, bool stays)
     {
         var server = Started().Survey(Serving).Survey(Idle with { Condition = condition });
 
@@ -186,7 +186,7 @@ public sealed class RivalHistoryTests
     [InlineData("pp", ReplicaCondition.Damaged, true)]
     [InlineData("pp", ReplicaCondition.HistoryLost, true)]
     [InlineData("ppp", ReplicaCondition.Damaged, false)]
-    public void Lack_of_copies_is_reported_if_damaged_voters_prevent_a_quorum(
+    internal void Lack_of_copies_is_reported_if_damaged_voters_prevent_a_quorum(
         string roles, ReplicaCondition condition, bool lacks)
     {
         var server = Started(roles).Survey(Report(2, condition) with { LastZxid = default });

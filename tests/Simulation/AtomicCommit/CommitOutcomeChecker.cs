@@ -8,7 +8,7 @@ namespace GrainKeeper.Simulation.AtomicCommit;
 /// Checks every effect before it is executed, against the durable records and the earlier messages. It does not know how the parties decide. It checks the
 /// properties AC1 to AC3 of atomic commit. AC4 and AC5 need the end of the run, and are checked by <see cref="CommitSimulationWorld"/>.
 /// </summary>
-public sealed class CommitOutcomeChecker(CommitSimulationWorld world)
+internal sealed class CommitOutcomeChecker(CommitSimulationWorld world)
 {
     private readonly Dictionary<TransactionId, (Decision Decision, string By)> _decisions = [];
     private readonly Dictionary<(TransactionId Id, string Node, TransactionRole Party), Decision> _own = [];

@@ -4,7 +4,7 @@ using GrainKeeper.Core.AtomicCommit;
 namespace GrainKeeper.Simulation.AtomicCommit;
 
 /// <summary>A process's log. A flush makes all written records durable; a crash keeps any prefix of the unflushed ones.</summary>
-public sealed class CommitSimulationDisk(EventLoop loop, SimRandom random, CommitSimulationProfile profile, CommitSimulationStatistics statistics)
+internal sealed class CommitSimulationDisk(EventLoop loop, SimRandom random, CommitSimulationProfile profile, CommitSimulationStatistics statistics)
 {
     private readonly List<KeyedTransactionRecord> _durable = [];
     private readonly List<(KeyedTransactionRecord Entry, Action<bool>? Done)> _pending = [];

@@ -4,7 +4,7 @@ using GrainKeeper.Core.AtomicCommit;
 namespace GrainKeeper.Simulation.AtomicCommit;
 
 /// <summary>An unreliable network between processes.</summary>
-public sealed class CommitSimulationNetwork(EventLoop loop, SimRandom random, CommitSimulationProfile profile, CommitSimulationStatistics statistics, Func<TransactionRole, CommitSimulationNode> place) : VirtualNetwork(loop)
+internal sealed class CommitSimulationNetwork(EventLoop loop, SimRandom random, CommitSimulationProfile profile, CommitSimulationStatistics statistics, Func<TransactionRole, CommitSimulationNode> place) : VirtualNetwork(loop)
 {
     /// <summary>Whether it still loses, duplicates and delays messages.</summary>
     public bool Hostile { get; set; } = true;

@@ -4,7 +4,7 @@ using GrainKeeper.Core.AtomicCommit;
 namespace GrainKeeper.Simulation.AtomicCommit;
 
 /// <summary>A host of parties that can crash at any effect. Each effect is checked before it is executed.</summary>
-public sealed class CommitSimulationNode : VirtualTransactionHost
+internal sealed class CommitSimulationNode : VirtualTransactionHost
 {
     private static readonly ReadOnlyMemory<byte> OneByte = new byte[] { 1 };
 

@@ -5,7 +5,7 @@ using GrainKeeper.Core.AtomicCommit;
 namespace GrainKeeper.Simulation.AtomicCommit;
 
 /// <summary>The processes, network and callers of one run. A test can control them directly; <see cref="CommitSimulation"/> does so according to a seed.</summary>
-public sealed class CommitSimulationWorld
+internal sealed class CommitSimulationWorld
 {
     private readonly SimRandom _random;
     private readonly List<CommitSimulationNode> _nodes = [];

@@ -3,7 +3,7 @@ using GrainKeeper.Core.AtomicCommit;
 namespace GrainKeeper.Simulation.AtomicCommit;
 
 /// <summary>A resource that sometimes never answers. Applied changes survive crashes.</summary>
-public sealed class SimResource(EventLoop loop, SimRandom random, CommitSimulationProfile profile) : VirtualResource(loop, random)
+internal sealed class SimResource(EventLoop loop, SimRandom random, CommitSimulationProfile profile) : VirtualResource(loop, random)
 {
     private readonly SimRandom _random = random;
 

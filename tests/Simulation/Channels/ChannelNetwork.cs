@@ -7,7 +7,7 @@ namespace GrainKeeper.Simulation.Channels;
 /// The connections between servers for ZAB's messages. Each process repeatedly connects to each other one. Connections break after any byte, stall within a frame, fail in one direction, and are replaced while bytes are
 /// still in transit.
 /// </summary>
-public sealed class ChannelNetwork(SimEnsemble world, SimRandom random)
+internal sealed class ChannelNetwork(SimEnsemble world, SimRandom random)
 {
     private const long interval = 100 * EventLoop.Millisecond;
     private const long maxDelay = 2 * EventLoop.Second;

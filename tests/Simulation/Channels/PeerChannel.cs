@@ -7,7 +7,7 @@ using GrainKeeper.Simulation.Servers;
 namespace GrainKeeper.Simulation.Channels;
 
 /// <summary>One process's streams to one peer: the real core, hosted as <c>PeerConnection</c> hosts it.</summary>
-public sealed class PeerChannel
+internal sealed class PeerChannel
 {
     private const long expiryInterval = 100 * EventLoop.Millisecond;
 

@@ -9,7 +9,7 @@ namespace GrainKeeper.Simulation.Channels;
 /// The streams of one process to all other processes. There are two streams to each peer: one for the replica, and one for a second tree, whose
 /// messages may be larger than a frame.
 /// </summary>
-public sealed class ServerChannels
+internal sealed class ServerChannels
 {
     private const string otherTree = "other";
     private const int largest = 40_000;

@@ -3,7 +3,7 @@ namespace GrainKeeper.Simulation.Channels;
 /// <summary>
 /// One connection between two processes that behaves like TCP: bytes arrive in order, late or not at all, and each end detects the end of the connection separately. Bytes of one end may arrive after that end was closed.
 /// </summary>
-public sealed class Wire
+internal sealed class Wire
 {
     private const long tryAgain = 20 * EventLoop.Millisecond;
 

@@ -9,7 +9,7 @@ namespace GrainKeeper.Simulation.Channels;
 /// One process's end of a <see cref="Wire"/>. It behaves like a connection of a real server (<c>PeerConnection</c>, <c>HelloSession</c>): it announces that it
 /// is active, sends pings, and disconnects from a silent peer. It passes all other frames to the streams.
 /// </summary>
-public sealed class WireEnd(Wire wire, int side, SimServer server, PeerChannel peer, int generation, EventLoop loop)
+internal sealed class WireEnd(Wire wire, int side, SimServer server, PeerChannel peer, int generation, EventLoop loop)
 {
     private const byte active = 1;
     private const byte ping = 2;

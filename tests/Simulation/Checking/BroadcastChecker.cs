@@ -16,7 +16,7 @@ namespace GrainKeeper.Simulation.Checking;
 /// The sequence only grows, except when the operator declares a loss, or a standby commits a copy of the other
 /// ensemble's state.
 /// </remarks>
-public sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configuration)
+internal sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configuration)
 {
     private readonly Dictionary<QuorumConfiguration, QuorumRule> _rules = new(ReferenceEqualityComparer.Instance);
     private readonly Dictionary<ServerId, ServerView> _views = [];

@@ -12,7 +12,7 @@ namespace GrainKeeper.Simulation.Checking;
 /// zxid in its reply. The zxids of a session never decrease. After a sync the server has everything that was committed before it. A watch reports the first change after it
 /// was set, once, and before any reply that includes that change. A linearizable read includes everything that was committed on any server before it was sent.
 /// </summary>
-public sealed class ClientChecker(BroadcastChecker broadcast, TreeModel model, RequestRegistry registry, CommitOrderChecker judge) : IClientListener
+internal sealed class ClientChecker(BroadcastChecker broadcast, TreeModel model, RequestRegistry registry, CommitOrderChecker judge) : IClientListener
 {
     private readonly Dictionary<ConnectionId, Epoch> _epochs = [];
     private readonly HashSet<long> _askedToClose = [];

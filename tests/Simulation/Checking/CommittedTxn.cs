@@ -7,4 +7,4 @@ namespace GrainKeeper.Simulation.Checking;
 /// <param name="Txn">The transaction.</param>
 /// <param name="Time">The time at which the first server committed it.</param>
 /// <param name="Epoch">The epoch of its zxid; if it was copied, the epoch in which this ensemble committed it.</param>
-public readonly record struct CommittedTxn(Txn Txn, long Time, Epoch Epoch);
+internal readonly record struct CommittedTxn(Txn Txn, long Time, Epoch Epoch);

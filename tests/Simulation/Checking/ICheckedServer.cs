@@ -4,7 +4,7 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Simulation.Checking;
 
 /// <summary>A server as seen by the checkers.</summary>
-public interface ICheckedServer
+internal interface ICheckedServer
 {
     /// <summary>Its id.</summary>
     ServerId Id { get; }

@@ -3,7 +3,7 @@ using GrainKeeper.Common.Quorum;
 namespace GrainKeeper.Simulation.Checking;
 
 /// <summary>A server's log as its core knows it: everything that was passed to the disk, durable or not.</summary>
-public sealed class LogView
+internal sealed class LogView
 {
     private readonly List<Zxid> _zxids = [];
 

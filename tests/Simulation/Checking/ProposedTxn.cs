@@ -5,7 +5,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Simulation.Checking;
 
 /// <summary>A transaction as proposed by its leader. An ensemble that copies it shares this object.</summary>
-public sealed class ProposedTxn(Txn txn, ProposedTxn? parent, ServerId proposer)
+internal sealed class ProposedTxn(Txn txn, ProposedTxn? parent, ServerId proposer)
 {
     /// <summary>The transaction.</summary>
     public Txn Txn => txn;

@@ -7,7 +7,7 @@ namespace GrainKeeper.Simulation.Checking;
 /// An independent definition of a quorum, so that an error in <see cref="QuorumConfiguration.IsQuorum"/> is detected: more than half of the
 /// participants' weight, or, with groups, more than half of the weight in more than half of the groups. Groups with weight 0 do not count.
 /// </summary>
-public sealed class QuorumRule
+internal sealed class QuorumRule
 {
     private readonly Dictionary<ServerId, (int Group, long Weight)> _voters = [];
     private readonly long[] _weights;

@@ -5,7 +5,7 @@ using GrainKeeper.Simulation.Model;
 namespace GrainKeeper.Simulation.Checking;
 
 /// <summary>Checks that two servers with the same last transaction have the same state, that it matches the model, and that no state has an ephemeral node without its session.</summary>
-public sealed class StateChecker(TreeModel? model, TransactionRecordChecker commits, TreeTransactionChecker transactions)
+internal sealed class StateChecker(TreeModel? model, TransactionRecordChecker commits, TreeTransactionChecker transactions)
 {
     private readonly Dictionary<Zxid, (ulong Digest, string Source)> _known = [];
 

@@ -8,7 +8,7 @@ namespace GrainKeeper.Simulation.Checking;
 /// <param name="Name">The path, or the session.</param>
 /// <param name="Stat">The node's stat.</param>
 /// <param name="Value">The node's value, or the session's timeout.</param>
-public readonly record struct StateFact(string Name, NodeStat Stat, long Value)
+internal readonly record struct StateFact(string Name, NodeStat Stat, long Value)
 {
     private const string ResultsPrefix = "answers of session ";
 

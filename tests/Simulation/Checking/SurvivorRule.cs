@@ -7,7 +7,7 @@ namespace GrainKeeper.Simulation.Checking;
 /// Decides, independently of the product's code, whether some servers of an ensemble with a witness can serve without the others. They must be a quorum. Also,
 /// the server that an election prefers must have the most recent history among them, or be able to get it from the witness.
 /// </summary>
-public static class SurvivorRule
+internal static class SurvivorRule
 {
     /// <summary>Whether the servers can serve alone.</summary>
     /// <param name="world">The world.</param>

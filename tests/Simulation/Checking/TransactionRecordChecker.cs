@@ -9,7 +9,7 @@ namespace GrainKeeper.Simulation.Checking;
 /// Checks the guarantees for a host of atomic commit: every later leader finds the acknowledged records, in order. A record that an established leader does not find never appears later.
 /// Each record contains a unique number.
 /// </summary>
-public sealed class TransactionRecordChecker
+internal sealed class TransactionRecordChecker
 {
     private readonly Dictionary<TransactionRoleKey, List<long>> _table = [];
     private readonly Dictionary<long, (Epoch Epoch, TransactionRoleKey Key)> _issued = [];

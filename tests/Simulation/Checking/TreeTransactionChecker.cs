@@ -10,7 +10,7 @@ namespace GrainKeeper.Simulation.Checking;
 /// Checks trees as participants: a transaction that is decided to commit is applied once and completely, others are never applied. Paths locked by a prepared transaction do not change. No lock outlives its transaction.
 /// This class also acts as the coordinator and decides each transaction once.
 /// </summary>
-public sealed class TreeTransactionChecker
+internal sealed class TreeTransactionChecker
 {
     private readonly Dictionary<TransactionId, Transaction> _all = [];
     private readonly Dictionary<string, TransactionId> _locked = new(StringComparer.Ordinal);

@@ -4,7 +4,7 @@ using GrainKeeper.Simulation.Clients;
 namespace GrainKeeper.Simulation.Checking;
 
 /// <summary>Divides clients' writes and linearizable reads into histories of single nodes, for the search for a linear order.</summary>
-public static class WriteHistory
+internal static class WriteHistory
 {
     /// <summary>Returns the operations on each of the given paths.</summary>
     public static SortedDictionary<string, List<RegisterOperation>> ByPath(IEnumerable<ClientRequest> requests, IReadOnlyList<string> paths)

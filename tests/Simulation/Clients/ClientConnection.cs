@@ -3,7 +3,7 @@ using GrainKeeper.Core.Replica;
 namespace GrainKeeper.Simulation.Clients;
 
 /// <summary>A client's connection to one server: FIFO in both directions until one side closes it, the server crashes or the connection stops delivering.</summary>
-public sealed class ClientConnection(ConnectionId id, SimClient client, VirtualServer server, EventLoop loop, SimRandom random) : IVirtualClientConnection
+internal sealed class ClientConnection(ConnectionId id, SimClient client, VirtualServer server, EventLoop loop, SimRandom random) : IVirtualClientConnection
 {
     private readonly int _incarnation = server.Incarnation;
     private long _toServer;

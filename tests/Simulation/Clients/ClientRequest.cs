@@ -5,7 +5,7 @@ using GrainKeeper.Simulation.Model;
 namespace GrainKeeper.Simulation.Clients;
 
 /// <summary>A client's request and its result.</summary>
-public sealed class ClientRequest
+internal sealed class ClientRequest
 {
     /// <summary>The operation.</summary>
     public required OpCode Type { get; init; }

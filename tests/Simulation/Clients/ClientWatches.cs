@@ -3,7 +3,7 @@ using GrainKeeper.Common.Quorum;
 namespace GrainKeeper.Simulation.Clients;
 
 /// <summary>The watches of one client, managed as in ZooKeeper's client: a reply sets them, their event removes them.</summary>
-public sealed class ClientWatches
+internal sealed class ClientWatches
 {
     /// <summary>Watches on a node's data or existence, by path.</summary>
     public SortedDictionary<string, WatchEntry> Data { get; } = new(StringComparer.Ordinal);

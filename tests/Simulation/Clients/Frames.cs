@@ -8,7 +8,7 @@ using GrainKeeper.Core.Tree;
 namespace GrainKeeper.Simulation.Clients;
 
 /// <summary>The client side of ZooKeeper's protocol: creates requests as frames without their length prefix.</summary>
-public static class Frames
+internal static class Frames
 {
     /// <summary>The xid of notifications.</summary>
     public const int NotificationXid = -1;

@@ -4,7 +4,7 @@ using GrainKeeper.Core.Jute;
 namespace GrainKeeper.Simulation.Clients;
 
 /// <summary>Observes the events of clients and checks them.</summary>
-public interface IClientListener
+internal interface IClientListener
 {
     /// <summary>The client has a new session, or has resumed its session after a reconnect.</summary>
     void Attached(SimClient client, long session, bool isNew, int timeout);

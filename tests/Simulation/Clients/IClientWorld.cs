@@ -3,7 +3,7 @@ using GrainKeeper.Core.Replica;
 namespace GrainKeeper.Simulation.Clients;
 
 /// <summary>The surroundings of a <see cref="SimClient"/>.</summary>
-public interface IClientWorld
+internal interface IClientWorld
 {
     /// <summary>The parameters of the clients.</summary>
     SimulationProfile Profile { get; }

@@ -3,7 +3,7 @@ using GrainKeeper.Common.Jute;
 namespace GrainKeeper.Simulation.Clients;
 
 /// <summary>ZooKeeper's Stat record.</summary>
-public readonly record struct NodeStat(
+internal readonly record struct NodeStat(
     long Czxid,
     long Mzxid,
     long Ctime,

@@ -7,4 +7,4 @@ namespace GrainKeeper.Simulation.Clients;
 /// <param name="Error">The error code.</param>
 /// <param name="Path">The created path.</param>
 /// <param name="Stat">The node's stat, if the operation returns one.</param>
-public readonly record struct PartResult(OpCode Type, ErrorCode Error, string? Path, NodeStat? Stat);
+internal readonly record struct PartResult(OpCode Type, ErrorCode Error, string? Path, NodeStat? Stat);

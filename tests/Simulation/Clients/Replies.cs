@@ -4,7 +4,7 @@ using GrainKeeper.Core.Jute;
 namespace GrainKeeper.Simulation.Clients;
 
 /// <summary>The client side of ZooKeeper's protocol: reads the bodies of replies into the request.</summary>
-public static class Replies
+internal static class Replies
 {
     /// <summary>Reads the body of a reply; the reader must be positioned after the header.</summary>
     /// <exception cref="PropertyViolatedException">The body violates ZooKeeper's protocol.</exception>

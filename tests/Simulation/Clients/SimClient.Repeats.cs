@@ -3,7 +3,7 @@ using GrainKeeper.Core.Jute;
 namespace GrainKeeper.Simulation.Clients;
 
 /// <content>Repeats requests after a lost connection, as GrainKeeper's own client does.</content>
-public sealed partial class SimClient
+internal sealed partial class SimClient
 {
     /// <summary>Sends the unanswered requests of the last connection again, in the same order. Writes keep their numbers.</summary>
     private void SendAgain()

@@ -12,7 +12,7 @@ namespace GrainKeeper.Simulation.Clients;
 /// A ZooKeeper client: one session over changing connections, a window of requests, pings, watches that are set again after a reconnect, and a new session after
 /// the old one has expired. It can also act as GrainKeeper's own client, which numbers its writes and sends unanswered ones again after a lost connection. Reports its events to an <see cref="IClientListener"/>.
 /// </summary>
-public sealed partial class SimClient
+internal sealed partial class SimClient
 {
     /// <summary>For clients that number their writes: the start of the separate range of xids for all other requests.</summary>
     private const int FirstOther = 1_000_000;

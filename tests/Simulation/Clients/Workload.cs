@@ -3,7 +3,7 @@ using GrainKeeper.Core.Jute;
 namespace GrainKeeper.Simulation.Clients;
 
 /// <summary>Generates a client's requests.</summary>
-public sealed class Workload(int client, SimRandom random, SimulationProfile profile, Func<long> nextValue)
+internal sealed class Workload(int client, SimRandom random, SimulationProfile profile, Func<long> nextValue)
 {
     private readonly Dictionary<string, int> _versions = [];
     private readonly AclWorkload _acls = new(random, nextValue);

@@ -9,7 +9,7 @@ namespace GrainKeeper.Simulation.Disk;
 /// Models files that are removed, truncated, zeroed or changed. Storage detects each of these faults at the start, so
 /// they differ only in what remains readable.
 /// </summary>
-public static class FileFaults
+internal static class FileFaults
 {
     /// <summary>Returns what can be read of a disk after a fault of some kind of file.</summary>
     public static DiskImage Damage(DiskImage intact, SimRandom random)

@@ -6,7 +6,7 @@ namespace GrainKeeper.Simulation.Disk;
 /// A disk with faults. A crash keeps a prefix of the unconfirmed effects, and a part of the next one: the start of an append, or some of a truncation's deletions. A disk that fails (full, or
 /// broken) stops its server at the next flush, with the same result.
 /// </summary>
-public sealed class SimDisk(EventLoop loop, SimRandom random, SimulationProfile profile) : VirtualDisk(loop, random)
+internal sealed class SimDisk(EventLoop loop, SimRandom random, SimulationProfile profile) : VirtualDisk(loop, random)
 {
     private const long longestFlush = 3 * EventLoop.Second;
 

@@ -8,7 +8,7 @@ namespace GrainKeeper.Simulation.Faults;
 /// <param name="world">The world.</param>
 /// <param name="random">The random generator.</param>
 /// <param name="damage">A separate random generator for damaged disks, so that runs without them do not change.</param>
-public sealed class FaultInjector(SimEnsemble world, SimRandom random, SimRandom damage)
+internal sealed class FaultInjector(SimEnsemble world, SimRandom random, SimRandom damage)
 {
     private bool _stopped;
 

@@ -8,7 +8,7 @@ namespace GrainKeeper.Simulation.Liveness;
 /// links among each other. All other servers, disks and links get faults that are never repaired. All safety
 /// properties are checked too.
 /// </summary>
-public sealed class LivenessSimulation
+internal sealed class LivenessSimulation
 {
     /// <summary>The longest permitted time without a commit, from the last fault.</summary>
     public const long MaxPause = 5 * EventLoop.Second;

@@ -15,7 +15,7 @@ namespace GrainKeeper.Simulation.Migration;
 /// Three servers follow a model of a ZooKeeper ensemble while clients write, connections break, leaders change and servers crash between any two effects. Finally
 /// the servers take over from ZooKeeper and elect a leader. After each transaction, their trees must have the same hash as ZooKeeper's tree.
 /// </summary>
-public sealed class MigrationSimulation
+internal sealed class MigrationSimulation
 {
     /// <summary>The id under which the replicas know ZooKeeper's leader.</summary>
     internal static readonly ServerId OutsideLeader = new(ServerId.Max);

@@ -15,7 +15,7 @@ namespace GrainKeeper.Simulation.Model;
 /// Applies the committed sequence to the model. Each transaction must be exactly the effect of its request on the previous state. A leader that
 /// prepared a request for a wrong state, executed it twice or invented one is therefore detected immediately.
 /// </summary>
-public sealed class CommitOrderChecker(
+internal sealed class CommitOrderChecker(
     EventLoop loop, TreeModel model, RequestRegistry registry, TransactionRecordChecker commits, TreeTransactionChecker transactions)
 {
     /// <summary>The cxid of a createSession transaction that only changes the timeout of an existing session.</summary>

@@ -4,7 +4,7 @@ using GrainKeeper.Simulation.Clients;
 namespace GrainKeeper.Simulation.Model;
 
 /// <summary>The expected node after a transaction. Immutable, so that earlier states can be queried.</summary>
-public sealed record ModelNode
+internal sealed record ModelNode
 {
     /// <summary>The value in its data; −1 for none.</summary>
     public long Value { get; init; } = -1;

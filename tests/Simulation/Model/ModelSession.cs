@@ -6,4 +6,4 @@ namespace GrainKeeper.Simulation.Model;
 /// <param name="Timeout">The timeout in milliseconds.</param>
 /// <param name="Opened">The transaction that opened it.</param>
 /// <param name="Closed">The transaction that closed it.</param>
-public sealed record ModelSession(int Timeout, Zxid Opened, Zxid? Closed);
+internal sealed record ModelSession(int Timeout, Zxid Opened, Zxid? Closed);

@@ -6,4 +6,4 @@ namespace GrainKeeper.Simulation.Model;
 /// <summary>A change that watches must report.</summary>
 /// <param name="Zxid">The transaction of the change.</param>
 /// <param name="Type">The event.</param>
-public readonly record struct NodeChange(Zxid Zxid, WatchEventType Type);
+internal readonly record struct NodeChange(Zxid Zxid, WatchEventType Type);

@@ -3,7 +3,7 @@ using GrainKeeper.Simulation.Clients;
 namespace GrainKeeper.Simulation.Model;
 
 /// <summary>All requests that clients have sent, by session and number.</summary>
-public sealed class RequestRegistry
+internal sealed class RequestRegistry
 {
     private readonly Dictionary<(long Session, int Xid), ClientRequest> _requests = [];
     private readonly List<ClientRequest> _all = [];

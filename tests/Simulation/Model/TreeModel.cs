@@ -12,7 +12,7 @@ namespace GrainKeeper.Simulation.Model;
 /// The simplest implementation of ZooKeeper's tree: the expected result of the committed sequence. It stores every earlier state, so that reads can be checked against the
 /// zxid in their replies, and every change, so that watches can be checked.
 /// </summary>
-public sealed class TreeModel
+internal sealed class TreeModel
 {
     private readonly Dictionary<string, ModelNode> _nodes = new(StringComparer.Ordinal);
     private readonly Dictionary<string, List<(Zxid Zxid, ModelNode? Node)>> _past = new(StringComparer.Ordinal);

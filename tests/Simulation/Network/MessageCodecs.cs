@@ -5,7 +5,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Simulation.Network;
 
 /// <summary>Encodes and decodes messages with the production codecs.</summary>
-public static class MessageCodecs
+internal static class MessageCodecs
 {
     /// <summary>Encodes and decodes a message.</summary>
     public static PeerMessage RoundTrip(PeerMessage message)

@@ -7,7 +7,7 @@ namespace GrainKeeper.Simulation.Network;
 /// The links between servers. Normally each is FIFO, and a loss is reported with a delay to the sender (and often to the receiver). During <see cref="HasMessageFaults"/>,
 /// messages are also lost silently, duplicated and reordered, which only the numbers of <see cref="Core.Zab.ZabEnvelope"/> reveal.
 /// </summary>
-public sealed class SimNetwork(
+internal sealed class SimNetwork(
     EventLoop loop, SimRandom random, SimulationProfile profile, Trace trace, IReadOnlyList<SimServer> servers)
     : VirtualNetwork(loop)
 {

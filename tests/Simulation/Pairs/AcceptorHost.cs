@@ -12,7 +12,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// <summary>Runs the product's acceptors of Paxos Commit on a server, and the leaders beside them.</summary>
 /// <param name="server">The server's replica of the root tree.</param>
 /// <param name="world">The simulation.</param>
-public sealed class AcceptorHost(PairServer server, PairSimulation world)
+internal sealed class AcceptorHost(PairServer server, PairSimulation world)
 {
     /// <summary>The roles; null while the process is down.</summary>
     public HostIncarnation? Current { get; private set; }

@@ -8,7 +8,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// </summary>
 /// <param name="name">The transaction's id.</param>
 /// <param name="world">The simulation.</param>
-public sealed class CheckedTransaction(string name, PairSimulation world)
+internal sealed class CheckedTransaction(string name, PairSimulation world)
 {
     /// <summary>The number of databases.</summary>
     public const int Databases = 2;

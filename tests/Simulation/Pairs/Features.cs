@@ -78,7 +78,7 @@ public enum Features
 }
 
 /// <summary>Chooses the features of a run.</summary>
-public static class FeatureChoice
+internal static class FeatureChoice
 {
     private static readonly (Features Feature, double Chance)[] _chances =
     [

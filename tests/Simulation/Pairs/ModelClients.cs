@@ -10,7 +10,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// The clients of the plain simulation, in one tree of a combined run. Each reply and event is compared with the model
 /// of the history that the client's server had when it accepted the connection.
 /// </summary>
-public sealed class ModelClients(int tree, PairSimulation world, SimRandom random) : IClientWorld, IClientListener
+internal sealed class ModelClients(int tree, PairSimulation world, SimRandom random) : IClientWorld, IClientListener
 {
     private readonly List<SimClient> _clients = [];
     private readonly Dictionary<SimClient, ClientChecker> _checkers = [];

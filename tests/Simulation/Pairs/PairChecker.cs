@@ -12,7 +12,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// acknowledged writes once a switch is decided. So a violation is found even if no disaster follows it.
 /// </summary>
 /// <param name="world">The simulation.</param>
-public sealed class PairChecker(PairSimulation world)
+internal sealed class PairChecker(PairSimulation world)
 {
     private readonly Dictionary<PairServer, (ReplicaState State, int Restores)?> _leaders = [];
 
@@ -126,10 +126,10 @@ public sealed class PairChecker(PairSimulation world)
 /// <param name="Ensemble">Its ensemble.</param>
 /// <param name="Epoch">Its epoch.</param>
 /// <param name="Since">Virtual time of the command.</param>
-public sealed record PairHold(string Ensemble, Epoch Epoch, long Since);
+internal sealed record PairHold(string Ensemble, Epoch Epoch, long Since);
 
 /// <summary>What the replicas of one tree in one ensemble have committed and acknowledged since they belong to the pair.</summary>
-public sealed class PairHistory
+internal sealed class PairHistory
 {
     private readonly List<long> _times = [];
     private readonly List<Zxid> _acknowledged = [];

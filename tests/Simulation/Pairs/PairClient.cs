@@ -14,7 +14,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// <param name="tree">The index of its tree.</param>
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>
-public sealed class PairClient(int number, int tree, PairSimulation world, SimRandom random) : PairSession(tree, world, random)
+internal sealed class PairClient(int number, int tree, PairSimulation world, SimRandom random) : PairSession(tree, world, random)
 {
     private const int MaxNodes = 1_000_000;
     private int _node;
@@ -85,13 +85,13 @@ public sealed class PairClient(int number, int tree, PairSimulation world, SimRa
 /// <param name="Zxid">The transaction.</param>
 /// <param name="At">The time of the reply, in ms.</param>
 /// <param name="By">The ensemble.</param>
-public sealed record AcknowledgedNode(string Path, long Value, Zxid Zxid, long At, string By);
+internal sealed record AcknowledgedNode(string Path, long Value, Zxid Zxid, long At, string By);
 
 /// <summary>A client that watches a node that other clients change. Whatever fails during the run, it must have read the node's final value at the end.</summary>
 /// <param name="tree">The index of its tree.</param>
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>
-public sealed class PairWatcher(int tree, PairSimulation world, SimRandom random) : PairSession(tree, world, random)
+internal sealed class PairWatcher(int tree, PairSimulation world, SimRandom random) : PairSession(tree, world, random)
 {
     /// <summary>The node.</summary>
     public const string Path = "/watched";
@@ -146,7 +146,7 @@ public sealed class PairWatcher(int tree, PairSimulation world, SimRandom random
 /// <param name="tree">The index of its tree.</param>
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>
-public sealed class PairLocker(int number, int tree, PairSimulation world, SimRandom random) : PairSession(tree, world, random)
+internal sealed class PairLocker(int number, int tree, PairSimulation world, SimRandom random) : PairSession(tree, world, random)
 {
     private const string Path = "/lock";
     private readonly HashSet<long> _own = [];

@@ -10,7 +10,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// <summary>Damages servers' disks, or replaces them by empty ones, a foreign one, or an older copy.</summary>
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>
-public sealed class PairDisks(PairSimulation world, SimRandom random)
+internal sealed class PairDisks(PairSimulation world, SimRandom random)
 {
     private const long Second = EventLoop.Second;
 

@@ -8,7 +8,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// The long-distance link between two ensembles. It delays and repeats some answers, and loses some requests until the
 /// faults end.
 /// </summary>
-public sealed class PairLine(SimRandom random, PairSimulation world)
+internal sealed class PairLine(SimRandom random, PairSimulation world)
 {
     private readonly Dictionary<long, (PairServer From, long Ticket, PairServer To, Zxid? Acknowledged)> _questions =
         [];

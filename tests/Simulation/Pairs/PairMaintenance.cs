@@ -10,7 +10,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// </summary>
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>
-public sealed class PairMaintenance(PairSimulation world, SimRandom random)
+internal sealed class PairMaintenance(PairSimulation world, SimRandom random)
 {
     private const long Second = EventLoop.Second;
 

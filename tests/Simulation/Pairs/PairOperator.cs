@@ -15,7 +15,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// <param name="random">Random numbers.</param>
 /// <param name="lease">The lease of the pair in ms; 0 for none.</param>
 /// <param name="disaster">The disaster of this run.</param>
-public sealed class PairOperator(PairSimulation world, SimRandom random, int lease, PairDisaster disaster)
+internal sealed class PairOperator(PairSimulation world, SimRandom random, int lease, PairDisaster disaster)
 {
     private const long Second = EventLoop.Second;
 
@@ -548,7 +548,7 @@ public enum PairDisaster
 /// <param name="CompleteUntil">The announced bound: everything acknowledged before this time, in ms, is kept. 0 if it was unknown.</param>
 /// <param name="At">The time of the command, in ms.</param>
 /// <param name="IsFalse">Whether the replaced ensemble continued to serve.</param>
-public sealed record Promotion(string Replaced, int Generation, long CompleteUntil, long At, bool IsFalse)
+internal sealed record Promotion(string Replaced, int Generation, long CompleteUntil, long At, bool IsFalse)
 {
     /// <summary>Whether the promotion is part of the history of a tree in the end.</summary>
     public bool TookEffect(PairSimulation world) =>

@@ -10,7 +10,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// <param name="world">The simulation.</param>
 /// <param name="own">The ensemble in which the operator runs the command.</param>
 /// <param name="procedure">The procedure.</param>
-public sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, PairProcedure procedure)
+internal sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, PairProcedure procedure)
 {
     private const long Timeout = 3 * EventLoop.Second;
 

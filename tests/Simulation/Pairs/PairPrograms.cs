@@ -12,7 +12,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// Programs that commit transactions over their own connections to two databases, and often die in between. The
 /// library's coordinator runs them, its recovery worker finishes what they leave, and an operator decides the rest.
 /// </summary>
-public sealed class PairPrograms : IDisposable
+internal sealed class PairPrograms : IDisposable
 {
     private const int Programs = 2;
     private const int Grains = 1;

@@ -12,7 +12,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// </summary>
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>
-public sealed class PairReconfigurer(PairSimulation world, SimRandom random) : PairSession(0, world, random)
+internal sealed class PairReconfigurer(PairSimulation world, SimRandom random) : PairSession(0, world, random)
 {
     private const long Second = EventLoop.Second;
 

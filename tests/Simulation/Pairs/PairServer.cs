@@ -21,7 +21,7 @@ using GrainKeeper.Simulation.Servers;
 namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>The replicas of one tree in one of the two ensembles of a pair.</summary>
-public sealed class PairEnsemble : SimEnsemble
+internal sealed class PairEnsemble : SimEnsemble
 {
     private readonly PairServer[] _servers;
     private Zxid _newestVersion;
@@ -182,7 +182,7 @@ public sealed class PairEnsemble : SimEnsemble
 /// <param name="Votes">The acceptor's log.</param>
 /// <param name="Horizon">The acceptor's horizon.</param>
 /// <param name="Membership">The last reconfiguration that the server knows, or null.</param>
-public sealed record ServerData(
+internal sealed record ServerData(
     IReadOnlyList<DiskImage> Trees,
     ImmutableList<KeyedTransactionRecord> Votes,
     AcceptorHorizon Horizon,
@@ -192,7 +192,7 @@ public sealed record ServerData(
 /// A server's replica of one tree in a pair of ensembles. It sends requests to the other ensemble through
 /// <see cref="PairLine"/>. The replicas of the same server start, stop and are suspended together.
 /// </summary>
-public sealed class PairServer : SimServer
+internal sealed class PairServer : SimServer
 {
     private const int MaxStandstill = 8_000;
 

@@ -12,7 +12,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// responses are lost, repeated or late. Processes die, or are suspended until their sessions expire. Some branches
 /// also use a grain.
 /// </summary>
-public sealed class PairServices : IDisposable
+internal sealed class PairServices : IDisposable
 {
     private const long Millisecond = EventLoop.Millisecond;
     private const long Second = EventLoop.Second;

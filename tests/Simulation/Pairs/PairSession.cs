@@ -11,7 +11,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// <param name="tree">The index of its tree.</param>
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>
-public abstract class PairSession(int tree, PairSimulation world, SimRandom random)
+internal abstract class PairSession(int tree, PairSimulation world, SimRandom random)
 {
     /// <summary>The session's timeout in ms.</summary>
     protected internal const int Timeout = 15_000;

@@ -15,7 +15,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// servers, links and disks fail and an operator works. The run checks that acknowledged writes stay, except as a
 /// promotion has announced; that a lock has one holder; that participants and callers agree; and that service resumes.
 /// </summary>
-public sealed class PairSimulation
+internal sealed class PairSimulation
 {
     private const long FaultyTime = 40 * EventLoop.Second;
     private const long HealingTime = 60 * EventLoop.Second;

@@ -3,7 +3,7 @@ using System.Diagnostics;
 namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>Implements the runner's <c>--combined</c>, <c>--with</c> and <c>--pairs</c>.</summary>
-public static class PairSimulationCommand
+internal static class PairSimulationCommand
 {
     /// <summary>Runs one seed or several.</summary>
     /// <param name="required">The features that each seed includes.</param>
@@ -78,7 +78,7 @@ public static class PairSimulationCommand
 }
 
 /// <summary>What happened in several runs.</summary>
-public sealed class PairStatistics
+internal sealed class PairStatistics
 {
     /// <summary>The failures by seed, each with the command that replays it.</summary>
     public SortedDictionary<long, string> Failures { get; } = [];

@@ -18,7 +18,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// </summary>
 /// <param name="world">The simulation.</param>
 /// <param name="random">Random numbers.</param>
-public sealed class PairTransfers(PairSimulation world, SimRandom random)
+internal sealed class PairTransfers(PairSimulation world, SimRandom random)
 {
     private const int HeaderSize = 8;
 

@@ -3,7 +3,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>Runs <c>gk init</c> and <c>gk recover</c>: hosts their <see cref="RecoveryProcedure"/>.</summary>
-public sealed class RecoveryOperator(PairSimulation world, SimRandom random)
+internal sealed class RecoveryOperator(PairSimulation world, SimRandom random)
 {
     private const long Second = EventLoop.Second;
 

@@ -4,7 +4,7 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>Checks a committed server list, so that a violation is found even if no fault follows it.</summary>
-public static class ServerListChecker
+internal static class ServerListChecker
 {
     /// <summary>Checks a list that the first server of an ensemble has just learned.</summary>
     public static void Check(PairSimulation world, PairEnsemble root, QuorumConfiguration list)

@@ -5,7 +5,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Simulation.Pairs;
 
 /// <summary>Reports to one load of a replica what the connected servers have, as a server's host does.</summary>
-public sealed class SurveyHost(PairServer server, PairSimulation world)
+internal sealed class SurveyHost(PairServer server, PairSimulation world)
 {
     private const long FirstPause = 25 * EventLoop.Millisecond;
 

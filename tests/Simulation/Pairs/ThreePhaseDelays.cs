@@ -8,7 +8,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// in time. The agreement of a transaction is checked for the whole run, unless a fault violates this assumption.
 /// </summary>
 /// <param name="world">The simulation.</param>
-public sealed class ThreePhaseDelays(PairSimulation world)
+internal sealed class ThreePhaseDelays(PairSimulation world)
 {
     private static readonly long _roundTrip = PairTransfers.Options.Commit.RoundTrip * EventLoop.Millisecond;
 

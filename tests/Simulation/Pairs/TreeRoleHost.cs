@@ -9,7 +9,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// <summary>Runs the product's coordinators and participants of a tree, while the server leads that tree.</summary>
 /// <param name="server">The server's replica of the tree.</param>
 /// <param name="world">The simulation.</param>
-public sealed class TreeRoleHost(PairServer server, PairSimulation world)
+internal sealed class TreeRoleHost(PairServer server, PairSimulation world)
 {
     private readonly TreeLogCalls _log = new(server);
 

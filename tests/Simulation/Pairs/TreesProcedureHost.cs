@@ -8,7 +8,7 @@ namespace GrainKeeper.Simulation.Pairs;
 /// <param name="world">The simulation.</param>
 /// <param name="server">The server's replica of the root tree.</param>
 /// <param name="procedure">The procedure.</param>
-public sealed class TreesProcedureHost(PairSimulation world, PairServer server, TreesProcedure procedure)
+internal sealed class TreesProcedureHost(PairSimulation world, PairServer server, TreesProcedure procedure)
 {
     private const long CallTimeout = 5 * EventLoop.Second;
     private const long SwitchTimeout = 10 * EventLoop.Second;
@@ -140,7 +140,7 @@ public sealed class TreesProcedureHost(PairSimulation world, PairServer server, 
 /// <summary>Does a server's periodic work for a pair: reports complete copies, and reopens a closed tree.</summary>
 /// <param name="world">The simulation.</param>
 /// <param name="server">The server's replica of the root tree.</param>
-public sealed class TreesMonitor(PairSimulation world, PairServer server)
+internal sealed class TreesMonitor(PairSimulation world, PairServer server)
 {
     private readonly ClosedTreeMonitor _closed = new();
     private TreesProcedureHost? _host;

@@ -13,7 +13,7 @@ namespace GrainKeeper.Simulation.Servers;
 /// Runs ZAB alone: the leader creates proposals, and learners send it messages that become proposals. This is much cheaper than the real replica, so that
 /// many more interleavings of the protocol are tested in the same time.
 /// </summary>
-public sealed class BareReplica : ICheckedReplica, IZabApplication
+internal sealed class BareReplica : ICheckedReplica, IZabApplication
 {
     private const int pace = 25;
 

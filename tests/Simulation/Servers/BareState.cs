@@ -6,7 +6,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Simulation.Servers;
 
 /// <summary>A trivial state machine: a hash over all applied transactions, in order. Any lost, repeated or reordered transaction changes it.</summary>
-public sealed class BareState
+internal sealed class BareState
 {
     private const int slices = 5;
 

@@ -10,7 +10,7 @@ using GrainKeeper.Simulation.Clients;
 namespace GrainKeeper.Simulation.Servers;
 
 /// <summary>The real replica, with access to its state for the checkers.</summary>
-public sealed class CheckedReplica(ReplicaCore core, ReplicaState state) : ReplicaCoreAdapter(core, state), ICheckedReplica
+internal sealed class CheckedReplica(ReplicaCore core, ReplicaState state) : ReplicaCoreAdapter(core, state), ICheckedReplica
 {
     private int _steps;
 

@@ -6,7 +6,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Simulation.Servers;
 
 /// <summary>Formats inputs and effects for the trace.</summary>
-public static class EffectFormatter
+internal static class EffectFormatter
 {
     /// <summary>Formats an input.</summary>
     public static string Of(ReplicaInput input) => input switch

@@ -5,7 +5,7 @@ namespace GrainKeeper.Simulation.Servers;
 /// <summary>
 /// A server's clocks: a monotonic clock with its own origin and speed, and a wall clock that jumps. On some servers the wall clock stands still, and shows the same time after each start: numbers derived from it are then repeated.
 /// </summary>
-public sealed class ServerClock(EventLoop loop, long zero, int driftPerMillion) : VirtualClock(loop)
+internal sealed class ServerClock(EventLoop loop, long zero, int driftPerMillion) : VirtualClock(loop)
 {
     private readonly long _pace = zero % 7;
     private readonly EventLoop _loop = loop;

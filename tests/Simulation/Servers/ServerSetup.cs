@@ -6,7 +6,7 @@ using GrainKeeper.Core.Replica;
 namespace GrainKeeper.Simulation.Servers;
 
 /// <summary>Derives the configuration of an ensemble from the parameters of a run.</summary>
-public static class ServerSetup
+internal static class ServerSetup
 {
     private static readonly byte[] _secret = Encoding.ASCII.GetBytes("a secret of the simulated ensemble");
 

@@ -6,7 +6,7 @@ using GrainKeeper.Simulation.Channels;
 namespace GrainKeeper.Simulation.Servers;
 
 /// <content>Sends ZAB's messages: in some runs over connections, as between real servers, in others directly over the simulated links.</content>
-public partial class SimServer
+internal partial class SimServer
 {
     private const string tree = "root";
 

@@ -16,7 +16,7 @@ namespace GrainKeeper.Simulation.Servers;
 /// A server that crashes, hangs and receives messages late, with a faulty disk and faulty clocks. Its ensemble checks
 /// each of its steps.
 /// </summary>
-public partial class SimServer : VirtualServer, ICheckedServer
+internal partial class SimServer : VirtualServer, ICheckedServer
 {
     private readonly SimEnsemble _world;
     private readonly SimRandom _random;

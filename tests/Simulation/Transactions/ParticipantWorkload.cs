@@ -12,7 +12,7 @@ namespace GrainKeeper.Simulation.Transactions;
 /// Runs transactions in which the tree takes part, during one leadership. The product's code runs the participants.
 /// This class is their coordinator, which decides at random and often late.
 /// </summary>
-public sealed class ParticipantWorkload : TreeRoleEnvironment
+internal sealed class ParticipantWorkload : TreeRoleEnvironment
 {
     private const int HeaderSize = 8;
     private static readonly HostOptions _options = new(new CommitOptions(), int.MaxValue, LogTimeout: 3_000);

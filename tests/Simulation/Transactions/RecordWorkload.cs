@@ -11,7 +11,7 @@ namespace GrainKeeper.Simulation.Transactions;
 /// Uses a server's tree as the log of atomic commit while the server leads: writes, reads and removes records at
 /// random, and begins transactions in which the tree takes part.
 /// </summary>
-public sealed class RecordWorkload(
+internal sealed class RecordWorkload(
     SimEnsemble world,
     SimServer server,
     SimRandom random,

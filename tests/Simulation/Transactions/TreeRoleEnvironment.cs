@@ -10,7 +10,7 @@ namespace GrainKeeper.Simulation.Transactions;
 /// <param name="clock">The server's clocks.</param>
 /// <param name="log">The server's replica of the tree.</param>
 /// <param name="epoch">The leadership.</param>
-public abstract class TreeRoleEnvironment(EventLoop loop, VirtualClock clock, TreeLogCalls log, Epoch epoch)
+internal abstract class TreeRoleEnvironment(EventLoop loop, VirtualClock clock, TreeLogCalls log, Epoch epoch)
     : VirtualRoleEnvironment(loop, log.Server, clock)
 {
     /// <inheritdoc/>
@@ -54,7 +54,7 @@ public abstract class TreeRoleEnvironment(EventLoop loop, VirtualClock clock, Tr
 
 /// <summary>Passes requests of atomic commit to a server's replica, and checks that each has one answer.</summary>
 /// <param name="server">The replica.</param>
-public sealed class TreeLogCalls(VirtualServer server)
+internal sealed class TreeLogCalls(VirtualServer server)
 {
     private readonly Dictionary<long, Action<TransactionLogEvent>> _asked = [];
     private long _ticket;

@@ -9,7 +9,7 @@ namespace GrainKeeper.Simulation.Transactions;
 /// The I/O of one incarnation of the product's transaction roles, in virtual time. Its members and those of
 /// <see cref="Roles"/> must be called within <see cref="VirtualServer.Deliver"/>.
 /// </summary>
-public abstract class VirtualRoleEnvironment : IRoleEnvironment
+internal abstract class VirtualRoleEnvironment : IRoleEnvironment
 {
     private readonly EventLoop _loop;
     private readonly Action<Action> _deliver;

@@ -41,7 +41,7 @@ public sealed class CommitLinkTests
     [Theory]
     [InlineData(PeerBatchOutcome.Accepted)]
     [InlineData(PeerBatchOutcome.NotReady)]
-    public async Task Earlier_or_busy_server_gets_no_one_way_call(PeerBatchOutcome outcome)
+    internal async Task Earlier_or_busy_server_gets_no_one_way_call(PeerBatchOutcome outcome)
     {
         var link = await ConnectAsync(outcome);
         link.Send(Ack(1));

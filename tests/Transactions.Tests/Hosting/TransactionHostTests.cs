@@ -147,7 +147,7 @@ public sealed class TransactionHostTests
     [Theory]
     [InlineData(false, TransactionStatus.Committed)]
     [InlineData(true, TransactionStatus.InDoubt)]
-    public async Task Paxos_commit_from_before_a_pair_is_never_aborted(bool isSecond, TransactionStatus status)
+    internal async Task Paxos_commit_from_before_a_pair_is_never_aborted(bool isSecond, TransactionStatus status)
     {
         await using var rig = new TransactionHostHarness(TransactionHostHarness.LongTimeouts);
         var request = TransactionHostHarness.Request(CommitProtocol.PaxosCommit, ("a", -30), ("b", 30));

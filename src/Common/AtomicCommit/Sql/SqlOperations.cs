@@ -11,7 +11,7 @@ namespace GrainKeeper.Common.AtomicCommit.Sql;
 /// </summary>
 /// <param name="Statements">1 to <see cref="MaxStatements"/>.</param>
 /// <param name="Isolation">The isolation level of the transaction.</param>
-public sealed record SqlOperations(IReadOnlyList<SqlStatement> Statements, SqlIsolation Isolation = SqlIsolation.ReadCommitted)
+internal sealed record SqlOperations(IReadOnlyList<SqlStatement> Statements, SqlIsolation Isolation = SqlIsolation.ReadCommitted)
 {
     /// <summary>The maximum number of statements for one participant.</summary>
     public const int MaxStatements = 1_000;

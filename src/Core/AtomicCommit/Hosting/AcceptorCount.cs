@@ -5,7 +5,7 @@ using GrainKeeper.Core.Quorum;
 namespace GrainKeeper.Core.AtomicCommit.Hosting;
 
 /// <summary>Chooses the number of acceptors for transactions that do not name one.</summary>
-public static class AcceptorCount
+internal static class AcceptorCount
 {
     /// <summary>
     /// Returns 3, or 1 for a smaller ensemble. An ensemble with a witness must survive the loss of a site, and its

@@ -14,7 +14,7 @@ namespace GrainKeeper.Core.AtomicCommit.Hosting;
 /// </remarks>
 /// <param name="Root">A zxid that the root tree had at some time after the log was created; null until known.</param>
 /// <param name="FirstIds">By the zxid of a tree's creation: an id that the tree has allocated after that time.</param>
-public sealed record AcceptorHorizon(Zxid? Root, ImmutableSortedDictionary<Zxid, TransactionId> FirstIds)
+internal sealed record AcceptorHorizon(Zxid? Root, ImmutableSortedDictionary<Zxid, TransactionId> FirstIds)
 {
     /// <summary>The horizon of a log that was just created: every transaction may be older.</summary>
     public static AcceptorHorizon Unknown { get; } = new(null, ImmutableSortedDictionary<Zxid, TransactionId>.Empty);

@@ -17,7 +17,7 @@ namespace GrainKeeper.Core.AtomicCommit.Hosting;
 /// <param name="incarnation">The incarnation.</param>
 /// <param name="sequence">Generates the ids.</param>
 /// <param name="clockBefore">See <see cref="TransactionLogEvent.LeadershipStarted.PreviousLeaderClock"/>.</param>
-public sealed class CoordinatorAdmission(
+internal sealed class CoordinatorAdmission(
     HostIncarnation incarnation, TransactionIdSequence sequence, long? clockBefore)
 {
     /// <summary>If more ids are allocated, the oldest are treated as if they had started.</summary>
@@ -208,16 +208,16 @@ public sealed class CoordinatorAdmission(
 /// <param name="Refusal">Why the submission had no effect, or null.</param>
 /// <param name="Outcome">The outcome, if it is already known.</param>
 /// <param name="Problem">If a limit is reached: the limit and the remedy.</param>
-public readonly record struct SubmissionResult(
+internal readonly record struct SubmissionResult(
     SubmissionRefusal? Refusal, SubmissionOutcome? Outcome = null, string Problem = "");
 
 /// <summary>Why no majority of a transaction's acceptors has capacity for it.</summary>
 /// <param name="Problem">The limit and the remedy.</param>
 /// <param name="IsLasting">Whether one of them is down. The others forget nothing until it returns.</param>
-public sealed record AcceptorShortage(string Problem, bool IsLasting);
+internal sealed record AcceptorShortage(string Problem, bool IsLasting);
 
 /// <summary>Why a submission had no effect.</summary>
-public enum SubmissionRefusal
+internal enum SubmissionRefusal
 {
     /// <summary>The log belongs to another server.</summary>
     NotLeader,
@@ -242,7 +242,7 @@ public enum SubmissionRefusal
 }
 
 /// <summary>Waits for the outcome of a transaction.</summary>
-public interface ITransactionCaller
+internal interface ITransactionCaller
 {
     /// <summary>See <see cref="HostedTransactionRole.OnDecided"/>.</summary>
     Action<Decision>? OnDecided { get; }
@@ -255,7 +255,7 @@ public interface ITransactionCaller
 }
 
 /// <summary>The tracing span of a coordinator.</summary>
-public interface ICoordinatorSpan
+internal interface ICoordinatorSpan
 {
     /// <summary>Follows the coordinator after a step.</summary>
     /// <returns>False if the span has ended.</returns>

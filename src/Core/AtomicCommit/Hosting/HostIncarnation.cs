@@ -19,7 +19,7 @@ namespace GrainKeeper.Core.AtomicCommit.Hosting;
 /// owner of the log has written records for the transaction. So a role reads the log behind a barrier before it gives
 /// such an answer (<see cref="IRoleEnvironment.Read"/>).
 /// </remarks>
-public sealed class HostIncarnation
+internal sealed class HostIncarnation
 {
     /// <summary>The estimated memory of an entry in <see cref="Claims"/>.</summary>
     public const int ClaimBytes = 160;
@@ -407,4 +407,4 @@ public sealed class HostIncarnation
 /// <param name="Commit">The timeouts of the protocols.</param>
 /// <param name="MaxRoles">The maximum number of roles, including finished ones.</param>
 /// <param name="LogTimeout">The maximum time for a forced write or a read of the log, in milliseconds.</param>
-public sealed record HostOptions(CommitOptions Commit, int MaxRoles, int LogTimeout);
+internal sealed record HostOptions(CommitOptions Commit, int MaxRoles, int LogTimeout);

@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.AtomicCommit.Hosting;
 /// between two steps and never within the call. It may be dropped when the incarnation has ended. The log carries out
 /// its calls in order, and refuses them after the incarnation has ended.
 /// </summary>
-public interface IRoleEnvironment
+internal interface IRoleEnvironment
 {
     /// <summary>The value of a timeout that never passes.</summary>
     const int NoTimeout = -1;

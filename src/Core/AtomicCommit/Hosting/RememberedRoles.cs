@@ -14,7 +14,7 @@ namespace GrainKeeper.Core.AtomicCommit.Hosting;
 /// The records of settled roles of earlier incarnations. They are restored on demand and in batches, so that neither
 /// the delay nor the memory of a new leader grows with their number.
 /// </param>
-public sealed class RememberedRoles(HostIncarnation incarnation, TransactionRecordTable inherited)
+internal sealed class RememberedRoles(HostIncarnation incarnation, TransactionRecordTable inherited)
 {
     private const int BatchSize = 512;
 

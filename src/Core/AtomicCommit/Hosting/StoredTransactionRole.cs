@@ -3,7 +3,7 @@ namespace GrainKeeper.Core.AtomicCommit.Hosting;
 /// <summary>The records that a log holds for one role.</summary>
 /// <param name="Key">The role.</param>
 /// <param name="Records">Its records, in the order in which they were written; at least one.</param>
-public sealed record StoredTransactionRole(TransactionRoleKey Key, IReadOnlyList<TransactionRecord> Records)
+internal sealed record StoredTransactionRole(TransactionRoleKey Key, IReadOnlyList<TransactionRecord> Records)
 {
     /// <summary>Decodes a role's records.</summary>
     /// <exception cref="FormatException">One of them was written by a newer version.</exception>

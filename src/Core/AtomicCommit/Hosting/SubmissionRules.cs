@@ -6,7 +6,7 @@ using GrainKeeper.Core.Standby;
 namespace GrainKeeper.Core.AtomicCommit.Hosting;
 
 /// <summary>How a pair of ensembles affects a submitted transaction.</summary>
-public static class SubmissionRules
+internal static class SubmissionRules
 {
     /// <summary>
     /// In a pair: returns the request that the coordinator runs. New transactions use 2PC, because acceptors are not

@@ -12,7 +12,7 @@ namespace GrainKeeper.Core.AtomicCommit.Hosting;
 /// The leadership that the host knows, from <see cref="TransactionLogEvent.LeadershipStarted"/>. A request of another leadership is refused, because it is based on outdated knowledge.
 /// </param>
 /// <param name="Ticket">Identifies the answer; 0 when none is needed.</param>
-public abstract record TransactionLogRequest(Epoch Epoch, long Ticket)
+internal abstract record TransactionLogRequest(Epoch Epoch, long Ticket)
 {
     /// <summary>Append a record to those of its role.</summary>
     /// <param name="Epoch">The leadership.</param>
@@ -69,7 +69,7 @@ public abstract record TransactionLogRequest(Epoch Epoch, long Ticket)
 }
 
 /// <summary>The result of a <see cref="TransactionLogRequest"/>.</summary>
-public enum TransactionLogResult
+internal enum TransactionLogResult
 {
     /// <summary>The request is committed: it is on the disks of a quorum, and in every later state.</summary>
     Done = 1,
@@ -82,7 +82,7 @@ public enum TransactionLogResult
 }
 
 /// <summary>An event that a tree's replica sends to the atomic commit host.</summary>
-public abstract record TransactionLogEvent
+internal abstract record TransactionLogEvent
 {
     private TransactionLogEvent()
     {

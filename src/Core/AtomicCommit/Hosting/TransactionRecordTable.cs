@@ -13,7 +13,7 @@ namespace GrainKeeper.Core.AtomicCommit.Hosting;
 /// Most roles are <i>settled</i>: they hold nothing, and are kept only for late messages. Their records are packed, and
 /// decoded on demand. The log of an acceptor keeps its records in such a table, too.
 /// </remarks>
-public sealed class TransactionRecordTable
+internal sealed class TransactionRecordTable
 {
     private const int BytesOfEntry = 64;
     private const int BytesOfLength = 3;
@@ -249,14 +249,14 @@ public sealed class TransactionRecordTable
 /// <param name="Roles">The number of roles.</param>
 /// <param name="MemoryBytes">Their memory.</param>
 /// <param name="SnapshotBytes">Their approximate size in a snapshot, where they are not packed.</param>
-public readonly record struct RecordTableSize(int Roles, long MemoryBytes, long SnapshotBytes)
+internal readonly record struct RecordTableSize(int Roles, long MemoryBytes, long SnapshotBytes)
 {
     /// <inheritdoc cref="TransactionRecordTable.Bytes"/>
     internal long Bytes { get; init; }
 }
 
 /// <summary>A role's records of a transaction, as a tree keeps them. Immutable.</summary>
-public sealed class TransactionRecordSet
+internal sealed class TransactionRecordSet
 {
     /// <summary>A role with more entries is not packed, because each further entry would unpack them all.</summary>
     private const int MaxPackedEntries = 16;

@@ -81,7 +81,7 @@ internal static class UnfinishedTransactionReport
 /// <param name="Terms">The participants and the protocol.</param>
 /// <param name="Decision">The decision, if the tree knows it; null while the transaction is in doubt.</param>
 /// <param name="Paths">The paths of its operations, and the parents of nodes that it creates or deletes.</param>
-public sealed record InDoubtTransaction(TransactionId Id, TransactionDescriptor Terms, Decision? Decision, IReadOnlyList<string> Paths);
+internal sealed record InDoubtTransaction(TransactionId Id, TransactionDescriptor Terms, Decision? Decision, IReadOnlyList<string> Paths);
 
 /// <summary>A role in an atomic commit transaction that has unfinished work, according to a tree's records.</summary>
 /// <param name="Key">The role.</param>
@@ -95,7 +95,7 @@ public sealed record InDoubtTransaction(TransactionId Id, TransactionDescriptor 
 /// <param name="IsOlder">Whether <paramref name="Since"/> is only an upper bound: the role began at that time or earlier.</param>
 /// <param name="Paths">For a tree's own participant: the first paths that it has locked.</param>
 /// <param name="PathCount">The number of all paths that it has locked.</param>
-public sealed record UnfinishedTransaction(
+internal sealed record UnfinishedTransaction(
     TransactionRoleKey Key, TransactionDescriptor? Terms, IReadOnlyList<string> Records, Decision? Decision, bool IsDecidedManually, long Since, bool IsOlder, IReadOnlyList<string> Paths, int PathCount)
 {
     /// <summary>The maximum number of paths that are listed for one role.</summary>

@@ -10,7 +10,7 @@ namespace GrainKeeper.Core.AtomicCommit.PaxosCommit;
 /// <param name="Round">The round, from 0.</param>
 /// <param name="Leader">The number of the leader.</param>
 /// <param name="Incarnation">The incarnation of the leader's state machine.</param>
-public readonly record struct Ballot(int Round, int Leader, long Incarnation) : IComparable<Ballot>
+internal readonly record struct Ballot(int Round, int Leader, long Incarnation) : IComparable<Ballot>
 {
     /// <summary>The ballot of the participants.</summary>
     public static Ballot Zero => default;
@@ -47,7 +47,7 @@ public readonly record struct Ballot(int Round, int Leader, long Incarnation) : 
 /// <param name="Participant">The index of the participant in the transaction's descriptor.</param>
 /// <param name="Ballot">The ballot in which the value was accepted.</param>
 /// <param name="Prepared">The value: prepared, or aborted.</param>
-public readonly record struct AcceptedVote(int Participant, Ballot Ballot, bool Prepared)
+internal readonly record struct AcceptedVote(int Participant, Ballot Ballot, bool Prepared)
 {
     /// <inheritdoc/>
     public override string ToString() => $"{Participant}:{(Prepared ? "prepared" : "aborted")}@{Ballot}";

@@ -13,7 +13,7 @@ namespace GrainKeeper.Core.AtomicCommit.PaxosCommit;
 /// Acceptor n runs on the n-th server that the transaction names, so that no reconfiguration gives two servers one
 /// number. Its retention begins with Forget, which it logs only after a restart, by repeating its decision.
 /// </remarks>
-public sealed class PaxosAcceptor : TransactionStateMachine
+internal sealed class PaxosAcceptor : TransactionStateMachine
 {
     private readonly List<AcceptedVote> _bundle = [];
     private readonly int _number;

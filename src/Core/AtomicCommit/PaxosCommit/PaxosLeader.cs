@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.AtomicCommit.PaxosCommit;
 /// leader starts its own ballot and collects the promises of a majority of the acceptors. For each participant it then proposes the value that these
 /// acceptors have accepted in the highest ballot, or Aborted if they have accepted none.
 /// </summary>
-public sealed class PaxosLeader : CoordinatorStateMachine
+internal sealed class PaxosLeader : CoordinatorStateMachine
 {
     private readonly int _number;
     private readonly long _incarnation;

@@ -13,7 +13,7 @@ namespace GrainKeeper.Core.AtomicCommit.ThreePhase;
 /// <param name="options">The time limits.</param>
 /// <param name="records">Its log records of the transaction, if any.</param>
 /// <param name="mayBegin">Whether the present incarnation has allocated the id and has not begun the transaction before.</param>
-public sealed class ThreePhaseCoordinator(TransactionId id, CommitOptions options, IReadOnlyList<TransactionRecord> records, bool mayBegin)
+internal sealed class ThreePhaseCoordinator(TransactionId id, CommitOptions options, IReadOnlyList<TransactionRecord> records, bool mayBegin)
     : CoordinatorStateMachine(id, TransactionRole.Coordinator, options, mayBegin)
 {
     private readonly HashSet<ParticipantId> _preCommitted = [];

@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.AtomicCommit.ThreePhase;
 /// another participant may have made a decision and then crashed. The states of restarted participants count only if every participant and the coordinator
 /// have restarted, because then no state can change any longer.
 /// </summary>
-public sealed partial class ThreePhaseParticipant
+internal sealed partial class ThreePhaseParticipant
 {
     private readonly HashSet<TransactionRole> _askers = [];
     private readonly HashSet<ParticipantId> _drive = [];
@@ -205,7 +205,7 @@ public sealed partial class ThreePhaseParticipant
 }
 
 /// <summary>The progress of a 3PC participant in replacing the coordinator.</summary>
-public enum TerminationPhase
+internal enum TerminationPhase
 {
     /// <summary>It relies on the coordinator.</summary>
     None = 0,

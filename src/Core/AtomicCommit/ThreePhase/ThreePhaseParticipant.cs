@@ -7,7 +7,7 @@ namespace GrainKeeper.Core.AtomicCommit.ThreePhase;
 /// A 3PC participant. If the coordinator is silent, it takes part in the termination protocol (the other half of this class). After a restart since
 /// its Yes vote it no longer decides by timeout, acknowledges no PreCommit, and asks all participants for the decision.
 /// </summary>
-public sealed partial class ThreePhaseParticipant : ParticipantStateMachine
+internal sealed partial class ThreePhaseParticipant : ParticipantStateMachine
 {
     private TransactionRole? _preCommitFrom;
     private bool _isCoordinatorLost;

@@ -11,7 +11,7 @@ namespace GrainKeeper.Core.AtomicCommit.TwoPhase;
 /// <param name="options">The time limits.</param>
 /// <param name="records">Its log records of the transaction, if any.</param>
 /// <param name="mayBegin">Whether the present incarnation has allocated the id and has not begun the transaction before.</param>
-public sealed class TwoPhaseCoordinator(TransactionId id, CommitOptions options, IReadOnlyList<TransactionRecord> records, bool mayBegin)
+internal sealed class TwoPhaseCoordinator(TransactionId id, CommitOptions options, IReadOnlyList<TransactionRecord> records, bool mayBegin)
     : CoordinatorStateMachine(id, TransactionRole.Coordinator, options, mayBegin)
 {
     /// <summary>Whether its records were deleted with their tree, while the other trees kept their commits.</summary>

@@ -7,7 +7,7 @@ namespace GrainKeeper.Core.AtomicCommit.TwoPhase;
 /// <param name="participant">This participant.</param>
 /// <param name="options">The time limits.</param>
 /// <param name="records">Its log records of the transaction, if any.</param>
-public sealed class TwoPhaseParticipant(TransactionId id, ParticipantId participant, CommitOptions options, IReadOnlyList<TransactionRecord> records)
+internal sealed class TwoPhaseParticipant(TransactionId id, ParticipantId participant, CommitOptions options, IReadOnlyList<TransactionRecord> records)
     : ParticipantStateMachine(id, participant, options, records)
 {
     private int _inquiries;

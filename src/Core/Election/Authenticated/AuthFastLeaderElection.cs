@@ -10,7 +10,7 @@ namespace GrainKeeper.Core.Election.Authenticated;
 /// the ensemble's secret, over sender, receiver, vote, round, the sender's nonce, the receiver's challenge and a sequence number. Unsigned, forged
 /// and replayed messages are counted and ignored. <c>docs/inside/election.md</c> explains the exchange.
 /// </summary>
-public sealed class AuthFastLeaderElection : IElection
+internal sealed class AuthFastLeaderElection : IElection
 {
     private readonly FastLeaderElection _inner;
     private readonly NotificationSigner _signer;

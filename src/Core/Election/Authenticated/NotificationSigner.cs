@@ -116,7 +116,7 @@ internal sealed class NotificationSigner(ReadOnlyMemory<byte> secret)
 /// <param name="Value">The challenge; <see cref="SignedNotification.NonceLength"/> bytes.</param>
 /// <param name="Nonce">The nonce of the notification that it answers; <see cref="SignedNotification.NonceLength"/> bytes.</param>
 /// <param name="Mac">HMAC-SHA256 over the challenge, the nonce, the sender and the receiver; <see cref="SignedNotification.MacLength"/> bytes.</param>
-public sealed record ElectionChallenge(ReadOnlyMemory<byte> Value, ReadOnlyMemory<byte> Nonce, ReadOnlyMemory<byte> Mac) : ElectionMessage;
+internal sealed record ElectionChallenge(ReadOnlyMemory<byte> Value, ReadOnlyMemory<byte> Nonce, ReadOnlyMemory<byte> Mac) : ElectionMessage;
 
 /// <summary>
 /// A notification with a signature. It proves that the sender knows the ensemble's secret, and that it wrote the notification for this receiver and
@@ -127,7 +127,7 @@ public sealed record ElectionChallenge(ReadOnlyMemory<byte> Value, ReadOnlyMemor
 /// <param name="Challenge">The receiver's challenge, or zeros while the sender does not know it; <see cref="NonceLength"/> bytes.</param>
 /// <param name="Sequence">Increases with each message from this incarnation of the sender to this receiver; 1 or more.</param>
 /// <param name="Mac">HMAC-SHA256 over all of the above, sender and receiver; <see cref="MacLength"/> bytes.</param>
-public sealed record SignedNotification(
+internal sealed record SignedNotification(
     VoteNotification Notification,
     ReadOnlyMemory<byte> Nonce,
     ReadOnlyMemory<byte> Challenge,

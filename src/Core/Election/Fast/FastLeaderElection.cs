@@ -13,7 +13,7 @@ namespace GrainKeeper.Core.Election.Fast;
 /// abandoned a leader does not count itself for that leader's quorum, because it would return to it. Observers and
 /// other servers without a vote adopt the participants' vote; their notifications are answered but not counted.
 /// </remarks>
-public sealed class FastLeaderElection : IElection
+internal sealed class FastLeaderElection : IElection
 {
     private const int AbstentionTime = 10_000;
 
@@ -684,7 +684,7 @@ public sealed class FastLeaderElection : IElection
 /// <param name="Vote">The vote. A server that has a leader votes for it.</param>
 /// <param name="Round">The sender's round or, if it has a leader, the round in which the leader was elected. 1 or more.</param>
 /// <param name="State">The role of the sender.</param>
-public sealed record VoteNotification(Vote Vote, long Round, ReplicaRole State) : ElectionMessage
+internal sealed record VoteNotification(Vote Vote, long Round, ReplicaRole State) : ElectionMessage
 {
     /// <summary>Checks the values of a notification. A server without weight, or a witness, may send an empty vote; any other must vote for a server that can lead.</summary>
     internal bool IsAcceptable(ServerId from, QuorumConfiguration configuration) =>

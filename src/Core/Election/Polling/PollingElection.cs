@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Election.Polling;
 /// ZooKeeper's first election algorithm (<c>electionAlg=0</c>): a looking server polls every peer for its present vote, counts the votes, adopts the
 /// best vote for a live candidate, and repeats until a quorum agrees on one. <c>docs/inside/election.md</c> explains the rules.
 /// </summary>
-public sealed class PollingElection : IElection
+internal sealed class PollingElection : IElection
 {
     /// <summary>The maximum in ms to which late replies can extend the timeout of a poll.</summary>
     private const int MaxExtendedTimeout = 5_000;
@@ -319,8 +319,8 @@ public sealed class PollingElection : IElection
 /// <param name="Poll">The number of the poll.</param>
 /// <param name="Vote">The present vote. A server that has a leader votes for it.</param>
 /// <param name="State">The role of the sender.</param>
-public sealed record VoteReply(long Poll, Vote Vote, ReplicaRole State) : ElectionMessage;
+internal sealed record VoteReply(long Poll, Vote Vote, ReplicaRole State) : ElectionMessage;
 
 /// <summary>Requests the present vote of a peer (LeaderElection).</summary>
 /// <param name="Poll">The sender's number of this poll. The answer repeats it.</param>
-public sealed record VoteRequest(long Poll) : ElectionMessage;
+internal sealed record VoteRequest(long Poll) : ElectionMessage;

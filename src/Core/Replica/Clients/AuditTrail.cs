@@ -348,7 +348,7 @@ internal sealed class AuditTrail(ReplicaOptions options, ReplicaState state, Rec
 /// <param name="Kind">The kind of a created node, or null.</param>
 /// <param name="Acl">The ACL that was set, or null.</param>
 /// <param name="Succeeded">Whether the change succeeded.</param>
-public sealed record AuditEntry(
+internal sealed record AuditEntry(
     long SessionId, string User, string Address, string Operation, string? Path, string? Kind, string? Acl, bool Succeeded)
 {
     /// <summary>The id of the distributed transaction that made the change, or null.</summary>

@@ -598,7 +598,7 @@ internal sealed class ReadProcessor(
 }
 
 /// <summary>Predicts, before a replica core has processed them, whether requests are answered by the server that receives them, without its leader.</summary>
-public static class LocalRequestClassifier
+internal static class LocalRequestClassifier
 {
     /// <summary>
     /// The maximum length of a multiRead request in bytes. It may be longer than other requests because it never becomes a transaction. ClickHouse needs

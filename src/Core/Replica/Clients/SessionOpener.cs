@@ -384,7 +384,7 @@ internal sealed class ClickHouseFilter
 }
 
 /// <summary>The read-only sessions with which an administrator's tool reads a server that follows another ensemble.</summary>
-public static class StandbySession
+internal static class StandbySession
 {
     /// <summary>What the tool sends instead of a password. It is no secret: ACLs apply as to any client.</summary>
     public static ReadOnlySpan<byte> Password => "compare the copy"u8;

@@ -52,7 +52,7 @@ internal sealed class SessionPasswordPolicy(ReplicaOptions options, ReplicaState
 /// <summary>
 /// Reads and writes the policy for ZooKeeper's session passwords (<see cref="ZooKeeperPasswordUse"/>), which is stored in <c>/zookeeper/trees</c>.
 /// </summary>
-public static class ZooKeeperPasswords
+internal static class ZooKeeperPasswords
 {
     private const string Accept = "accept ZooKeeper's session passwords";
     private const string Issue = "issue ZooKeeper's session passwords";
@@ -82,7 +82,7 @@ public static class ZooKeeperPasswords
 }
 
 /// <summary>How servers use ZooKeeper's session passwords.</summary>
-public enum ZooKeeperPasswordUse
+internal enum ZooKeeperPasswordUse
 {
     /// <summary>Only passwords of this ensemble are valid.</summary>
     Refused = 0,

@@ -14,7 +14,7 @@ namespace GrainKeeper.Core.Replica.History;
 /// </summary>
 /// <param name="query">The query.</param>
 /// <param name="oldest">The log has all transactions after this one.</param>
-public sealed class HistoryPageBuilder(HistoryQuery query, Zxid oldest)
+internal sealed class HistoryPageBuilder(HistoryQuery query, Zxid oldest)
 {
     /// <summary>The bytes of changes after which a page is full.</summary>
     public const int MaxBytes = 512 * 1024;
@@ -129,7 +129,7 @@ public sealed class HistoryPageBuilder(HistoryQuery query, Zxid oldest)
 /// <param name="After">Only transactions after this one are included.</param>
 /// <param name="UpTo">The last transaction to include.</param>
 /// <param name="MaxChanges">The maximum number of changes.</param>
-public sealed record HistoryQuery(long RequestId, ReadOnlyMemory<byte> Path, bool IsRecursive, Zxid After, Zxid UpTo, int MaxChanges);
+internal sealed record HistoryQuery(long RequestId, ReadOnlyMemory<byte> Path, bool IsRecursive, Zxid After, Zxid UpTo, int MaxChanges);
 
 /// <summary>A change of a node, from the log.</summary>
 /// <param name="At">The position of its event. A change of the ACL has no event, and gets the position of the preceding event.</param>
@@ -142,7 +142,7 @@ public sealed record HistoryQuery(long RequestId, ReadOnlyMemory<byte> Path, boo
 /// <param name="Acl">The new ACL, for create and setACL; otherwise null.</param>
 /// <param name="Kind">The kind of a created node.</param>
 /// <param name="TimeToLive">The time to live of a created TTL node in ms; otherwise 0.</param>
-public sealed record LoggedChange(
+internal sealed record LoggedChange(
     WatchEventPosition At, long Time, long SessionId, OpCode Type, ReadOnlyMemory<byte> Path, ReadOnlyMemory<byte> Data, int Version, AclList? Acl, NodeKind Kind, long TimeToLive)
 {
     /// <summary>The transaction.</summary>

@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Replica.Leader;
 /// and each multi-tree transaction is applied in all of its trees or in none. The check is needed because transactions for which the trees have already
 /// voted may still be applied during a pause, in one tree after the other.
 /// </summary>
-public static class ConsistentCut
+internal static class ConsistentCut
 {
     /// <summary>Whether the trees form a consistent cut.</summary>
     /// <param name="trees">All trees, each in its state at some time during a pause that they share.</param>
@@ -38,11 +38,11 @@ public static class ConsistentCut
 /// <param name="IsOpen">Whether the tree has voted Yes, and has neither applied nor aborted the transaction.</param>
 /// <param name="IsCommitted">Whether the tree's records show that it is committed.</param>
 /// <param name="Protocol">The commit protocol; null when this tree does not know it, or not yet.</param>
-public readonly record struct PausedTransaction(TransactionId Id, bool IsOpen, bool IsCommitted, CommitProtocol? Protocol);
+internal readonly record struct PausedTransaction(TransactionId Id, bool IsOpen, bool IsCommitted, CommitProtocol? Protocol);
 
 /// <summary>A tree in which writes are paused, as its leader sees it.</summary>
 /// <param name="Epoch">The epoch of the leader.</param>
 /// <param name="LastChange">The last transaction that may have changed nodes.</param>
 /// <param name="IsSettled">Whether that transaction is committed, and with it everything that was written before the pause.</param>
 /// <param name="Transactions">The transactions that the tree has voted for and not finished, and those that it was asked about, as far as it knows them.</param>
-public sealed record PausedTree(Epoch Epoch, Zxid LastChange, bool IsSettled, IReadOnlyList<PausedTransaction> Transactions);
+internal sealed record PausedTree(Epoch Epoch, Zxid LastChange, bool IsSettled, IReadOnlyList<PausedTransaction> Transactions);

@@ -14,7 +14,7 @@ namespace GrainKeeper.Core.Replica.Reconfiguration;
 /// <param name="ListVersion">The version of the server list under which the leader has established its epoch.</param>
 /// <param name="Synchronized">The leader, and the learners that have its history.</param>
 /// <param name="Acceptors">The different sets of acceptors that unfinished Paxos Commit transactions name.</param>
-public sealed record LedTree(
+internal sealed record LedTree(
     Zxid Created,
     Zxid ListVersion,
     IReadOnlyList<ServerId> Synchronized,

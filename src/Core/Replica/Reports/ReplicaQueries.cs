@@ -16,7 +16,7 @@ namespace GrainKeeper.Core.Replica.Reports;
 /// Answers questions about nodes, sessions and their history for users without a session, such as administrators. ACLs apply to them as to clients. It needs no leader, and must be called between the steps of its
 /// replica.
 /// </summary>
-public sealed class ReplicaQueries
+internal sealed class ReplicaQueries
 {
     /// <summary>The maximum number of paths that are examined to find visible ones: clients wait during the search.</summary>
     private const int MaxExaminedPaths = 1_000;
@@ -292,7 +292,7 @@ public sealed class ReplicaQueries
 /// <param name="Kind">The kind of the node.</param>
 /// <param name="Children">The number of its children.</param>
 /// <param name="DataLength">Bytes of its data.</param>
-public readonly record struct ChildReport(ReadOnlyMemory<byte> Name, NodeKind Kind, int Children, int DataLength)
+internal readonly record struct ChildReport(ReadOnlyMemory<byte> Name, NodeKind Kind, int Children, int DataLength)
 {
     /// <summary>Its size with all descendants; null if the user may not read it.</summary>
     public QuotaUsage? Subtree { get; init; }
@@ -304,12 +304,12 @@ public readonly record struct ChildReport(ReadOnlyMemory<byte> Name, NodeKind Ki
 /// <param name="Position">The log was searched up to this transaction. The next part begins after it.</param>
 /// <param name="Last">The last transaction that this server had applied when the query began.</param>
 /// <param name="Changes">The changes, oldest first.</param>
-public sealed record HistoryReport(bool IsAllowed, Zxid Since, Zxid Position, Zxid Last, IReadOnlyList<LoggedChange> Changes);
+internal sealed record HistoryReport(bool IsAllowed, Zxid Since, Zxid Position, Zxid Last, IReadOnlyList<LoggedChange> Changes);
 
 /// <summary>A query for a node by a user without a session.</summary>
 /// <param name="Credentials">The user. ACLs apply as to a client.</param>
 /// <param name="Path">The node's full path in UTF-8.</param>
-public sealed record NodeQuery(Credentials Credentials, ReadOnlyMemory<byte> Path)
+internal sealed record NodeQuery(Credentials Credentials, ReadOnlyMemory<byte> Path)
 {
     /// <summary>Only children after this name, in byte order; empty for all.</summary>
     public ReadOnlyMemory<byte> After { get; init; }
@@ -326,7 +326,7 @@ public sealed record NodeQuery(Credentials Credentials, ReadOnlyMemory<byte> Pat
 
 /// <summary>A node at one moment, without what the user may not read.</summary>
 /// <param name="AppliedTo">The last transaction that this server had applied.</param>
-public sealed record NodeReport(Zxid AppliedTo)
+internal sealed record NodeReport(Zxid AppliedTo)
 {
     /// <summary>The stat, which ACLs do not protect; null when the node does not exist.</summary>
     public Stat? Stat { get; init; }
@@ -359,17 +359,17 @@ public sealed record NodeReport(Zxid AppliedTo)
 /// <param name="Waiting">Its pending requests.</param>
 /// <param name="Watches">The number of paths that it watches.</param>
 /// <param name="Paths">The first of the watched paths that the ACLs allow the user to see.</param>
-public sealed record ClientReport(long Session, string Address, int Waiting, int Watches, IReadOnlyList<string> Paths);
+internal sealed record ClientReport(long Session, string Address, int Waiting, int Watches, IReadOnlyList<string> Paths);
 
 /// <summary>Sessions of the ensemble, by id.</summary>
 /// <param name="Total">The number of all sessions.</param>
 /// <param name="Sessions">The sessions of this page.</param>
 /// <param name="HasMore">Whether more sessions follow.</param>
-public sealed record SessionPage(int Total, IReadOnlyList<SessionReport> Sessions, bool HasMore);
+internal sealed record SessionPage(int Total, IReadOnlyList<SessionReport> Sessions, bool HasMore);
 
 /// <summary>A session of the ensemble.</summary>
 /// <param name="Id">Its id.</param>
 /// <param name="Timeout">Its timeout in ms.</param>
 /// <param name="Ephemerals">The number of its ephemeral nodes.</param>
 /// <param name="Paths">The first paths of its ephemeral nodes that the ACLs allow the user to see.</param>
-public sealed record SessionReport(long Id, int Timeout, int Ephemerals, IReadOnlyList<string> Paths);
+internal sealed record SessionReport(long Id, int Timeout, int Ephemerals, IReadOnlyList<string> Paths);

@@ -6,7 +6,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.Reports;
 
 /// <summary>Lists from a replica at one moment, for administrators. The lists are truncated at the requested limit; the counts are complete.</summary>
-public sealed record ReplicaReport
+internal sealed record ReplicaReport
 {
     /// <summary>The ensemble's sessions with their timeouts in ms, by id.</summary>
     public IReadOnlyList<KeyValuePair<long, int>> Sessions { get; init; } = [];
@@ -59,7 +59,7 @@ public sealed record ReplicaReport
 /// <param name="MinProposalBytes">Size of the smallest one; −1 before the first.</param>
 /// <param name="MaxProposalBytes">Size of the largest one; −1 before the first.</param>
 /// <param name="LeadingSince">Monotonic ms at which the leadership began.</param>
-public sealed record LeaderReport(
+internal sealed record LeaderReport(
     int SyncedFollowers,
     int SyncedObservers,
     long Proposals,
@@ -89,7 +89,7 @@ public sealed record LeaderReport(
 
 /// <summary>The lists that a <see cref="ReplicaReport"/> includes. Counts are always included.</summary>
 [Flags]
-public enum ReplicaReportParts
+internal enum ReplicaReportParts
 {
     /// <summary>Counts only.</summary>
     None = 0,

@@ -6,7 +6,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Replica.Reports;
 
 /// <summary>Formats messages between replicas for message sequence charts, with the message names of the ZooKeeper literature.</summary>
-public static class ZabMessageFormatter
+internal static class ZabMessageFormatter
 {
     /// <summary>Formats a message between two servers.</summary>
     /// <param name="message">The message.</param>

@@ -12,7 +12,7 @@ namespace GrainKeeper.Core.Replica.State;
 /// <param name="Text">
 /// The server list with addresses and version, as in <c>/zookeeper/config</c>. The memory must not change afterwards.
 /// </param>
-public sealed record Membership(QuorumConfiguration Quorum, ReadOnlyMemory<byte> Text)
+internal sealed record Membership(QuorumConfiguration Quorum, ReadOnlyMemory<byte> Text)
 {
     /// <summary>Parses a server list with a version.</summary>
     /// <exception cref="FormatException">The text is not a valid server list with a version, or its servers cannot form a quorum.</exception>

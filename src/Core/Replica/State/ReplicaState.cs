@@ -16,7 +16,7 @@ namespace GrainKeeper.Core.Replica.State;
 /// The replicated state of one tree: nodes, sessions, cached replies, and the records of atomic commit. A host builds it before it creates the core: from a snapshot by
 /// <see cref="BeginRestore"/>, then from the log by <see cref="Replay(Txn)"/>. It passes the state to <see cref="ReplicaCore"/>, which owns it from then on.
 /// </summary>
-public sealed class ReplicaState
+internal sealed class ReplicaState
 {
     /// <summary>The cost of a node or a transaction in addition to its bytes, for the decision when a snapshot is due.</summary>
     private const int RecordCost = 1024;
@@ -364,7 +364,7 @@ public sealed class ReplicaState
 /// The czxid of that node. It distinguishes the tree from an earlier one of the same name. A server that was offline may still have data of the earlier tree,
 /// which must never be mixed with this one.
 /// </param>
-public readonly record struct ListedTree(string Name, Zxid Created);
+internal readonly record struct ListedTree(string Name, Zxid Created);
 
 /// <summary>The ensemble's trees besides the root tree: the children of <c>/zookeeper/trees</c> that may name trees.</summary>
 internal static class TreeList

@@ -15,7 +15,7 @@ namespace GrainKeeper.Core.Replica.State;
 /// A reply takes about 50 bytes plus its body: none for a delete, 68 bytes for setData and setACL, and 72 plus the path
 /// for create2. A client with more pending writes than the cache holds may get RequestTimeout.
 /// </remarks>
-public sealed class ReplyCache
+internal sealed class ReplyCache
 {
     private readonly Dictionary<long, SessionReplyCache> _sessions = [];
 
@@ -104,7 +104,7 @@ public sealed class ReplyCache
 /// <param name="Zxid">The write's transaction.</param>
 /// <param name="Error">The result.</param>
 /// <param name="Body">The body of the reply, without its header; empty after an error.</param>
-public readonly record struct CachedReply(Zxid Zxid, ErrorCode Error, ReadOnlyMemory<byte> Body);
+internal readonly record struct CachedReply(Zxid Zxid, ErrorCode Error, ReadOnlyMemory<byte> Body);
 
 /// <summary>
 /// The replies to the last writes of one session, by write number. Their number and size are limited. The client keeps its pending writes within the same limits,

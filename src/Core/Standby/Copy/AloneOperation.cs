@@ -15,7 +15,7 @@ namespace GrainKeeper.Core.Standby;
 /// <param name="Operation">The operation; <c>state</c> if the last change of the node is no longer in the log.</param>
 /// <param name="Path">The node.</param>
 /// <param name="Data">The new data; null if the operation sets no data.</param>
-public sealed record AloneOperation(Zxid Zxid, long Time, long Session, string Operation, string Path, byte[]? Data)
+internal sealed record AloneOperation(Zxid Zxid, long Time, long Session, string Operation, string Path, byte[]? Data)
 {
     /// <summary>Returns the node changes that a transaction contains.</summary>
     /// <exception cref="FormatException">The transaction is malformed.</exception>

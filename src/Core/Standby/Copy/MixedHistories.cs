@@ -7,7 +7,7 @@ namespace GrainKeeper.Core.Standby;
 /// An ensemble that a promotion has replaced copies its trees one by one. Until it has finished, some trees have its
 /// own last writes, and others those of the promoted ensemble. Such trees may serve only if the operator accepts that.
 /// </summary>
-public static class MixedHistories
+internal static class MixedHistories
 {
     /// <summary>Part of the result of <see cref="DescribeFuzzy"/>.</summary>
     internal const string Fuzzy = "has a full copy, but not all writes that were made during the copy";

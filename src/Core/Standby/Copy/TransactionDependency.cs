@@ -12,10 +12,10 @@ namespace GrainKeeper.Core.Standby;
 /// <param name="Tree">The other tree.</param>
 /// <param name="Role">The transaction role that writes the record.</param>
 /// <param name="MustBeDecided">Whether the role must know the decision, or have forgotten the transaction. Otherwise any record is enough.</param>
-public readonly record struct TransactionDependency(string Tree, TransactionRoleKey Role, bool MustBeDecided);
+internal readonly record struct TransactionDependency(string Tree, TransactionRoleKey Role, bool MustBeDecided);
 
 /// <summary>The result of waiting for a record of another tree.</summary>
-public enum DependencyResult
+internal enum DependencyResult
 {
     /// <summary>The record exists, or existed and was removed.</summary>
     Reached,
@@ -33,7 +33,7 @@ public enum DependencyResult
 /// <summary>Decides how long a copied transaction waits for one record of another tree.</summary>
 /// <param name="maxStandstill">The maximum time in ms that the transaction waits while the other tree has contact with the active ensemble but makes no progress. After that time the two trees are assumed to be waiting for each other.</param>
 /// <param name="receivedAt">Monotonic ms at which the transaction was received.</param>
-public sealed class DependencyWait(int maxStandstill, long receivedAt)
+internal sealed class DependencyWait(int maxStandstill, long receivedAt)
 {
     private readonly long _receivedAt = receivedAt;
     private Zxid _last;

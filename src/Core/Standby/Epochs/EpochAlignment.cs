@@ -16,7 +16,7 @@ namespace GrainKeeper.Core.Standby;
 /// possibly lost, and 3PC could not finish them without their coordinator. No command can do this instead, because
 /// servers also accept losses by themselves, each tree at another second.
 /// </summary>
-public sealed class EpochAlignment
+internal sealed class EpochAlignment
 {
     /// <summary>The wait in ms, so that the election interrupts no transaction from the outage.</summary>
     private const int Delay = 5_000;

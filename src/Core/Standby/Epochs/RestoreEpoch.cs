@@ -7,7 +7,7 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Standby;
 
 /// <summary>Fits the result of <see cref="LossEpoch"/> to the state that remains of a tree.</summary>
-public static class RestoreEpoch
+internal static class RestoreEpoch
 {
     /// <summary>Returns the first epoch after a loss. A pair stays in the range of its generation.</summary>
     /// <param name="state">The state that remains.</param>

@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Standby.Procedures;
 /// the former standby begins to serve, if the command runs there and does not keep it closed.
 /// </summary>
 /// <param name="staysClosed">Whether an ensemble that serves no clients now must continue to refuse them.</param>
-public sealed class DetachProcedure(bool staysClosed) : PairProcedure
+internal sealed class DetachProcedure(bool staysClosed) : PairProcedure
 {
     /// <summary>
     /// At <see cref="PairStep.Confirm"/>: whether the operator must state that the standby is stopped. One that is only

@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Standby.Procedures;
 /// <param name="active">The other ensemble.</param>
 /// <param name="mayReplace">Whether this ensemble's data may be replaced, after a confirmation.</param>
 /// <param name="random">Returns the given number of unpredictable bytes.</param>
-public sealed class FollowProcedure(
+internal sealed class FollowProcedure(
     StandbyEnsemble standby, StandbyEnsemble active, bool mayReplace, Func<int, byte[]> random) : PairProcedure
 {
     private const int KeyLength = 32;

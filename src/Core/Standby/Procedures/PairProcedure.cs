@@ -8,7 +8,7 @@ namespace GrainKeeper.Core.Standby.Procedures;
 /// step, and passes the result to <see cref="Next"/>. The host may stop after any step: that never lets both ensembles
 /// serve.
 /// </summary>
-public abstract class PairProcedure
+internal abstract class PairProcedure
 {
     private const string Unchanged = "Nothing has changed. Let this ensemble finish its copy; "
         + "if the other one is lost permanently, add --accept-mixed-trees";
@@ -134,7 +134,7 @@ public abstract class PairProcedure
 }
 
 /// <summary>One of the two ensembles in a procedure.</summary>
-public enum PairSide
+internal enum PairSide
 {
     /// <summary>The ensemble in which the operator runs the command.</summary>
     Own,
@@ -144,7 +144,7 @@ public enum PairSide
 }
 
 /// <summary>What the host of a <see cref="PairProcedure"/> does next.</summary>
-public abstract record PairStep
+internal abstract record PairStep
 {
     private PairStep()
     {

@@ -5,7 +5,7 @@ namespace GrainKeeper.Core.Standby.Procedures;
 /// <summary>An ensemble as a <see cref="PairProcedure"/> sees it.</summary>
 /// <param name="Servers">Its servers, including those that do not answer.</param>
 /// <param name="IsReachable">Whether any server answers, even with an error.</param>
-public sealed record PairView(IReadOnlyList<PairServerView> Servers, bool IsReachable = true)
+internal sealed record PairView(IReadOnlyList<PairServerView> Servers, bool IsReachable = true)
 {
     /// <summary>An ensemble of which no server answers.</summary>
     public static PairView Unreachable { get; } = new([], IsReachable: false);
@@ -18,7 +18,7 @@ public sealed record PairView(IReadOnlyList<PairServerView> Servers, bool IsReac
 /// <param name="Id">The server's id.</param>
 /// <param name="Host">Its host, for messages.</param>
 /// <param name="IsVoter">Whether it votes.</param>
-public sealed record PairServerView(int Id, string Host, bool IsVoter)
+internal sealed record PairServerView(int Id, string Host, bool IsVoter)
 {
     /// <summary>Why the server does not answer; null if it does. Only then are the other properties set.</summary>
     public string? Problem { get; init; }

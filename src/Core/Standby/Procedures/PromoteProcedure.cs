@@ -5,7 +5,7 @@ namespace GrainKeeper.Core.Standby.Procedures;
 /// <summary>Makes this ensemble active after the loss of the other one.</summary>
 /// <param name="number">The number of the promotion; not 0.</param>
 /// <param name="isStated">Whether the operator will state that the other ensemble is stopped, despite a lease.</param>
-public sealed class PromoteProcedure(long number, bool isStated) : PairProcedure
+internal sealed class PromoteProcedure(long number, bool isStated) : PairProcedure
 {
     /// <summary>
     /// Milliseconds to wait for a leader. If the other ensemble fails during a full copy, the leader loads its data

@@ -7,7 +7,7 @@ namespace GrainKeeper.Core.Standby.Procedures;
 /// A server's work for a pair that involves the leaders of several trees, as a sequence of steps without I/O. Its host
 /// carries out each step, and passes the result to <see cref="Next"/>. The host may stop after any step.
 /// </summary>
-public sealed class TreesProcedure
+internal sealed class TreesProcedure
 {
     private readonly IEnumerator<TreesStep> _steps;
     private string? _problem;
@@ -97,7 +97,7 @@ public sealed class TreesProcedure
 }
 
 /// <summary>What the host of a <see cref="TreesProcedure"/> does next.</summary>
-public abstract record TreesStep
+internal abstract record TreesStep
 {
     private TreesStep()
     {
@@ -124,7 +124,7 @@ public abstract record TreesStep
 }
 
 /// <summary>Finds the trees that a server leads, and that an interrupted switch may have left closed.</summary>
-public sealed class ClosedTreeMonitor
+internal sealed class ClosedTreeMonitor
 {
     /// <summary>Milliseconds for which a tree may be closed. The root tree decides a switch in less time.</summary>
     private const int Timeout = 7_000;

@@ -508,7 +508,7 @@ internal struct TreeNode
 /// The number of children ever created, which is also the next sequence number. The cversion that clients see also counts each deletion of a child.
 /// </param>
 /// <param name="AVersion">The number of changes of its ACL.</param>
-public readonly record struct PersistedStat(
+internal readonly record struct PersistedStat(
     long Czxid, long Mzxid, long Pzxid, long Ctime, long Mtime, int Version, int CVersion, int AVersion)
 {
     /// <summary>Whether these are the values of a new node.</summary>

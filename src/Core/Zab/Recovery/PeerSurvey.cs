@@ -212,4 +212,4 @@ internal sealed class PeerSurvey(ZabPeer peer)
 /// <param name="Server">The server.</param>
 /// <param name="History">Its history.</param>
 /// <param name="Prevails">Whether the replica must stop for it even if such servers are no quorum.</param>
-public readonly record struct StoredRival(ServerId Server, HistoryId History, bool Prevails);
+internal readonly record struct StoredRival(ServerId Server, HistoryId History, bool Prevails);

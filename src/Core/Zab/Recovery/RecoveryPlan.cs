@@ -14,7 +14,7 @@ namespace GrainKeeper.Core.Zab;
 /// The order to elect lets a replica with a lost history vote for that leader only. It is not stored, and ends after
 /// the init timeout, so it never covers a later loss. An uncommitted change of servers needs quorums of both lists.
 /// </remarks>
-public sealed class RecoveryPlan
+internal sealed class RecoveryPlan
 {
     private const string Stopped = "a copy that has stopped for another history";
 

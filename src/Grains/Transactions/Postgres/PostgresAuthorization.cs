@@ -4,7 +4,7 @@ using GrainKeeper.Core.Requests;
 namespace GrainKeeper.Grains.Transactions.Postgres;
 
 /// <summary>Controls which clients may use a database in transactions.</summary>
-public static partial class PostgresAuthorization
+internal static partial class PostgresAuthorization
 {
     /// <summary>
     /// Parses identities, <c>digest:user:hash</c> or <c>x509:subject</c>, separated by commas. A subject may contain

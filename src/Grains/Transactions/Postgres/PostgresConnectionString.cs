@@ -5,7 +5,7 @@ using GrainKeeper.Platform.Native;
 namespace GrainKeeper.Grains.Transactions.Postgres;
 
 /// <summary>Validates connection strings, without connecting and without including them in messages.</summary>
-public static class PostgresConnectionString
+internal static class PostgresConnectionString
 {
     /// <summary>The maximum length of a connection string, in characters.</summary>
     public const int MaxLength = 4_096;

@@ -39,7 +39,7 @@ public sealed record PostgresOptions
     public int OrphanAge { get; init; } = 60_000;
 
     /// <summary>The participant's id.</summary>
-    public ParticipantId Participant => new(Prefix + Name);
+    internal ParticipantId Participant => new(Prefix + Name);
 
     /// <summary>The file from which <see cref="ConnectionString"/> was read; null if there is none.</summary>
     internal string? ConnectionFile { get; init; }

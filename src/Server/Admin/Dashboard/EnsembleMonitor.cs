@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using GrainKeeper.Common.Servers;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Servers;

@@ -1,4 +1,5 @@
 using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Servers;
 using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Quorum;

@@ -1,4 +1,5 @@
 using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Servers;
 using GrainKeeper.Common.Transactions;
 using GrainKeeper.Core.Inspection;
 using GrainKeeper.Grains.Inspection;

@@ -1,4 +1,5 @@
 using System.Text.Json.Serialization;
+using GrainKeeper.Common.Servers;
 using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.Inspection;

@@ -4,6 +4,7 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Text;
 using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Servers;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Servers;

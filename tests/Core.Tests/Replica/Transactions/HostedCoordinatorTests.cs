@@ -97,7 +97,7 @@ public sealed class HostedCoordinatorTests
     [Theory]
     [InlineData(true, SubmissionRefusal.NoAcceptors)]
     [InlineData(false, SubmissionRefusal.Overloaded)]
-    public void Full_acceptors_refuse_only_new_transactions(bool isLasting, SubmissionRefusal expected)
+    internal void Full_acceptors_refuse_only_new_transactions(bool isLasting, SubmissionRefusal expected)
     {
         _log.Shortage = new AcceptorShortage("full", isLasting);
 
@@ -127,7 +127,7 @@ public sealed class HostedCoordinatorTests
     [InlineData(ThreePhase, 7, 1_000, null)]
     [InlineData(PaxosCommit, 6, 999, SubmissionRefusal.TooLate)]
     [InlineData(PaxosCommit, 7, 1_000, SubmissionRefusal.Unknown)]
-    public void Coordinator_without_records_does_not_recover_what_others_may_have_forgotten(
+    internal void Coordinator_without_records_does_not_recover_what_others_may_have_forgotten(
         CommitProtocol protocol, long incarnation, long until, SubmissionRefusal? expected)
     {
         var key = new TransactionRoleKey(new("root", incarnation, 1), TransactionRole.Coordinator);
@@ -331,7 +331,7 @@ public sealed class HostedCoordinatorTests
     [InlineData(8, 0, SubmissionRefusal.NotLeader)]
     [InlineData(6, (ScriptedRoleHost.Retention / 2) - 1, null)]
     [InlineData(6, ScriptedRoleHost.Retention / 2, SubmissionRefusal.TooLate)]
-    public void Transaction_of_another_leader_runs_only_while_this_one_would_know_its_outcome(
+    internal void Transaction_of_another_leader_runs_only_while_this_one_would_know_its_outcome(
         long incarnation, int time, SubmissionRefusal? expected)
     {
         _log.Advance(time);
