@@ -49,7 +49,7 @@ public sealed class ClientConnectionTests
         var (input, output) = (new Pipe(), new Pipe());
         using var handshakeLimiter = new HandshakeLimiter(1, 60_000);
         using var pendingHandshake = handshakeLimiter.TryBegin(input.Reader);
-        await input.Writer.WriteAsync(WireClient.Framed(WireClient.Bytes(w => new HandshakeRequest("endpoint", "root", "a test", 16).Write(w))));
+        await input.Writer.WriteAsync(WireClient.Framed(WireClient.Bytes(w => Openings.Of(16).Write(w))));
         var native = await NativeClientHandshake.TryReadAsync(input.Reader, server.Services.GetRequiredService<ServerConfiguration>());
         await input.Writer.CompleteAsync(new IOException("reset"));
 

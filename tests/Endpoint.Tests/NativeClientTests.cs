@@ -48,12 +48,47 @@ public sealed class NativeClientTests
         await ConnectFailure.HasReasonAsync(OptionsOf(server) with { ClusterId = ensemble, Tree = tree }, reason);
     }
 
+    [Theory]
+    [InlineData(null, false, "states no version")]
+    [InlineData(null, true, "states no version")]
+    [InlineData("0.9.0", false, "has version 0.9.0")]
+    [InlineData("0.9.0-dev.7", true, "has version 0.9.0-dev.7")]
+    [InlineData("none", false, "has version none")]
+    public async Task Client_that_is_too_old_is_refused_with_a_remedy(string? version, bool isForCalls, string fact)
+    {
+        await using var server = await EndpointServer.StartAsync();
+        await using var client = await WireClient.DialAsync(server.Port);
+
+        var response = await OpenAsync(client, Openings.Of(0, version) with { IsForCalls = isForCalls });
+
+        var refusal = $"the client {fact}, and this server needs 0.10.0 or later: "
+            + "upgrade gk, or the program's GrainKeeper packages";
+        Assert.Equal(new HandshakeResponse(1, refusal), response);
+        await client.ClosedAsync();
+    }
+
+    [Fact]
+    public async Task Clients_since_0_10_0_and_paired_servers_without_a_version_are_accepted()
+    {
+        await using var server = await EndpointServer.StartAsync();
+        HandshakeRequest[] openings =
+        [
+            Openings.Of(0, "0.10.0-dev.412"), Openings.Of(0, "0.10.0"), Openings.Of(0, "1.0.0"),
+            new("endpoint", "root", "a server of the other ensemble", 0) { IsForCalls = true },
+        ];
+        foreach (var opening in openings)
+        {
+            await using var client = await WireClient.DialAsync(server.Port);
+            Assert.Equal(new HandshakeResponse(1, string.Empty), await OpenAsync(client, opening));
+        }
+    }
+
     [Fact]
     public async Task Native_client_receives_reason_before_connection_closes()
     {
         await using var server = await EndpointServer.StartAsync();
         await using var client = await WireClient.DialAsync(server.Port);
-        await client.SendAsync(WireClient.Framed(WireClient.Bytes(w => new HandshakeRequest("endpoint", "root", "a test", 16).Write(w))));
+        await client.SendAsync(WireClient.Framed(WireClient.Bytes(w => Openings.Of(16).Write(w))));
         Assert.Equal(new HandshakeResponse(1, string.Empty), Response(await client.TryReceiveAsync()));
         Assert.True(await client.TryConnectAsync(20_000));
         await client.SendAsync(new byte[] { 127, 255, 255, 255 });
@@ -82,6 +117,12 @@ public sealed class NativeClientTests
     };
 
     private static byte[] Filled(int size) => [.. Enumerable.Range(0, size).Select(i => (byte)(i * 7))];
+
+    private static async Task<HandshakeResponse> OpenAsync(WireClient client, HandshakeRequest opening)
+    {
+        await client.SendAsync(WireClient.Framed(WireClient.Bytes(w => opening.Write(w))));
+        return Response(await client.TryReceiveAsync());
+    }
 
     private static HandshakeResponse Response(byte[]? frame)
     {

@@ -85,7 +85,8 @@ public sealed class ServerCallTests
     private static async Task<WireClient> OpenAsync(EndpointServer server)
     {
         var client = await WireClient.DialAsync(server.GatewayPort);
-        await client.SendAsync(WireClient.Framed(WireClient.Bytes(w => new HandshakeRequest("endpoint", "root", "a test", 0) { IsForCalls = true }.Write(w))));
+        var opening = Openings.Of(0) with { IsForCalls = true };
+        await client.SendAsync(WireClient.Framed(WireClient.Bytes(w => opening.Write(w))));
         var reader = new JuteReader(await client.TryReceiveAsync());
         Assert.Equal(string.Empty, HandshakeResponse.Read(ref reader).Refusal);
         return client;

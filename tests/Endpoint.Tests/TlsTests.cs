@@ -289,7 +289,7 @@ public sealed class TlsTests : IDisposable
     {
         await using var server = await StartAsync(ClientCertificateRule.None);
         await using var client = await WireClient.DialSecureAsync(server.SecurePort, certificate: null);
-        var opening = new HandshakeRequest("endpoint", "root", "a test", 0);
+        var opening = Openings.Of(0);
         await client.SendAsync(WireClient.Framed(WireClient.Bytes(w => opening.Write(w))));
         Assert.NotNull(await client.TryReceiveAsync());
         await client.SendAsync(WireClient.Bytes(w => w.WriteInt(-5)));

@@ -17,7 +17,7 @@ public sealed partial class GrainKeeperClient
     /// <summary>The maximum size of all operations of a multi, as <see cref="SizeOf"/> counts it.</summary>
     internal int MaxMultiBytes => _session.MaxFrame - RestoreRequests.MultiOverhead;
 
-    /// <summary>Reads the server's <see cref="SettingsNode"/>; empty for servers up to 0.3.0.</summary>
+    /// <summary>Reads the server's <see cref="SettingsNode"/>.</summary>
     internal Task<IReadOnlyDictionary<string, string>> ReadSettingsAsync(CancellationToken token) => _session.SendAsync(
         new PendingRequest<IReadOnlyDictionary<string, string>>(
             OpCode.GetData,
@@ -40,19 +40,10 @@ public sealed partial class GrainKeeperClient
         }
     }
 
-    /// <summary>
-    /// Lets this session's writes exceed jute.maxbuffer as <see cref="RestoreFrames"/> permits, unless the server runs
-    /// a version up to 0.3.0.
-    /// </summary>
+    /// <summary>Lets this session's writes exceed jute.maxbuffer as <see cref="RestoreFrames"/> permits.</summary>
     /// <param name="exceedsQuotas">Whether all writes may also exceed the quotas that this client may change.</param>
-    /// <param name="token">Cancels the request.</param>
-    internal async Task BeginRestoreAsync(bool exceedsQuotas, CancellationToken token)
-    {
-        if ((await ReadSettingsAsync(token).ConfigureAwait(false)).ContainsKey("jute.maxbuffer"))
-        {
-            _session.RestoresAbove = exceedsQuotas ? 0 : _session.MaxFrame - RequestHeader.Size;
-        }
-    }
+    internal void BeginRestore(bool exceedsQuotas) =>
+        _session.RestoresAbove = exceedsQuotas ? 0 : _session.MaxFrame - RequestHeader.Size;
 
     /// <summary>Whether a node or one of its descendants may have a quota.</summary>
     internal Task<bool> HasQuotasAsync(string path, CancellationToken token)
@@ -94,7 +85,7 @@ public sealed partial class GrainKeeperClient
             : MultiAsync(operations, token);
 
     /// <summary>Raises the number of the next sequential child of a node. A higher number remains.</summary>
-    /// <returns>The error; BadArguments if the leader runs a version up to 0.3.0.</returns>
+    /// <returns>The error.</returns>
     internal Task<ErrorCode> RaiseSequenceAsync(string path, int sequence, CancellationToken token)
     {
         var body = new ArrayBufferWriter<byte>(256);

@@ -15,10 +15,6 @@ internal static class TransactionReportCodec
     /// <summary>Whether the reason of an outcome in doubt means that no coordinator will decide.</summary>
     public static bool IsDecisionLost(string reason) => reason == LostDecision;
 
-    /// <summary>Whether a line of a timeline reports that all participants have acknowledged the decision.</summary>
-    public static bool IsEnd(string party, string line) =>
-        party == "coordinator" && line.StartsWith("done", StringComparison.Ordinal);
-
     /// <summary>Returns the decision that a line of a timeline reports, or null.</summary>
     public static Decision? ReadDecision(string line) =>
         line.StartsWith(Decides + nameof(Decision.Commit), StringComparison.Ordinal) ? Decision.Commit

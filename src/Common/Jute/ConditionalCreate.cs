@@ -6,7 +6,7 @@ namespace GrainKeeper.Common.Jute;
 
 /// <summary>
 /// GrainKeeper extension: a create that fails with NotEmpty if the queue of a lock is occupied. It has no write number,
-/// and that failure is not logged. It travels inside a sync, so servers before 0.6.0 answer it without any effect.
+/// and that failure is not logged. It travels inside a sync.
 /// </summary>
 /// <remarks>
 /// The sync has the path <c>create-if-free</c>. The record of a create follows, then the number of rivals at which it

@@ -109,7 +109,7 @@ internal readonly ref struct ConnectResponse(int protocolVersion, int timeout, l
 
 /// <summary>
 /// GrainKeeper extension: a frame that a GrainKeeper client sends before its <see cref="ConnectRequest"/>. It selects a tree and states the client's
-/// capabilities. A server without support for it, such as ZooKeeper or an old GrainKeeper version, reads it as a ConnectRequest with a password of
+/// capabilities. A server without support for it, such as ZooKeeper, reads it as a ConnectRequest with a password of
 /// impossible length, and closes the connection before it creates a session.
 /// </summary>
 /// <param name="Ensemble">The name of the ensemble. A server of another ensemble refuses the connection.</param>
@@ -130,6 +130,9 @@ internal sealed record HandshakeRequest(string Ensemble, string Tree, string Des
     /// <summary>The first field of the frame. A ConnectRequest begins with 0.</summary>
     public const int Magic = 0x47724B70;
 
+    /// <summary>The description with which a server of a pair calls the other ensemble.</summary>
+    internal const string OfPairedServer = "a server of the other ensemble";
+
     // An invalid length. It is written where a ConnectRequest has the length of its password, so that a server without handshakes rejects the frame.
     private const int NoLength = -2;
 
@@ -139,7 +142,7 @@ internal sealed record HandshakeRequest(string Ensemble, string Tree, string Des
     /// </summary>
     public bool IsForCalls { get; init; }
 
-    /// <summary>The application with its host, process and version, which clients before 0.5.0 omit.</summary>
+    /// <summary>The application with its host, process and version. A server of a pair omits these three.</summary>
     public ClientName Name { get; init; } = new(Description, null, null, null);
 
     /// <summary>Writes the record.</summary>

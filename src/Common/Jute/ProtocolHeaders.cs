@@ -20,7 +20,7 @@ internal readonly record struct RequestHeader(int Xid, OpCode Type, bool IsLinea
     private const int RestoreBit = 1 << 25;
 
     /// <summary>
-    /// GrainKeeper extension since 0.4.0: whether a write restores a copy. It may be longer than jute.maxbuffer, and
+    /// GrainKeeper extension: whether a write restores a copy. It may be longer than jute.maxbuffer, and
     /// exceed the quotas that its client may change. On the wire this flag is another unused bit of the type.
     /// </summary>
     public bool IsRestore { get; init; }

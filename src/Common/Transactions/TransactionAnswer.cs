@@ -33,7 +33,7 @@ internal sealed record TransactionAnswer(
 
     /// <summary>
     /// With <see cref="TransactionStatus.Allotted"/>: how many of the <see cref="Sites"/> a transaction uses unless its
-    /// settings name a number. 0 from servers up to 0.3.0.
+    /// settings name a number.
     /// </summary>
     public int DefaultAcceptors { get; init; }
 
@@ -45,22 +45,22 @@ internal sealed record TransactionAnswer(
 
     /// <summary>
     /// With <see cref="TransactionStatus.Allotted"/>: further ids with the same deadline and sites, if the caller has
-    /// requested any. Servers up to 0.3.0 return none.
+    /// requested any.
     /// </summary>
     public string[] SpareIds { get; init; } = [];
 
     /// <summary>The seal of each of the <see cref="SpareIds"/>.</summary>
     public byte[][] SpareSeals { get; init; } = [];
 
-    /// <summary>For a query: all participants have applied the decision. False from servers up to 0.4.0.</summary>
+    /// <summary>For a query: all participants have applied the decision.</summary>
     public bool IsFinished { get; init; }
 
-    /// <summary>For a query: a participant may not have applied it yet. False from servers up to 0.4.0.</summary>
+    /// <summary>For a query: a participant may not have applied it yet.</summary>
     public bool IsFinishing { get; init; }
 
     /// <summary>
     /// For a query, and a commit with <see cref="TransactionSubmission.Awaited"/>: the participants that may not have
-    /// applied it. Such a commit also has <see cref="IsFinished"/>. Empty from servers up to 0.5.0.
+    /// applied it. Such a commit also has <see cref="IsFinished"/>.
     /// </summary>
     public string[] Unfinished { get; init; } = [];
 

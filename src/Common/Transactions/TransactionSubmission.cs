@@ -41,9 +41,9 @@ internal sealed record TransactionSubmission(
     /// <summary>The maximum time to wait for all votes, in ms, at most 3,600,000; 0 or a value above the servers' own limit selects that limit.</summary>
     public int VoteTimeout { get; init; }
 
-    /// <summary>The caller's tracing span as a W3C <c>traceparent</c>, or null. 0.3.0 ignores it.</summary>
+    /// <summary>The caller's tracing span as a W3C <c>traceparent</c>, or null.</summary>
     public string? TraceParent { get; init; }
 
-    /// <summary>The participants that should apply a commit before the answer is sent. 0.5.0 ignores it.</summary>
+    /// <summary>The participants that should apply a commit before the answer is sent.</summary>
     public string[] Awaited { get; init; } = [];
 }

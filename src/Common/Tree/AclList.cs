@@ -68,7 +68,7 @@ public sealed class AclList : IReadOnlyList<AclEntry>, IEquatable<AclList>
     public static AclList Creator { get; } = new([new AclEntry(Permissions.All, "auth", string.Empty)]);
 
     /// <summary>
-    /// Gives a new node a copy of its parent's ACL. It is valid only in a create, and needs servers of 0.6.0 or later.
+    /// Gives a new node a copy of its parent's ACL. It is valid only in a create.
     /// </summary>
     public static AclList Inherited { get; } = new([new AclEntry(Permissions.All, "inherit", string.Empty)]);
 

@@ -9,8 +9,8 @@ namespace GrainKeeper.Common.Tree;
 /// it when it has no children. Once a program has written it, or has tried to create it, it is an ordinary node.
 /// </summary>
 /// <remarks>
-/// It is stored as a TTL node with a reserved time to live of about 34 years. So servers before 0.7.0 can replicate and
-/// load it, and do not delete it. Readers see a persistent node, so no copy of it can lose a value either.
+/// It is stored as a TTL node with a reserved time to live of about 34 years. Readers see a persistent node, so no copy
+/// of it can lose a value.
 /// The leader keeps an unused one whose parent has since been given another ACL. A persistent create of its path gets
 /// NodeExists, after the leader has set the same ACL again so that the node stays. If the placeholder has needed a
 /// reserve that is still in use, the leader refuses that create, and a first setData. It deletes an empty placeholder
@@ -19,7 +19,7 @@ namespace GrainKeeper.Common.Tree;
 /// </remarks>
 internal static class Placeholder
 {
-    /// <summary>The mode in a create2 without data. A leader before 0.7.0 answers BadArguments.</summary>
+    /// <summary>The mode in a create2 without data.</summary>
     public const CreateMode Mode = (CreateMode)0x400;
 
     /// <summary>The same for an ancestor, which the leader deletes only together with a lock below it.</summary>
@@ -58,7 +58,7 @@ internal static class Placeholder
     /// <summary>Returns the kind that readers see.</summary>
     public static NodeKind VisibleKind(NodeKind kind, long lifetime) => Is(kind, lifetime) ? NodeKind.Persistent : kind;
 
-    /// <summary>Whether a node exists only for locks. This includes a <see cref="LockAncestor"/> of 0.6.0.</summary>
+    /// <summary>Whether a node exists only for locks. This includes a stored <see cref="LockAncestor"/>.</summary>
     public static bool IsUnwritten(NodeKind kind, long lifetime, in Stat node) => Is(kind, lifetime)
         ? node is { Version: 0, AVersion: 0, DataLength: 0 } && node.Mzxid == node.Czxid
         : kind == NodeKind.Persistent && LockAncestor.IsMarked(node);

@@ -398,7 +398,7 @@ internal static class BackupRestore
 
             nodes ??= 0;
             await context.AdoptFrameLimitAsync(parsed, client, token);
-            await client.BeginRestoreAsync(exceedsQuotas: true, token);
+            client.BeginRestore(exceedsQuotas: true);
             var reader = new ExportReader(lines);
             await reader.BeginAsync(token);
             var importer = new Importer(client, reader, "/", ExistingNodes.Replace, persistent: false)

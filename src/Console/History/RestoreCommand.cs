@@ -320,7 +320,7 @@ internal static class RestoreCommand
     /// <summary>Applies the plan, in one transaction if it is not too large, so that no client sees an intermediate state.</summary>
     private static async Task ApplyAsync(GrainKeeperClient client, RestorePlan plan, CancellationToken token)
     {
-        await client.BeginRestoreAsync(exceedsQuotas: true, token);
+        client.BeginRestore(exceedsQuotas: true);
         var batches = new RestoreBatches<TreeOperation>(MaxOperations, Math.Min(MaxBytes, client.MaxMultiBytes));
         foreach (var batch in batches.Of(plan.Operations, client.SizeOf))
         {

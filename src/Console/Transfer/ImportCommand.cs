@@ -67,7 +67,7 @@ internal static class ImportCommand
         CancellationToken token)
     {
         await context.AdoptFrameLimitAsync(parsed, client, token);
-        await client.BeginRestoreAsync(exceedsQuotas: false, token);
+        client.BeginRestore(exceedsQuotas: false);
         await using var text = await TextTranscoder.AsUtf8Async(importArguments.Stream, token);
         await using var lines = new BoundedLineReader(text, ExportReader.MaxLineLength);
         var reader = new ExportReader(lines);

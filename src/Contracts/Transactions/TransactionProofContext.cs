@@ -4,7 +4,7 @@ namespace GrainKeeper.Contracts.Transactions;
 
 /// <summary>
 /// Carries proofs of identity in Orleans' request context, for the grain methods that have no parameter for them:
-/// <c>ListTransactions</c> and <c>ListDatabases</c>. Servers before 0.4.0 ignore them.
+/// <c>ListTransactions</c> and <c>ListDatabases</c>.
 /// </summary>
 public static class TransactionProofContext
 {

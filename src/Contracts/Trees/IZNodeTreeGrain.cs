@@ -75,7 +75,7 @@ internal sealed record VirtualConnectionOptions([property: Id(0)] string Descrip
     [Id(3)]
     public int ProcessId { get; init; }
 
-    /// <summary>The version of its library.</summary>
+    /// <summary>The version of its library. Servers refuse a connection without it.</summary>
     [Id(4)]
     public string? Version { get; init; }
 }

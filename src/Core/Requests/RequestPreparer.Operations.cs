@@ -113,7 +113,7 @@ internal sealed partial class RequestPreparer
         ReadOnlyMemory<byte> path, SetDataRequest record, in WriteRequest request, TxnWriter writer, Zxid zxid,
         long wall)
     {
-        var (caller, mayMark) = (request.Who, request.Type == OpCode.SetData);
+        var caller = request.Who;
         var code = Find(path.Span, Permissions.Write, caller, out var node);
         if (code != ErrorCode.Ok && (code != ErrorCode.NoAuth || !MayWriteFloor(path.Span, record.Data, caller, wall)))
         {
@@ -127,11 +127,7 @@ internal sealed partial class RequestPreparer
             return ErrorCode.QuotaExceeded;
         }
 
-        var marksAncestor = mayMark && record is { Version: LockAncestor.MarkingVersion, Data.IsEmpty: true }
-            && node is { Version: 0, DataLength: 0, Kind: NodeKind.Persistent }
-            && TrySplit(path.Span, out var slash) && changes.TryGet(ParentOf(path, slash).Span, out var parent)
-            && Allows(parent.Acl, Permissions.Delete, caller);
-        if (record.Version != -1 && record.Version != node.Version && !marksAncestor)
+        if (record.Version != -1 && record.Version != node.Version)
         {
             return ErrorCode.BadVersion;
         }
@@ -148,7 +144,7 @@ internal sealed partial class RequestPreparer
 
         NoteUsage(zxid, path.Span, 0, growth);
         node.DataLength = record.Data.Length;
-        node.Version = marksAncestor ? 0 : After(node.Version);
+        node.Version = After(node.Version);
         node.Mtime = wall;
         node.Mzxid = zxid.Value;
         node.Zxid = zxid;

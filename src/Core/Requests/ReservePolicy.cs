@@ -5,7 +5,7 @@ using GrainKeeper.Core.Tree;
 namespace GrainKeeper.Core.Requests;
 
 /// <summary>
-/// Decides which requests may use the reserves of quotas and of the capacity. Released clients do not mark these
+/// Decides which requests may use the reserves of quotas and of the capacity. Clients do not mark these
 /// requests, so this class recognizes them by the paths of their recipes.
 /// </summary>
 internal static class ReservePolicy
@@ -39,9 +39,6 @@ internal static class ReservePolicy
 
             // An instance in the default directory of services. It must be able to replace another one.
             CreateMode.Ephemeral => path[..Math.Max(path[..slash].LastIndexOf((byte)'/'), 0)].EndsWith("/services"u8),
-
-            // Clients before 0.7.0 create containers instead of placeholders.
-            CreateMode.Container => IsListOfConsumers(path),
 
             // A silo must be able to join, and to declare a failed one dead.
             CreateMode.Persistent when path.IndexOf("/orleans/clusters/"u8) >= 0

@@ -64,7 +64,7 @@ internal sealed class ServerCallHandler(IGrainFactory grains)
                 answer.Record(await CallTransactionEndpointAsync(type, body, client), TransactionCallCodec.Write);
                 break;
             case OpCode.ListTransactions or OpCode.ListLoggedTransactions or OpCode.ListDatabases:
-                await ListAsync(type, body, client, answer);
+                await ListAsync(type, body, answer);
                 break;
             case OpCode.ShowTransaction:
                 answer.Records(await ShowAsync(body), TransactionCallCodec.Write);
@@ -120,18 +120,9 @@ internal sealed class ServerCallHandler(IGrainFactory grains)
     [MemberNotNullWhen(false, nameof(Callers))]
     private bool Admits(TransactionProof[] proofs) => Callers is null || Callers.TryAdmit(proofs) is not null;
 
-    private async Task ListAsync(OpCode type, ReadOnlyMemory<byte> body, CallingClient client, CallWriter answer)
+    private async Task ListAsync(OpCode type, ReadOnlyMemory<byte> body, CallWriter answer)
     {
         var monitor = Monitor(body, out var limit, out var proofs);
-        if (type == OpCode.ListLoggedTransactions)
-        {
-            client.RememberProofs(proofs);
-        }
-        else if (type == OpCode.ListTransactions && proofs.Length == 0 && !Admits(proofs))
-        {
-            proofs = await client.WaitForProofsAsync();
-        }
-
         Callers?.Admit(proofs);
         switch (type)
         {
@@ -264,11 +255,6 @@ internal sealed class ServerCallHandler(IGrainFactory grains)
 /// <param name="identities">The identities that its connection proves, or null.</param>
 internal sealed class CallingClient(Credentials? identities)
 {
-    // Shorter than the 3 s for which a client waits for a list.
-    private static readonly TimeSpan ProofTimeout = TimeSpan.FromSeconds(2);
-
-    private readonly TaskCompletionSource _received = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private volatile TransactionProof[] _proofs = [];
     private volatile Tuple<string, ITransactionGrain>? _last;
 
     public Credentials? Identities => identities;
@@ -278,23 +264,4 @@ internal sealed class CallingClient(Credentials? identities)
         _last is { } last && last.Item1 == key
             ? last.Item2
             : (_last = new(key, grains.GetGrain<ITransactionGrain>(key))).Item2;
-
-    /// <summary>Keeps the proofs of a <see cref="OpCode.ListLoggedTransactions"/>, if their size is valid.</summary>
-    public void RememberProofs(TransactionProof[] proofs)
-    {
-        var isValid = proofs.Length <= TransactionProof.MaxCount
-            && Array.TrueForAll(proofs, p => Math.Max(p.Scheme.Length, p.Proof.Length) <= TransactionProof.MaxLength);
-        _proofs = isValid ? proofs : [];
-        _received.TrySetResult();
-    }
-
-    /// <summary>
-    /// Returns those proofs; none if they do not arrive in time. Clients before 0.4.0 send
-    /// <see cref="OpCode.ListTransactions"/> without proofs, immediately followed by that request.
-    /// </summary>
-    public async Task<TransactionProof[]> WaitForProofsAsync()
-    {
-        await _received.Task.WaitAsync(ProofTimeout).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        return _proofs;
-    }
 }

@@ -22,8 +22,14 @@ internal sealed class VirtualConnections(int maxFrame, long maxQueuedBytes, Clie
     /// Opens a connection, and returns its handle; −1 when the replica currently accepts none. The handle is random,
     /// because any caller that knows it can use the connection's session.
     /// </summary>
+    /// <exception cref="InvalidOperationException">The client is too old.</exception>
     public long Open(ReplicaHost replica, VirtualConnectionOptions client)
     {
+        if (OldestRelease.FindRefusalOfClient(client.Version) is { } refusal)
+        {
+            throw new InvalidOperationException(refusal);
+        }
+
         if (_connections.Count >= MaxConnections)
         {
             return -1;

@@ -36,7 +36,13 @@ internal sealed class NativeClientHandshake
 
     /// <summary>Returns the reason to refuse the client independently of the tree; null when the client is acceptable.</summary>
     /// <param name="other">See <see cref="IReplicaConnections.OtherEnsemble"/>.</param>
-    public string? FindRefusal(string? other) => _opening.Ensemble == _server.ClusterId || _opening.Ensemble == other ? null : $"this is a server of ensemble '{_server.ClusterId}', not of '{_opening.Ensemble}' (clusterId)";
+    public string? FindRefusal(string? other) => _opening switch
+    {
+        { Ensemble: var named } when named != _server.ClusterId && named != other =>
+            $"this is a server of ensemble '{_server.ClusterId}', not of '{named}' (clusterId)",
+        { IsForCalls: true, Description: HandshakeRequest.OfPairedServer } => null,
+        _ => OldestRelease.FindRefusalOfClient(Name.Version),
+    };
 
     /// <summary>Reads the first message of a native client.</summary>
     /// <param name="input">The connection's input.</param>

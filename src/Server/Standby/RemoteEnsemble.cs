@@ -251,7 +251,10 @@ internal sealed class RemoteConnection(StandbyEnsemble ensemble, string address,
             stream = new NetworkStream(socket, ownsSocket: true);
             stream = ensemble.UsesTls ? await SecureAsync(stream, host, limit.Token) : stream;
             var body = new ArrayBufferWriter<byte>(128);
-            new HandshakeRequest(ensemble.ClusterId, TreeName.Root, "a server of the other ensemble", 0) { IsForCalls = true }.Write(new JuteWriter(body));
+            new HandshakeRequest(ensemble.ClusterId, TreeName.Root, HandshakeRequest.OfPairedServer, 0)
+            {
+                IsForCalls = true,
+            }.Write(new JuteWriter(body));
             var frame = new ArrayBufferWriter<byte>(128);
             new JuteWriter(frame).WriteBuffer(body.WrittenSpan);
             await stream.WriteAsync(frame.WrittenMemory, limit.Token);

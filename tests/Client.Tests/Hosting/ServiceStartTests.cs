@@ -201,6 +201,7 @@ public sealed class ServiceStartTests(ShopDatabases shop) : IAsyncLifetime
         // A branch that waited for the servers would answer only after 30 s.
         using var http = new HttpClient(Direct()) { BaseAddress = _http.BaseAddress, Timeout = new(0, 0, 20) };
         http.DefaultRequestHeaders.Add(TransactionHeaders.Token, token.ToString());
+        http.DefaultRequestHeaders.Add(TransactionHeaders.Request, "1;1;;");
         using var response = await http.PostAsync($"/{order}", null);
         return (response.StatusCode, response.Headers.GetValues(TransactionHeaders.Failure).Single());
     }

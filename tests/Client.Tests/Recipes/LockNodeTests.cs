@@ -139,7 +139,7 @@ public sealed class LockNodeTests
     }
 
     [Fact]
-    public async Task Only_a_leader_without_placeholders_gets_a_container_below_marked_ancestors()
+    public async Task Lock_fails_with_a_remedy_if_the_leader_knows_no_placeholders()
     {
         await using var w = await ContractWorld.StartAsync();
         w.Replica.OnFrames = batch =>
@@ -152,16 +152,11 @@ public sealed class LockNodeTests
             return true;
         };
 
-        var releases = await Task.WhenAll(w.HoldAsync("/a/b/c"), w.HoldAsync("/wanted/c"));
-        Assert.Equal(NodeKind.Container, (await w.Other.GetNodeAsync("/a/b/c")).Kind);
-        await w.Other.CreateIfMissingAsync("/wanted");
-        w.Replica.OnFrames = _ => true;
-        releases = [.. releases, await w.HoldAsync("/upgraded")];
-        await w.Client.SetDataAsync("/upgraded", "value");
-        await Task.WhenAll(releases.Select(release => release()));
-        await w.CollectAsync();
+        var error = await Assert.ThrowsAsync<BadArgumentsException>(() => w.HoldAsync("/a/b/c"));
 
-        Assert.Equal(["/upgraded", "/wanted"], (await w.NodesAsync()).Keys);
+        Assert.Equal(
+            "create /a/b/c: an argument is not allowed. If a server is older than 0.10.0, upgrade it", error.Message);
+        Assert.Empty(await w.NodesAsync());
     }
 
     [Theory]
@@ -213,7 +208,6 @@ public sealed class LockNodeTests
     [Theory]
     [InlineData("/q/takers/_c_1-lock-", CreateMode.EphemeralSequential)]
     [InlineData("/services/mail/one", CreateMode.Ephemeral)]
-    [InlineData("/q/claims", CreateMode.Container)]
     [InlineData("/q/items/item-0000000007", CreateMode.Persistent)]
     [InlineData("/grainkeeper/transactions", CreateMode.Persistent)]
     public async Task Clients_of_ZooKeeper_get_no_reserve(string path, CreateMode mode)

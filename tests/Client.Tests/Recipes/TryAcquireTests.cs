@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
@@ -68,7 +69,7 @@ public sealed class TryAcquireTests : RecipeTest
     }
 
     [Fact]
-    public async Task Try_works_with_a_server_that_takes_it_for_a_sync()
+    public async Task Try_fails_with_a_remedy_if_a_server_takes_it_for_a_sync()
     {
         var client = await ConnectAsync();
         Replica.OnFrames = batch =>
@@ -81,10 +82,11 @@ public sealed class TryAcquireTests : RecipeTest
             return true;
         };
 
-        await using var held = await new DistributedLock(client, "/l").TryAcquireAsync(TimeSpan.Zero);
+        var error = await Assert.ThrowsAsync<UnimplementedException>(
+            () => new DistributedLock(client, "/l").TryAcquireAsync(TimeSpan.Zero));
 
-        Assert.Null(await new DistributedLock(client, "/l").TryAcquireAsync(TimeSpan.Zero));
-        Assert.Equal([held!.Path["/l/".Length..]], (await client.GetChildrenAsync("/l")).Names);
+        Assert.EndsWith("If a server is older than 0.10.0, upgrade it", error.Message, StringComparison.Ordinal);
+        Assert.Null(await client.ExistsAsync("/l"));
     }
 
     [Fact]

@@ -43,22 +43,16 @@ public sealed class AppliedCommitTests : RecipeTest
         Assert.False(await Connect().WaitUntilFinishedAsync(Id, TimeSpan.FromMinutes(1), default));
     }
 
-    [Theory]
-    [InlineData(false, true)]
-    [InlineData(false, false)]
-    [InlineData(true, false)]
+    [Fact]
     [Trait("Tier", "Full")]
-    public async Task Program_that_waits_for_participants_learns_of_a_late_one(bool isNamed, bool finishes)
+    public async Task Program_that_waits_for_participants_learns_of_a_late_one()
     {
-        _leader.Submit = (_, _) => Task.FromResult(Committed with { Unfinished = isNamed ? ["account.bob"] : [] });
-        _leader.Query = _ => Task.FromResult(Committed with { IsFinished = finishes, IsFinishing = !finishes });
-        var timeout = TimeSpan.FromMilliseconds(finishes ? 60_000 : 1_000);
-        var transaction = await Connect().BeginAsync(new() { Timeout = timeout });
+        _leader.Submit = (_, _) => Task.FromResult(Committed with { Unfinished = ["account.bob"] });
+        var transaction = await Connect().BeginAsync(new() { Timeout = TimeSpan.FromSeconds(1) });
 
         var outcome = await transaction.Grain("account", "bob", default).CommitAsync();
 
-        var late = TransactionOutcome.NotApplied(Id, "account.bob");
-        Assert.Equal(finishes ? new TransactionOutcome.Committed(Id) : late, outcome);
+        Assert.Equal(TransactionOutcome.NotApplied(Id, "account.bob"), outcome);
     }
 
     [Theory]

@@ -235,18 +235,16 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
         Assert.Equal("a=2 old=1", await Stock.ReadAsync(_cart));
     }
 
-    [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public async Task Many_votes_are_packed_only_for_a_caller_that_can_read_them(bool canRead)
+    [Fact]
+    public async Task Many_votes_are_packed()
     {
-        var proxy = new Proxy(passesRequest: canRead);
+        var proxy = new Proxy();
         await StartAsync(retry: () => proxy);
         Assert.Equal("200", await CallAsync("fan-out"));
 
         await _order.CommitOrThrowAsync();
 
-        Assert.Equal(canRead, proxy.Votes is ['b', 'r', ':', ..] and { Length: < 2_000 });
+        Assert.True(proxy.Votes is ['b', 'r', ':', ..] and { Length: < 2_000 }, proxy.Votes);
         Assert.Equal(32, _order.Enlisted!.Calls!.Close().Count);
     }
 
@@ -700,15 +698,14 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
                 new { name = $"{new HttpContextAccessor().HttpContext?.Request.Query["tenant"]}" });
     }
 
-    /// <summary>Notes the votes of the last response. Without the header, a request is like one of 0.9.0.</summary>
-    private sealed class Proxy(bool passesRequest) : DelegatingHandler
+    /// <summary>Notes the votes of the last response.</summary>
+    private sealed class Proxy : DelegatingHandler
     {
         public string Votes { get; private set; } = string.Empty;
 
         protected override async Task<HttpResponseMessage> SendAsync(
             HttpRequestMessage request, CancellationToken cancellationToken)
         {
-            _ = passesRequest || request.Headers.Remove("GrainKeeper-Request");
             var response = await base.SendAsync(request, cancellationToken);
             Votes = response.Headers.GetValues("GrainKeeper-Vote").Single();
             return response;

@@ -93,10 +93,12 @@ internal sealed class FakeRpcClientPool : IRpcClientPool
             [new TransactionSummary("root:7:1", server, server == 1 ? "coordinator" : $"account.{server}", 1, "Prepared", server != 1, false, 1_000 - server, ["account.2"]) { Host = "root", Decision = server == 1 ? 1 : 0 }]);
 
         public Task<LoggedTransactions> ListLogged(int limit, TransactionProof[] transactionProof) =>
-            Task.FromException<LoggedTransactions>(
-                servers.LosesConnectionAtLogs ? new ServerConnectionException("the connection was reset")
-                : servers.FailsAtLogs == server ? new ServerConnectionException("the call has timed out")
-                : new ArgumentException("an earlier version does not know the method"));
+            servers.LosesConnectionAtLogs ? FailAsync("the connection was reset")
+            : servers.FailsAtLogs == server ? FailAsync("the call has timed out")
+            : Task.FromResult(new LoggedTransactions([], [], IsCut: false));
+
+        private static Task<LoggedTransactions> FailAsync(string reason) =>
+            Task.FromException<LoggedTransactions>(new ServerConnectionException(reason));
 
         public Task<DatabaseSummary[]> ListDatabases(
             TransactionProof[] transactionProof) => Task.FromResult<DatabaseSummary[]>(

@@ -289,11 +289,36 @@ public sealed class HttpBranchTests(ShopDatabases shop, GrainKeeperTestServer se
             call => Task.FromResult(header = header == "late" ? call.Token.ToString() : header), default));
         using var request = new HttpRequestMessage(HttpMethod.Post, "/");
         _ = header is null || request.Headers.TryAddWithoutValidation("GrainKeeper-Transaction", header);
+        request.Headers.Add("GrainKeeper-Request", "1;1;;");
 
         using var response = await _http.SendAsync(request);
 
         Assert.Equal(status, (int)response.StatusCode);
         Assert.Contains(text, await response.Content.ReadAsStringAsync(), StringComparison.Ordinal);
+        await AssertEndAsync(isTaken: false, requests: 1);
+    }
+
+    [Fact]
+    public async Task Caller_that_does_not_number_its_requests_is_refused_with_a_remedy()
+    {
+        await StartAsync(http => TakeAsync(http));
+        using var plain = new HttpClient(new SocketsHttpHandler { UseProxy = false });
+
+        await OrderAsync(async transaction =>
+        {
+            var token = await transaction.RunCallAsync(call => Task.FromResult(call.Token.ToString()), default);
+            plain.DefaultRequestHeaders.Add("GrainKeeper-Transaction", token);
+            using var response = await plain.PostAsync(_http.BaseAddress, null);
+
+            Assert.Equal(400, (int)response.StatusCode);
+            Assert.Equal(["Malformed"], response.Headers.GetValues("GrainKeeper-Failure"));
+            Assert.EndsWith(
+                "let proxies pass the header GrainKeeper-Request, and upgrade the caller's packages if they are older "
+                    + "than 0.10.0",
+                await response.Content.ReadAsStringAsync(),
+                StringComparison.Ordinal);
+        });
+
         await AssertEndAsync(isTaken: false, requests: 1);
     }
 

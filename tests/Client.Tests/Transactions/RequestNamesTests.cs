@@ -96,10 +96,11 @@ public sealed class RequestNamesTests(GrainKeeperTestServer server) : IClassFixt
         {
             using var request = new HttpRequestMessage(HttpMethod.Post, $"/middle/{calls}");
             request.Headers.Add(TransactionHeaders.Token, token);
+            request.Headers.Add(TransactionHeaders.Request, "1;1;;");
             using var plain = new HttpClient(new SocketsHttpHandler { UseProxy = false });
             plain.BaseAddress = http.BaseAddress;
             using var response = await plain.SendAsync(request);
-            var vote = response.Headers.GetValues(TransactionHeaders.Vote).Single();
+            var vote = PackedVotes.Unpack(response.Headers.GetValues(TransactionHeaders.Vote).Single());
             return (BranchVote.Parse(vote, CallToken.TryParse(token)!.Record), (string?)vote);
         });
         await transaction.CommitOrThrowAsync();

@@ -126,6 +126,7 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
         {
             var http = new DefaultHttpContext { RequestServices = _service.App.Services };
             http.Request.Headers["GrainKeeper-Transaction"] = token;
+            http.Request.Headers["GrainKeeper-Request"] = "1;1;;";
             var count = await http.JoinTransactionAsync(
                 _source, (_, at, _) => at.ExecuteAsync($"INSERT INTO taken VALUES ({_rows[0]})"));
             return (count, http.Response.Headers["GrainKeeper-Vote"].ToString());

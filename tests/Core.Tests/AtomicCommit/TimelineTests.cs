@@ -82,13 +82,6 @@ public sealed class TimelineTests(ITestOutputHelper output)
             """);
     }
 
-    [Theory]
-    [InlineData("coordinator", "done: all have acknowledged", true)]
-    [InlineData("coordinator", "decides Commit", false)]
-    [InlineData("leader 1", "done: all have acknowledged", false)]
-    public void Timeline_of_an_older_server_shows_the_end_of_a_commit(string party, string line, bool isEnd) =>
-        Assert.Equal(isEnd, TransactionReportCodec.IsEnd(party, line));
-
     [Fact]
     public void Timeline_contains_every_message_record_and_vote_with_its_time()
     {

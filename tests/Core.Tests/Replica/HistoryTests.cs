@@ -63,20 +63,6 @@ public sealed class HistoryTests
     }
 
     [Fact]
-    public void Client_that_reads_no_gaps_is_not_told_that_a_history_with_a_gap_is_complete()
-    {
-        var client = new TestClient(_ensemble[1]).Connect();
-        client.Ask(OpCode.Create, Frames.Create("/n", acl: Frames.Acl(Permissions.Write, "world", "anyone")));
-        client.Ask(OpCode.Delete, Frames.PathVersion("/n"));
-        var deleted = _ensemble[1].Peer.LastCommitted.Value;
-        client.Create("/n");
-        long Since(byte[] request) => new JuteReader(client.Ask(OpCode.GetHistory, request).Body).ReadLong();
-
-        Assert.InRange(Since(Frames.History("/n")), deleted - 1, deleted);
-        Assert.Equal(0, Since([.. Frames.History("/n"), 1]));
-    }
-
-    [Fact]
     public void Disconnected_clients_do_not_block_history_requests_of_other_clients()
     {
         var patient = new TestClient(_ensemble[1]).Connect();

@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Text;
 using GrainKeeper.Common.Jute;
 using GrainKeeper.Common.Tree;
@@ -118,26 +119,16 @@ public sealed class PlaceholderTests
     {
         _leader.Given(Create("/a"), Create("/a/l"), Delete("/a/l")).Expect(Nothing, Collect("/a"));
 
-        _leader.Expect(Ok, Mark("/a"), Multi(Check("/a", 0)));
+        StoreMark("/a");
 
+        _leader.Expect(Ok, Multi(Check("/a", 0)));
         Assert.Equal((false, false, Ok), Fate("/a"));
-    }
-
-    [Fact]
-    public void Only_an_empty_unwritten_persistent_node_that_the_client_may_delete_can_be_marked()
-    {
-        _leader.Given(Create("/a"), Create("/data", "x"), Create("/written"), SetData("/written"));
-        _leader.Given(Create("/e", CreateMode.Ephemeral));
-        _leader.Given(Create("/p", acl: Without(Permissions.Delete)), Create("/p/a"));
-
-        _leader.Expect(BadVersion, Mark("/data"), Mark("/written"), Mark("/e"), Mark("/p/a"), Multi(Mark("/a")));
-        _leader.Expect(BadVersion, SetData("/a", "x", LockAncestor.MarkingVersion));
     }
 
     [Fact]
     public void Marked_system_node_is_not_deleted()
     {
-        _leader.Expect(Ok, Mark("/zookeeper/quota"));
+        StoreMark("/zookeeper/quota");
 
         _leader.Expect(Nothing, Collect("/zookeeper/quota"));
     }
@@ -200,7 +191,17 @@ public sealed class PlaceholderTests
         Assert.Equal((false, false, Nothing), Fate("/e"));
     }
 
-    private static Write Mark(string path) => SetData(path, "", LockAncestor.MarkingVersion);
+    /// <summary>Applies the transaction with which a log of 0.6.0 marks a <see cref="LockAncestor"/>.</summary>
+    private void StoreMark(string path)
+    {
+        var (txn, zxid) = (new ArrayBufferWriter<byte>(), _leader.NextZxid);
+        var writer = new TxnWriter(txn);
+        writer.Begin(new TxnHeader(0, 0, _leader.Wall, OpCode.SetData));
+        writer.SetData(OpCode.SetData, TreeText.Utf8(path), [], false, 0);
+        writer.End();
+        _leader.Tree.Apply(zxid, txn.WrittenSpan);
+        _leader.Applied.Apply(zxid, txn.WrittenSpan);
+    }
 
     private bool Keep() =>
         _leader.Preparer.TryKeepPlaceholder(_leader.NextZxid, _leader.Wall, out var txn) && _leader.Propose(txn) == Ok;
@@ -209,6 +210,6 @@ public sealed class PlaceholderTests
     {
         var found = new List<byte[]>();
         _leader.Tree.FindCollectable(_leader.Wall, 10, found);
-        return (found.Count > 0, Placeholder.IsOnlyForLocks(_leader.Tree.Get(path)), _leader.Send(Collect(path)));
+        return (found.Count > 0, _leader.Tree.Get(path).IsOnlyForLocks(), _leader.Send(Collect(path)));
     }
 }

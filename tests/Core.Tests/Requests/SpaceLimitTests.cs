@@ -57,9 +57,7 @@ public sealed class SpaceLimitTests
     [InlineData("/grainkeeper/transactions/1/owner", CreateMode.Ephemeral, "Always")]
     [InlineData("/services/shop/1", CreateMode.Ephemeral, "Always")]
     [InlineData("/services/1", CreateMode.Ephemeral, "WithoutGrowth")]
-    [InlineData("/q/takers", CreateMode.Container, "Always")]
-    [InlineData("/q/claims", CreateMode.Container, "Always")]
-    [InlineData("/q/items", CreateMode.Container, "WithoutGrowth")]
+    [InlineData("/q/takers", CreateMode.Container, "WithoutGrowth")]
     [InlineData("/orleans/clusters/c/silos/1", CreateMode.Persistent, "Always")]
     [InlineData("/orleans/clusters/c/alive/1", CreateMode.Persistent, "Always")]
     [InlineData("/orleans/clusters/c/grains/1", CreateMode.Persistent, "Half")]
@@ -141,7 +139,7 @@ public sealed class SpaceLimitTests
         _leader.Expect(QuotaExceeded, Create("/q/takers"), Create("/q/other", Placeholder.Mode));
         _leader.Expect(QuotaExceeded, Create("/q/empty/takers", Placeholder.Mode));
         _leader.Expect(QuotaExceeded, Create("/q/items/takers", Placeholder.Mode), Create("/q/_tx_"));
-        _leader.Expect(Ok, Create("/q/takers", Placeholder.Mode), Create("/q/claims", CreateMode.Container));
+        _leader.Expect(Ok, Create("/q/takers", Placeholder.Mode), Create("/q/claims", Placeholder.Mode));
         _leader.Expect(QuotaExceeded, Create("/q/takers/_c_", CreateMode.EphemeralSequential, "data"));
         _leader.Expect(QuotaExceeded, Create("/q/takers/x", CreateMode.Ephemeral));
         _leader.Expect(QuotaExceeded, Create("/q/takers/x", Placeholder.Mode));

@@ -5,7 +5,6 @@ using System.Text.Json;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
-using GrainKeeper.Common.Calls;
 using GrainKeeper.Common.Inspection;
 using GrainKeeper.Common.Jute;
 using GrainKeeper.Common.Standby;
@@ -84,24 +83,6 @@ public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<
             ? restricted.Grains.GrainKeeperTransactions(Options)
             : new TransactionClient(Options);
         Assert.Empty((await sessionless.ListDatabasesAsync()).Databases);
-    }
-
-    [Fact]
-    public async Task Released_client_that_sends_its_proofs_only_with_the_second_list_receives_both()
-    {
-        await using var client = await restricted.OpenForCallsAsync();
-        byte[] requests =
-        [
-            .. WireClient.RequestFrame(1, OpCode.ListTransactions, RestrictedServer.CallOf(w => w.Int(10))),
-            .. WireClient.RequestFrame(2, OpCode.ListLoggedTransactions, RestrictedServer.CallOf(w =>
-            {
-                w.Int(10);
-                w.Records(Caller.User.Proofs, TransactionCallCodec.Write);
-            })),
-        ];
-        await client.SendAsync(requests);
-        Assert.Equal(ErrorCode.Ok, WireClient.HeaderOf((await client.TryReceiveAsync())!).Error);
-        Assert.Equal(ErrorCode.Ok, WireClient.HeaderOf((await client.TryReceiveAsync())!).Error);
     }
 
     [Fact]
@@ -300,11 +281,28 @@ public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<
         await session.PingAsync();
     }
 
+    [Theory]
+    [InlineData(null, "states no version")]
+    [InlineData("0.9.0", "has version 0.9.0")]
+    public async Task Orleans_client_that_is_too_old_gets_no_connection_but_a_remedy(string? version, string fact)
+    {
+        var tree = restricted.Grains.GetGrain<IZNodeTreeGrain>("root/1");
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(
+            () => tree.OpenConnection(new() { Version = version }));
+
+        Assert.Equal(
+            $"the client {fact}, and this server needs 0.10.0 or later: "
+                + "upgrade gk, or the program's GrainKeeper packages",
+            error.Message);
+    }
+
     [Fact]
     public async Task Handles_of_virtual_connections_are_not_close_to_each_other()
     {
         var tree = restricted.Grains.GetGrain<IZNodeTreeGrain>("root/1");
-        var (first, second) = (await tree.OpenConnection(new()), await tree.OpenConnection(new()));
+        var options = new VirtualConnectionOptions { Version = "0.10.0" };
+        var (first, second) = (await tree.OpenConnection(options), await tree.OpenConnection(options));
         Assert.InRange(Math.Abs(first - second), 1L << 32, long.MaxValue);
     }
 

@@ -214,7 +214,7 @@ public sealed class EntryPointTests(RestrictedServer restricted) : IClassFixture
             new MigrationRequest { Proofs = caller.Proofs },
             new LeadershipTransferRequest(UnknownServer, caller.Proofs),
             new WritePauseRequest(1, StartsPause: false, [], caller.Proofs),
-            new VirtualConnectionOptions(),
+            new VirtualConnectionOptions { Version = "0.10.0" },
             new FrameBatch(1, []),
             new DelegatedCredentials(Credentials.Server.Encoded.ToArray(), forged),
             new PeerBatch(0, 1, 1, 1, 0, [], 0, forged),

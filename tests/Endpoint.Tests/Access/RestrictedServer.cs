@@ -96,7 +96,7 @@ public sealed class RestrictedServer : IAsyncLifetime
     internal async Task<WireClient> OpenForCallsAsync()
     {
         var client = await WireClient.DialAsync(Server.GatewayPort);
-        var handshake = new HandshakeRequest("endpoint", "root", "a test", 0) { IsForCalls = true };
+        var handshake = Openings.Of(0) with { IsForCalls = true };
         await client.SendAsync(WireClient.Framed(WireClient.Bytes(w => handshake.Write(w))));
         Assert.NotNull(await client.TryReceiveAsync());
         return client;

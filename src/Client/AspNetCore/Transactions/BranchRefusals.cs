@@ -59,10 +59,7 @@ internal static class BranchRefusals
             : failure.Reason is JoinFailure.Misdirected ? StatusCodes.Status421MisdirectedRequest
             : failure.IsTransient ? StatusCodes.Status503ServiceUnavailable
             : StatusCodes.Status400BadRequest;
-
-        // Earlier callers take an unknown name for a temporary failure.
-        response.Headers[TransactionHeaders.Failure] =
-            (failure.Reason is JoinFailure.CannotContinue ? JoinFailure.Malformed : failure.Reason).ToString();
+        response.Headers[TransactionHeaders.Failure] = failure.Reason.ToString();
         (response.ContentType, response.ContentLength) = ("text/plain; charset=utf-8", body.Length);
         if (HttpProtocol.IsHttp11(http.Request.Protocol))
         {

@@ -1,4 +1,5 @@
 using GrainKeeper.Common;
+using GrainKeeper.Common.Jute;
 
 namespace GrainKeeper.Client.Errors;
 
@@ -130,7 +131,8 @@ public class GrainKeeperException(ErrorCode code, string message, string? path =
         ErrorCode.SessionMoved => "the session has been attached to another server",
         ErrorCode.OperationTimeout => "a transaction has locked the node for too long; try again later",
         ErrorCode.BadArguments => "an argument is not allowed",
-        ErrorCode.Unimplemented => "the server does not know the operation, or it is not enabled",
+        ErrorCode.Unimplemented => "the server does not know the operation, or it is not enabled. "
+            + OldestRelease.Remedy,
         ErrorCode.NoWatcher => "there is no such watch",
         ErrorCode.NotReadOnly => "the server is read-only: it is cut off from a quorum",
         ErrorCode.QuotaExceeded => "a quota would be exceeded",

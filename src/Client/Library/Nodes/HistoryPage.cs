@@ -7,7 +7,7 @@ namespace GrainKeeper.Client;
 /// <param name="Changes">The changes, oldest first.</param>
 public sealed record HistoryPage(long Since, long Position, long LastZxid, IReadOnlyList<NodeChange> Changes)
 {
-    /// <summary>The zxid of the page's last change that ACLs hide; 0 without one, or before 0.6.0.</summary>
+    /// <summary>The zxid of the page's last change that ACLs hide; 0 without one.</summary>
     internal long LastWithheld { get; init; }
 
     /// <summary>The same among the paths whose other changes may be visible.</summary>

@@ -28,13 +28,13 @@ public sealed record NodeChange(long Zxid, DateTimeOffset Time, long Session, No
     /// <inheritdoc cref="NodeDetails.DataIsNull"/>
     internal bool DataIsNull { get; init; }
 
-    /// <summary>After a creation: the next sequence number of the parent; null from servers up to 0.3.0.</summary>
+    /// <summary>After a creation: the next sequence number of the parent.</summary>
     internal int? ParentSequence { get; init; }
 
     /// <inheritdoc cref="NodeDetails.IsAclStored"/>
     internal bool IsAclStored { get; init; }
 
-    /// <summary>Whether it creates a node for a lock. Servers before 0.8.0 do not report that.</summary>
+    /// <summary>Whether it creates a node for a lock.</summary>
     internal bool CreatesPlaceholder { get; init; }
 
     /// <summary>Whether ACLs may hide other changes of this node.</summary>

@@ -24,7 +24,7 @@ public sealed record NodeDetails(ReadOnlyMemory<byte> Data, AclList Acl, NodeKin
     /// <summary>Whether the server has stated that it masked nothing in the ACL.</summary>
     internal bool IsAclStored { get; init; }
 
-    /// <summary>Whether the servers delete it when no lock uses it. Servers before 0.8.0 do not report that.</summary>
+    /// <summary>Whether the servers delete it when no lock uses it.</summary>
     internal bool IsOnlyForLocks { get; init; }
 
     /// <summary>What a restore compares.</summary>

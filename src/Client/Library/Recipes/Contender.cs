@@ -27,9 +27,6 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
     /// <summary>Longer timeouts exceed the range of timers, and count as infinite.</summary>
     private static readonly TimeSpan MaxTimeout = TimeSpan.FromDays(49);
 
-    /// <summary>Whether the leader may count children that are no entries, so that only a listing can decide.</summary>
-    private bool _distrustsRefusal;
-
     /// <summary>The refusals by a quota. Without cached replies, only conditional creates get a reserve.</summary>
     private int _refusals;
 
@@ -139,10 +136,9 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
     private async Task<bool?> ContendAsync(OwnedNode entry)
     {
         // The parent, the entry and the listing share one round trip.
-        var recipes = call.Client.Recipes;
-        var isNewParent = recipes.IsNewParent(parent, call.Session.Time);
-        var limit = GivesUp && !_distrustsRefusal ? Permits : int.MaxValue;
-        var isConditional = (GivesUp || _refusals > 0) && !recipes.HasEarlierServers;
+        var isNewParent = call.Client.Recipes.IsNewParent(parent, call.Session.Time);
+        var limit = GivesUp ? Permits : int.MaxValue;
+        var isConditional = GivesUp || _refusals > 0;
         if (isNewParent)
         {
             var node = call.Create(parent, Placeholder.Mode);
@@ -151,18 +147,12 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
 
         var creating = entry.CreateAsync(call, Data, isConditional ? (limit, Rivals) : null);
         var listing = QueueListing.ReadAsync(call, (parent, Rivals), CzxidOf(entry));
-        var code = await creating;
-        switch (code)
+        if (await creating == ErrorCode.NotEmpty)
         {
-            case ErrorCode.Unimplemented:
-                recipes.HasEarlierServers = true;
-                return null;
-            case ErrorCode.NotEmpty:
-                var queue = await ListAsync(entry, listing);
-                _distrustsRefusal = queue.HasOtherNumbers && queue.Names.Count(Conflicts) < Permits;
-                return _distrustsRefusal || (queue.Barriers is [var barrier, ..]
-                    && queue.Omitted + queue.Names.Count - queue.Barriers.Count < Permits
-                    && await TryClearAsync(Chroot.Child(parent, barrier))) ? null : false;
+            var queue = await ListAsync(entry, listing);
+            return queue.Barriers is [var barrier, ..]
+                && queue.Omitted + queue.Names.Count - queue.Barriers.Count < Permits
+                && await TryClearAsync(Chroot.Child(parent, barrier)) ? null : false;
         }
 
         if (entry.Created is not { Path: var path })
@@ -263,7 +253,7 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
     private ZxidRange CzxidOf(OwnedNode entry) =>
         entry.Created?.Stat.Czxid is { } czxid ? new(czxid, czxid) : new(call.Session.LastZxid + 1, long.MaxValue);
 
-    // Servers up to 0.5.0 do not delete the barriers of a crashed holder.
+    // The servers delete the barriers of a crashed holder too, but only this logs a warning about a stuck one.
     private async Task ClearDuringAsync(Task wait, List<string> barriers)
     {
         var (end, scheduler) = (new CancellationTokenSource(), call.Session.Scheduler);

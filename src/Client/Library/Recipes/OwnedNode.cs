@@ -142,10 +142,10 @@ internal sealed class OwnedNode(GrainKeeperClient client, string path, CreateMod
         var isDeleted = await call.SendAsync(new PendingRequest<bool>(
             OpCode.Multi, body, path, static (ref JuteReader r) => MultiHeader.Read(ref r).Type != OpCode.Error)
         {
-            IsInternal = true, Paths = [path], Accepted = ErrorCode.MarshallingError,
+            IsInternal = true, Paths = [path],
         });
 
-        // Servers before 0.3.0 cannot check the owner within a multi.
+        // The multi also fails for lack of a permission. A plain delete needs fewer, and throws if it is refused.
         if (!isDeleted && (await call.StatAsync(path))?.EphemeralOwner == owner && MayExist)
         {
             await call.SendAsync(call.Delete(path));

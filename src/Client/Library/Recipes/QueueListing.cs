@@ -29,9 +29,6 @@ internal sealed class QueueListing
     /// <summary>The entries that stand for unfinished commits of holders.</summary>
     internal List<string> Barriers { get; }
 
-    /// <summary>Whether a child that is no entry ends with a number. A server of 0.6.0 takes it for a holder.</summary>
-    internal bool HasOtherNumbers { get; private init; }
-
     /// <summary>Selects the entries among a lock's children. It reads those whose names do not suffice.</summary>
     internal static ValueTask<QueueListing> OfAsync(RecipeCall call, string parent, SelectedChildren? children) =>
         children switch
@@ -62,7 +59,7 @@ internal sealed class QueueListing
             }
         }
 
-        return new(Sort((names ?? []).Where(name => !others.Contains(name)))) { HasOtherNumbers = others.Count > 0 };
+        return new(Sort((names ?? []).Where(name => !others.Contains(name))));
     }
 
     internal static bool IsBarrier(string name) => EnlistedTransactionRecord.IsBarrier(name);

@@ -70,40 +70,25 @@ internal static class RecipeRequests
         this RecipeCall call, string path, CreateMode mode = CreateMode.Persistent, ReadOnlyMemory<byte> data = default,
         int height = 0)
     {
-        var isAncestor = height > 0;
-        var sent = isAncestor && mode == Placeholder.Mode ? Placeholder.AncestorMode : mode;
+        var sent = height > 0 && mode == Placeholder.Mode ? Placeholder.AncestorMode : mode;
         for (PendingRequest<CreatedNode?>? last = null; ;)
         {
             try
             {
                 await call.RetryAsync(() => last = call.Ensure(path, sent, data));
             }
-            catch (BadArgumentsException) when (Placeholder.IsMode(sent))
+            catch (BadArgumentsException e) when (Placeholder.IsMode(sent))
             {
-                // A leader before 0.7.0 needs a container below marked ancestors.
-                sent = isAncestor ? CreateMode.Persistent : CreateMode.Container;
-                continue;
+                throw new BadArgumentsException($"{e.Message}. {OldestRelease.Remedy}", e.Path);
             }
 
-            if (last!.Code == ErrorCode.Unimplemented)
+            if (last!.Code != ErrorCode.NoNode)
             {
-                call.EnsuresConditionally = false;
-                continue;
-            }
-
-            if (last.Code != ErrorCode.NoNode)
-            {
-                // If the mark is refused, the node only stays.
-                if (sent == CreateMode.Persistent && sent != mode && last.Code == ErrorCode.Ok)
-                {
-                    _ = call.Session.Enqueue(call.Set(path, default, LockAncestor.MarkingVersion));
-                }
-
                 return;
             }
 
             var parent = Chroot.Parent(path);
-            if (height == MissingAncestors.MinHeight && (sent == mode || Placeholder.IsMode(sent)))
+            if (height == MissingAncestors.MinHeight)
             {
                 await MissingAncestors.TryCreateAsync(call, parent, sent);
             }
@@ -157,7 +142,7 @@ internal static class RecipeRequests
                 return node;
             }
 
-            // The servers would delete a container with its value. Older locks and Curator create such nodes.
+            // The servers would delete a container with its value. Curator creates such nodes.
             if (node is not null && await call.RetryAsync(() => new PendingRequest<NodeDetails?>(
                 OpCode.GetNode, RequestBodies.Path(call.Session.Chroot.ToServer(path)), path, ReplyBodies.Node)
             {

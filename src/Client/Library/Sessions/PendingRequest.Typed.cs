@@ -36,7 +36,7 @@ internal sealed class PendingRequest<T>(OpCode type, ReadOnlyMemory<byte> body, 
         {
             SetResult(error, source, Decode(answer));
         }
-        else if (error == Accepted || (IsConditional && error is ErrorCode.NotEmpty or ErrorCode.Unimplemented)
+        else if (error == Accepted || (IsConditional && error == ErrorCode.NotEmpty)
             || (IsInternal && error is ErrorCode.NoNode or ErrorCode.NodeExists or ErrorCode.BadVersion))
         {
             SetResult(error, source, Otherwise!);
@@ -74,7 +74,10 @@ internal sealed class PendingRequest<T>(OpCode type, ReadOnlyMemory<byte> body, 
         }
         catch (FormatException e)
         {
-            Fail(GrainKeeperException.WithMessage(ErrorCode.MarshallingError, $"{Name} {Path}: the answer cannot be read: {e.Message}", Path));
+            Fail(GrainKeeperException.WithMessage(
+                ErrorCode.MarshallingError,
+                $"{Name} {Path}: the answer cannot be read: {e.Message}. {OldestRelease.Remedy}",
+                Path));
             throw;
         }
     }

@@ -28,17 +28,13 @@ internal static class ReplyBodies
         var data = reader.ReadBuffer(out var isNull).ToArray();
         var acl = AclJuteConverter.ToList(AclVector.Read(ref reader));
         var stat = Core.Jute.Stat.Read(ref reader);
-        var (kind, ttl) = KindOf(ref reader);
-
-        // Servers up to 0.3.0 end here. Their cversion contains all bits of the sequence number except the highest.
-        var (sequence, isAclStored) = reader.Remaining > 0
-            ? (reader.ReadInt(), reader.ReadBool())
-            : ((int)(unchecked((uint)(stat.CVersion + stat.NumChildren + 1)) / 2), false);
+        var (kind, ttl) = ((NodeKind)reader.ReadInt(), reader.ReadLong());
+        var (sequence, isAclStored) = (reader.ReadInt(), reader.ReadBool());
         return Enum.IsDefined(kind) && (kind == NodeKind.Ttl) == (ttl > 0)
             ? new NodeDetails(data, acl, kind, kind == NodeKind.Ttl ? TimeSpan.FromMilliseconds(ttl) : null, stat)
             {
                 DataIsNull = isNull, Sequence = sequence, IsAclStored = isAclStored,
-                IsOnlyForLocks = reader.Remaining > 0 && reader.ReadBool(),
+                IsOnlyForLocks = reader.ReadBool(),
             }
             : throw new JuteFormatException($"a node has the unknown kind {(int)kind}, with {ttl} ms to live");
     }
@@ -100,7 +96,7 @@ internal static class ReplyBodies
             var data = reader.ReadBuffer().ToArray();
             var version = reader.ReadInt();
             var acl = AclJuteConverter.ToList(AclVector.Read(ref reader));
-            var (kind, ttl) = KindOf(ref reader);
+            var (kind, ttl) = ((NodeKind)reader.ReadInt(), reader.ReadLong());
             var what = type switch
             {
                 OpCode.Create => NodeChangeType.Created,
@@ -115,30 +111,22 @@ internal static class ReplyBodies
             });
         }
 
-        // Servers up to 0.3.0 end here.
-        if (reader.Remaining > 0)
+        var isAclStored = reader.ReadBool();
+        for (var i = 0; i < changes.Count; i++)
         {
-            var isAclStored = reader.ReadBool();
-            for (var i = 0; i < changes.Count; i++)
+            changes[i] = changes[i] with
             {
-                changes[i] = changes[i] with
-                {
-                    ParentSequence = reader.ReadInt(), DataIsNull = reader.ReadBool(), IsAclStored = isAclStored,
-                };
-            }
+                ParentSequence = reader.ReadInt(), DataIsNull = reader.ReadBool(), IsAclStored = isAclStored,
+            };
         }
 
-        var (withheld, gap) = reader.Remaining > 0 ? (reader.ReadLong(), reader.ReadLong()) : (0, 0);
-
-        // Servers up to 0.6.0 end here.
-        var marksGaps = reader.Remaining > 0 && reader.ReadBool();
-        for (var i = 0; reader.Remaining > 0 && i < changes.Count; i++)
+        var (withheld, gap, marksGaps) = (reader.ReadLong(), reader.ReadLong(), reader.ReadBool());
+        for (var i = 0; i < changes.Count; i++)
         {
             changes[i] = reader.ReadBool() && marksGaps ? changes[i] with { MayHaveGaps = true } : changes[i];
         }
 
-        // Servers up to 0.7.0 end here.
-        for (var i = 0; reader.Remaining > 0 && i < changes.Count; i++)
+        for (var i = 0; i < changes.Count; i++)
         {
             changes[i] = reader.ReadBool() ? changes[i] with { CreatesPlaceholder = true } : changes[i];
         }
@@ -240,13 +228,6 @@ internal static class ReplyBodies
         }
 
         return strings;
-    }
-
-    // A server before 0.7.0 reports a placeholder as it is stored.
-    private static (NodeKind Kind, long Ttl) KindOf(ref JuteReader reader)
-    {
-        var (kind, ttl) = ((NodeKind)reader.ReadInt(), reader.ReadLong());
-        return Placeholder.Is(kind, ttl) ? (NodeKind.Persistent, 0) : (kind, ttl);
     }
 }
 

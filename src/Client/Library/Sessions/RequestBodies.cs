@@ -64,10 +64,7 @@ internal static class RequestBodies
         return body.WrittenMemory;
     }
 
-    /// <summary>
-    /// Writes a recursive delete, wrapped in a multi. Servers of earlier versions would close the connection if they
-    /// received the unknown operation on its own.
-    /// </summary>
+    /// <summary>Writes a recursive delete, wrapped in a multi.</summary>
     internal static ReadOnlyMemory<byte> RemoveRecursive(byte[] path, int limit)
     {
         var body = new ArrayBufferWriter<byte>(32 + path.Length);
@@ -117,7 +114,7 @@ internal static class RequestBodies
         var body = new ArrayBufferWriter<byte>(32 + path.Length);
         new HistoryRequest(path, recursive, after, upTo, max).Write(new JuteWriter(body));
 
-        // This client reads the gaps at the end of the reply.
+        // Tells a server of 0.10.0 that this client reads the gaps at the end of the reply.
         new JuteWriter(body).WriteBool(true);
         return body.WrittenMemory;
     }

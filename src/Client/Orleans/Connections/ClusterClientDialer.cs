@@ -1,5 +1,4 @@
 using GrainKeeper.Contracts;
-using GrainKeeper.Contracts.Servers;
 using GrainKeeper.Contracts.Trees;
 using GrainKeeper.Core.Quorum;
 
@@ -16,8 +15,7 @@ internal sealed class ClusterClientDialer(GrainKeeperClientOptions options, IGra
     public async Task<IServerConnection> DialAsync(ServerEndpoint endpoint, CancellationToken cancellationToken)
     {
         await GrainConnection.LeaveSessionThread();
-        var info = await GrainInvoker.InvokeAsync(
-            grains, g => g.GetGrain<IServerInfoGrain>(0).GetInfo(), cancellationToken).ConfigureAwait(false);
+        var info = await GrainRpcClient.GetInfoAsync(grains, cancellationToken).ConfigureAwait(false);
 
         // Start the rotation at the server that answered GetInfo, because it is nearby, perhaps in the same process.
         var servers = info.Servers.Select(s => s.Id).Order().ToList();

@@ -23,8 +23,17 @@ internal sealed class GrainRpcClient(IGrainFactory grains, ServerInfo info) : IS
     /// <summary>Opens a client.</summary>
     /// <exception cref="ServerConnectionException">No server answers.</exception>
     internal static async Task<GrainRpcClient> OpenAsync(IGrainFactory grains, CancellationToken cancellationToken) =>
-        new(grains, await GrainInvoker.InvokeAsync(
-            grains, g => g.GetGrain<IServerInfoGrain>(0).GetInfo(), cancellationToken).ConfigureAwait(false));
+        new(grains, await GetInfoAsync(grains, cancellationToken).ConfigureAwait(false));
+
+    /// <summary>Asks any server about itself and the ensemble.</summary>
+    /// <exception cref="ServerConnectionException">No server answers, or the one that answers is too old.</exception>
+    internal static async Task<ServerInfo> GetInfoAsync(IGrainFactory grains, CancellationToken cancellationToken)
+    {
+        var info = await GrainInvoker.InvokeAsync(
+            grains, g => g.GetGrain<IServerInfoGrain>(0).GetInfo(), cancellationToken).ConfigureAwait(false);
+        ServerConnectionException.ThrowIfTooOld(info.Version);
+        return info;
+    }
 
     public Task<ServerStatus> GetStatusAsync(int server, string tree, TimeSpan deadline, CancellationToken cancellationToken) =>
         GrainInvoker.InvokeAsync(
@@ -113,7 +122,8 @@ internal static class GrainInvoker
     /// <exception cref="TimeoutException">No answer arrived in time: the call may or may not have been carried out.</exception>
     /// <exception cref="ServerConnectionException">The server or its gateway has failed, or rejects the call.</exception>
     internal static async Task<T> InvokeAsync<T>(
-        IGrainFactory grains, Func<IGrainFactory, Task<T>> call, CancellationToken cancellationToken, TimeSpan? deadline = null)
+        IGrainFactory grains, Func<IGrainFactory, Task<T>> call, CancellationToken cancellationToken,
+        TimeSpan? deadline = null)
     {
         try
         {

@@ -802,8 +802,6 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
 
     private void AnswerWithOutcome(ConnectedClient client, in PendingReply pending, ErrorCode error)
     {
-        // A leader before 0.6.0 has taken it for a sync.
-        error = pending.IsConditional && error == ErrorCode.Ok ? ErrorCode.Unimplemented : error;
         if (pending.Type == OpCode.Sync && error == ErrorCode.Ok)
         {
             var reader = new JuteReader(pending.Body.Span);

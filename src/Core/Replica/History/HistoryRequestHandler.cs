@@ -37,7 +37,7 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
             var request = HistoryRequest.Read(ref reader);
             if (client.PendingHistoryRead is { Page: { } page })
             {
-                Answer(client, pending.Xid, page, knowsGaps: reader.Remaining > 0);
+                Answer(client, pending.Xid, page);
             }
             else
             {
@@ -102,7 +102,7 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
         }
     }
 
-    private void Answer(ConnectedClient client, int xid, HistoryPageBuilder page, bool knowsGaps)
+    private void Answer(ConnectedClient client, int xid, HistoryPageBuilder page)
     {
         var visibility = new Visibility(client.Credentials, skipAcl);
         var past = new PastVisibility(state, visibility);
@@ -110,9 +110,7 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
         var output = connections.BeginFrame(client, out var start);
         var writer = new JuteWriter(output);
         new ReplyHeader(xid, state.LastApplied.Value, ErrorCode.Ok).Write(writer);
-
-        // An undo of 0.5.0 would take a node whose creation is hidden for a new one, and delete it.
-        writer.WriteLong(knowsGaps ? since.Value : Math.Max(since.Value, past.LastGap.Value));
+        writer.WriteLong(since.Value);
         writer.WriteLong(page.Position.Value);
         writer.WriteLong(state.LastApplied.Value);
         writer.WriteInt(visible.Count);
@@ -121,7 +119,6 @@ internal sealed class HistoryRequestHandler(ReplicaState state, ConnectedClients
             Write(writer, change);
         }
 
-        // These fields come last, where clients of earlier versions ignore them.
         writer.WriteBool(visibility.SeesAll);
         foreach (var change in visible)
         {

@@ -197,7 +197,7 @@ internal sealed class OddRequests(Random random, int maxFrame)
 
     private byte[] Number() => Int(One(0, 1, 2, 7, 100, -1, -2, 1 << 30, int.MaxValue, int.MinValue));
 
-    private byte[] Version() => Chance(6) ? One(Number(), Int(LockAncestor.MarkingVersion)) : Int(-1);
+    private byte[] Version() => Chance(6) ? Number() : Int(-1);
 
     private byte Switch() => One<byte>(0, 0, 1, 1, 1, 2);
 

@@ -1,5 +1,6 @@
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Jute;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -31,7 +32,8 @@ public sealed class JoinFailedException : GrainKeeperException
         JoinFailure.Missing => "the request has no transaction: send it within CallAsync, with a client that has "
             + "AddGrainKeeperTransactionHandler, or pass the token of CallServiceAsync",
         JoinFailure.Malformed => "the request names its transaction in an unknown form: pass the token unchanged. "
-            + "For a service with Continues, let proxies pass the header GrainKeeper-Request",
+            + "Over HTTP, let proxies pass the header GrainKeeper-Request, and upgrade the caller's packages if they "
+            + $"are older than {OldestRelease.Name}",
         JoinFailure.Foreign => "the caller's transaction belongs to another ensemble, tree or chroot than the "
             + "service's client: configure the same ones in all services",
         JoinFailure.Denied => "the service may not read the record of the caller's transaction: grant the identities "
@@ -52,7 +54,7 @@ public sealed class JoinFailedException : GrainKeeperException
         JoinFailure.Closed => "the open branch cannot take this call, because the caller's transaction has ended, its "
             + "BranchOptions.Timeout has passed, or a failed call cannot be undone: begin another transaction",
         JoinFailure.CannotContinue => "the service has set Continues, but its caller cannot ask a branch to prepare: "
-            + "upgrade the caller's packages, call over HTTP, and let proxies pass the header GrainKeeper-Request",
+            + "call it over HTTP",
         JoinFailure.Separate => "this call would not see an earlier one of the same service and database: set "
             + "Continues = true on all endpoints of the service, and call it over HTTP from one caller. If its calls "
             + "are independent, set Continues = false on all of them. No call sees the rows of its callers, even "

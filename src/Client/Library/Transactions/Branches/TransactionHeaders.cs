@@ -6,9 +6,7 @@ internal static class TransactionHeaders
     /// <summary>In a request: a <see cref="CallToken"/>.</summary>
     public const string Token = "GrainKeeper-Transaction";
 
-    /// <summary>
-    /// In a request: a <see cref="Client.Transactions.CallHeader"/>. Its caller also reads <see cref="PackedVotes"/>.
-    /// </summary>
+    /// <summary>In each request with a token: a <see cref="CallHeader"/>.</summary>
     public const string Request = "GrainKeeper-Request";
 
     /// <summary>In a successful response: one <see cref="Common.AtomicCommit.Programs.BranchVote"/> or more.</summary>

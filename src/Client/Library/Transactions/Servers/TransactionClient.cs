@@ -31,9 +31,6 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     private static readonly TimeSpan AskTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan MaxAskTimeout = TimeSpan.FromDays(1);
     private static readonly TimeSpan ServerTimeout = TimeSpan.FromSeconds(3);
-
-    // How long older servers may make a commit wait for participants that its caller does not need.
-    private static readonly TimeSpan UnawaitedWait = TimeSpan.FromSeconds(1);
     private readonly ConcurrentDictionary<string, int> _leaders = new(StringComparer.Ordinal);
     private readonly ConcurrentDictionary<string, TicketSupply> _supplies = new(StringComparer.Ordinal);
     private readonly GrainKeeperClientOptions _options;
@@ -283,11 +280,8 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
                 var answer = await calls.CallAsync((grain, _) => grain.QueryTransaction(query, 0), TimeSpan.Zero, token)
                     .OnPool();
 
-                // A coordinator forgets only finished commits. Servers up to 0.4.0 show the end only in the timeline.
-                if (answer is { IsFinished: true } or { Status: TransactionStatus.Unknown, IsFinishing: false }
-                    || (answer is { Status: TransactionStatus.Committed, IsFinishing: false }
-                        && (await ShowAsync(id, token).OnPool()).Lines
-                            .Any(l => TransactionReportCodec.IsEnd(l.Party, l.What))))
+                // A coordinator forgets only finished commits.
+                if (answer is { IsFinished: true } or { Status: TransactionStatus.Unknown, IsFinishing: false })
                 {
                     return true;
                 }
@@ -342,15 +336,6 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
                 if (outcome is TransactionOutcome.Aborted || submission.Awaited is [])
                 {
                     return committed ?? new(outcome);
-                }
-
-                if (answer is { IsFinished: false, Unfinished: [] })
-                {
-                    // Servers up to 0.5.0 do not wait, and report only whether all participants have finished.
-                    var needsAll = submission.Awaited.Length == submission.Participants.Length;
-                    var time = needsAll || calls.TimeRemaining < UnawaitedWait ? calls.TimeRemaining : UnawaitedWait;
-                    var waiting = WaitUntilFinishedAsync(ticket.Id, time, cancellationToken);
-                    return new(outcome, await waiting.OnPool() ? [] : null);
                 }
 
                 committed = new(outcome, answer.Unfinished);
@@ -453,21 +438,16 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     }
 
     /// <summary>Queries the unfinished transactions in a server's logs.</summary>
-    /// <returns>The transactions, or the reason why the query failed. Both are null for version 0.1.0, which lacks the query.</returns>
+    /// <returns>The transactions, or the reason why the query failed.</returns>
     private static async Task<(LoggedTransactions? Transactions, string? Problem)> LoggedAsync(ITransactionMonitor grain, int limit, TransactionProof[] transactionProof)
     {
         try
         {
             return (await grain.ListLogged(limit, transactionProof).ConfigureAwait(false), null);
         }
-        catch (ServerConnectionException e)
-        {
-            // Only the TCP transport throws this exception, and every server that supports that transport also supports the query.
-            return (null, $"the transactions in its logs could not be listed: {e.Message}");
-        }
         catch (Exception e) when (e is not (OperationCanceledException or OutOfMemoryException))
         {
-            return (null, null);
+            return (null, $"the transactions in its logs could not be listed: {e.Message}");
         }
     }
 
