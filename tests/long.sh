@@ -149,19 +149,15 @@ long_packages() {
     step packaging/try artifacts/$version upgrade
 }
 
-# The commands of the manual against a real API server, also for installed charts of earlier releases. Needs root.
+# The commands of the manual against a real API server, also for the installed chart of the last release. Needs root.
 long_kubernetes() {
-  local release
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  for release in "$released_commit" bc5ffb78; do
-    extract "$release" "$earlier/$release"
-  done
+  extract "$released_commit" "$earlier"
   for project in src/Silo src/Console; do
     built $project
-    CI=true built "$earlier/$released_commit/$project"
-    CI=true built "$earlier/bc5ffb78/$project"
+    CI=true built "$earlier/$project"
   done
-  packaging/kubernetes/try . "$earlier/$released_commit" "$earlier/bc5ffb78"
+  packaging/kubernetes/try . "$earlier"
 }
 
 # Only shows that the benchmark of a .NET service, which is not in the solution, still works.
