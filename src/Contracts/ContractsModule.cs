@@ -1,0 +1,11 @@
+using System.Runtime.CompilerServices;
+using GrainKeeper.Common;
+
+namespace GrainKeeper.Contracts;
+
+/// <summary>Registers <see cref="FormerAssemblies"/> before a program reads the states of its grains.</summary>
+internal static class ContractsModule
+{
+    [ModuleInitializer]
+    public static void Initialize() => FormerAssemblies.Register();
+}

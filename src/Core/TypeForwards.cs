@@ -1,0 +1,30 @@
+using System.Runtime.CompilerServices;
+using GrainKeeper.Core.AtomicCommit;
+using GrainKeeper.Core.AtomicCommit.Sql;
+using GrainKeeper.Core.Jute;
+using GrainKeeper.Core.Quorum;
+using GrainKeeper.Core.Tree;
+using GrainKeeper.Core.Watches;
+using GrainKeeper.Core.Zab;
+
+// Grain states that 0.10.0 has stored as JSON name this assembly for these types. See FormerAssemblies.
+[assembly: TypeForwardedTo(typeof(AclEntry))]
+[assembly: TypeForwardedTo(typeof(AclList))]
+[assembly: TypeForwardedTo(typeof(CommitProtocol))]
+[assembly: TypeForwardedTo(typeof(CreateMode))]
+[assembly: TypeForwardedTo(typeof(Decision))]
+[assembly: TypeForwardedTo(typeof(ErrorCode))]
+[assembly: TypeForwardedTo(typeof(HistoryId))]
+[assembly: TypeForwardedTo(typeof(MemberRole))]
+[assembly: TypeForwardedTo(typeof(NodeKind))]
+[assembly: TypeForwardedTo(typeof(OpCode))]
+[assembly: TypeForwardedTo(typeof(Permissions))]
+[assembly: TypeForwardedTo(typeof(ServerId))]
+[assembly: TypeForwardedTo(typeof(SqlIsolation))]
+[assembly: TypeForwardedTo(typeof(SqlStatement))]
+[assembly: TypeForwardedTo(typeof(SqlValue))]
+[assembly: TypeForwardedTo(typeof(Stat))]
+[assembly: TypeForwardedTo(typeof(TransactionId))]
+[assembly: TypeForwardedTo(typeof(VoteKind))]
+[assembly: TypeForwardedTo(typeof(WatchEventType))]
+[assembly: TypeForwardedTo(typeof(WatcherType))]
