@@ -23,7 +23,7 @@ public sealed partial class CodeConventionTests
     }
 
     [Fact]
-    public void Native_calls_and_special_files_are_only_in_the_folder_Platforms() => Assert.Empty(
+    public void Native_calls_and_special_files_are_only_in_the_folder_Native() => Assert.Empty(
         from file in Repository.SourceFiles("src")
         where !Repository.Relative(file).StartsWith("src/Platform/Native/", StringComparison.Ordinal)
         from line in File.ReadLines(file)
@@ -73,22 +73,34 @@ public sealed partial class CodeConventionTests
     }
 
     [Fact]
+    public void No_folder_has_more_than_about_25_source_files() => Assert.Empty(
+        from folder in Repository.SourceFiles("src").CountBy(file => Path.GetDirectoryName(file)!)
+        where folder.Value > 28
+        select $"{Repository.Relative(folder.Key)} has {folder.Value} files: group them in folders");
+
+    /// <summary>A deeper folder may only group files. Public types of Common keep their released namespaces.</summary>
+    [Fact]
     public void Namespaces_follow_the_folders()
     {
         var offences = new List<string>();
         foreach (var file in Repository.SourceFiles("src"))
         {
-            var declared = Namespace().Match(File.ReadAllText(file));
-            if (!declared.Success)
+            var text = File.ReadAllText(file);
+            var declared = Namespace().Match(text);
+            var isReleased = Repository.Relative(file).StartsWith("src/Common/", StringComparison.Ordinal)
+                && text.Contains("\npublic ", StringComparison.Ordinal);
+            if (!declared.Success || isReleased)
             {
                 continue;
             }
 
             var (folder, root) = ProjectOf(file);
             var expected = string.Join('.', [root, .. Path.GetRelativePath(folder, file).Split('/')[..^1]]);
-            if (declared.Groups["name"].Value != expected)
+            var name = declared.Groups["name"].Value;
+            var isOfProject = name.StartsWith(root, StringComparison.Ordinal);
+            if (!isOfProject || !$"{expected}.".StartsWith($"{name}.", StringComparison.Ordinal))
             {
-                offences.Add($"{Repository.Relative(file)}: {declared.Groups["name"].Value}, expected {expected}");
+                offences.Add($"{Repository.Relative(file)}: {name}, expected {expected}");
             }
         }
 
@@ -98,7 +110,7 @@ public sealed partial class CodeConventionTests
     [Fact]
     public void Exceptions_of_Core_are_sealed_or_abstract()
     {
-        var open = typeof(Common.Now).Assembly.GetExportedTypes()
+        var open = new[] { "GrainKeeper.Core", "GrainKeeper.Common" }.SelectMany(name => Assembly.Load(name).GetTypes())
             .Where(t => typeof(Exception).IsAssignableFrom(t) && !t.IsSealed && !t.IsAbstract)
             .Select(t => t.FullName);
         Assert.Empty(open);

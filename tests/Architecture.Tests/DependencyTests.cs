@@ -12,57 +12,67 @@ namespace GrainKeeper.Architecture.Tests;
 /// <summary>The permitted dependencies between projects, and between the folders of Core.</summary>
 public sealed partial class DependencyTests
 {
+    private const string Hosting = "AtomicCommit/Hosting";
+
     private static readonly Dictionary<string, string[]> AllowedProjectReferences = new(StringComparer.Ordinal)
     {
-        ["Core"] = [],
-        ["Messages"] = ["Core"],
-        ["Contracts"] = ["Core", "Messages"],
-        ["KeyStores"] = ["Messages"],
-        ["Storage"] = ["Core", "Messages"],
-        ["Grains"] = ["Contracts", "Core", "Messages", "Storage"],
-        ["Server"] = ["Grains", "Contracts", "Core", "KeyStores", "Messages", "Storage"],
+        ["Common"] = [],
+        ["Platform"] = ["Common"],
+        ["Core"] = ["Common"],
+        ["Contracts"] = ["Common"],
+        ["KeyStores"] = ["Platform"],
+        ["Storage"] = ["Core", "Platform"],
+        ["Grains"] = ["Contracts", "Storage"],
+        ["Server"] = ["Grains", "KeyStores"],
         ["Server.Postgres"] = ["Server"],
         ["Server.Redis"] = ["Server"],
-        ["Silo"] = ["Client.Library", "Server", "Server.Postgres", "Server.Redis"],
+        ["Silo"] = ["Client", "Server", "Server.Postgres", "Server.Redis"],
         ["Silo.Native"] = ["Server"],
-        ["Testing"] = ["Server", "Client", "Client.Library", "Grains", "Contracts", "Core", "Messages", "Storage"],
+        ["Testing"] = ["Server", "Client", "Client.Orleans"],
         ["Aspire.Hosting"] = [],
         ["Lab"] = ["Core"],
-        ["Client.Library"] = ["Core", "Messages"],
-        ["Client.AspNetCore"] = ["Client.Library"],
-        ["Client.Cronos"] = ["Client.Library"],
-        ["Client.DistributedLock"] = ["Client.Library"],
-        ["Client.EntityFrameworkCore"] = ["Client.Library"],
-        ["Client.ServiceDiscovery"] = ["Client.Library"],
-        ["Client.MySqlConnector"] = ["Client.Library"],
-        ["Client.Npgsql"] = ["Client.Library"],
-        ["Client"] = ["Client.Library", "Contracts", "Core", "Messages"],
-        ["Orleans"] = ["Client.Library"],
-        ["Orleans.Transactions"] = ["Client.Library"],
-        ["Console"] = ["Client.Library", "Core", "KeyStores", "Lab", "Messages", "Storage"],
-        ["Console.Native"] = ["Client.Library", "Core", "KeyStores", "Lab", "Messages", "Storage"],
+        ["Client"] = ["Platform"],
+        ["Client.AspNetCore"] = ["Client"],
+        ["Client.Cronos"] = ["Client"],
+        ["Client.DistributedLock"] = ["Client"],
+        ["Client.EntityFrameworkCore"] = ["Client"],
+        ["Client.ServiceDiscovery"] = ["Client"],
+        ["Client.MySqlConnector"] = ["Client"],
+        ["Client.Npgsql"] = ["Client"],
+        ["Client.Orleans"] = ["Client", "Contracts"],
+        ["Orleans"] = ["Client"],
+        ["Orleans.Transactions"] = ["Client"],
+        ["Console"] = ["Client", "KeyStores", "Lab", "Storage"],
+        ["Console.Native"] = ["Client", "KeyStores", "Lab", "Storage"],
     };
 
-    /// <summary>The permitted dependencies within Core, which has one folder per concept. Election and Zab are independent of each other; only Replica depends on all of them.</summary>
+    /// <summary>
+    /// The permitted dependencies within Core, which has one folder per concept. The election, ZAB and the commit
+    /// protocols are independent of each other. A replica and the three parts that it hosts refer to each other.
+    /// </summary>
     private static readonly Dictionary<string, string[]> AllowedCoreReferences = new(StringComparer.Ordinal)
     {
         ["Quorum"] = [],
-        ["Wire"] = [],
-        ["Jute"] = ["Quorum", "Wire"],
         ["Election"] = ["Quorum"],
         ["Balance"] = ["Quorum"],
-        ["AtomicCommit"] = ["Quorum", "Wire", "Standby"],
+        ["AtomicCommit"] = ["Quorum"],
         ["Sasl"] = [],
-        ["Streams"] = ["Wire"],
-        ["Zab"] = ["Quorum", "Wire"],
+        ["Streams"] = [],
+        ["Zab"] = ["Quorum"],
         ["Server"] = ["Quorum", "Election", "Zab"],
-        ["Tree"] = ["Quorum", "Wire", "Jute", "Zab", "AtomicCommit"],
-        ["Watches"] = ["Quorum", "Jute", "Tree"],
-        ["Sessions"] = ["Quorum", "Jute", "Tree", "Zab"],
-        ["Standby"] = ["Quorum", "Wire", "Zab"],
-        ["Requests"] = ["Quorum", "Wire", "Jute", "Tree", "Sessions", "Zab", "Watches"],
-        ["Migration"] = ["Quorum", "Wire", "Jute", "Standby", "Tree", "Zab"],
-        ["Replica"] = ["Quorum", "Wire", "Jute", "Zab", "Tree", "Watches", "Sessions", "Standby", "Requests", "AtomicCommit", "Sasl"],
+        ["Tree"] = ["Quorum", "Zab", "AtomicCommit"],
+        ["Watches"] = ["Quorum", "Tree"],
+        ["Sessions"] = ["Quorum", "Tree", "Zab"],
+        ["Requests"] = ["Quorum", "Tree", "Sessions", "Zab", "Watches"],
+        ["Migration"] = ["Quorum", "Standby", "Tree", "Zab"],
+        [Hosting] = ["Quorum", "Zab", "Tree", "Requests", "AtomicCommit", "Standby", "Replica"],
+        ["Standby"] = ["Quorum", "Zab", "Tree", "Requests", "AtomicCommit", Hosting, "Replica"],
+        ["Inspection"] = ["Quorum", "Zab", "Tree", "Requests", "AtomicCommit", Hosting, "Replica"],
+        ["Replica"] =
+        [
+            "Quorum", "Zab", "Tree", "Watches", "Sessions", "Requests", "Sasl", "AtomicCommit", Hosting, "Standby",
+            "Inspection",
+        ],
     };
 
     public static TheoryData<string> Projects => [.. AllowedProjectReferences.Keys];
@@ -73,7 +83,8 @@ public sealed partial class DependencyTests
     [MemberData(nameof(Projects))]
     public void Projects_reference_only_the_allowed_projects(string project)
     {
-        var file = XDocument.Load(Path.Combine(Repository.Root, "src", project.Replace('.', '/'), $"GrainKeeper.{project}.csproj"));
+        var folder = project == "Client" ? "Client/Library" : project.Replace('.', '/');
+        var file = XDocument.Load(Path.Combine(Repository.Root, "src", folder, $"GrainKeeper.{project}.csproj"));
         var references = file.Descendants("ProjectReference")
             .Select(r => Path.GetFileNameWithoutExtension(r.Attribute("Include")!.Value.Replace('\\', '/'))["GrainKeeper.".Length..]);
         Assert.Empty(references.Except(AllowedProjectReferences[project]));
@@ -87,18 +98,27 @@ public sealed partial class DependencyTests
                 .Select(f => Path.GetFileNameWithoutExtension(f)["GrainKeeper.".Length..])
                 .Order(StringComparer.Ordinal));
 
+    /// <summary>Common needs Orleans' attributes, which bring no runtime.</summary>
+    [Theory]
+    [InlineData("Core", "GrainKeeper.Common")]
+    [InlineData("Common", "Orleans.Serialization.Abstractions")]
+    public void Projects_without_IO_need_one_assembly_besides_the_base_class_library(string project, string other) =>
+        Assert.Equal(
+            [other],
+            Assembly.Load($"GrainKeeper.{project}").GetReferencedAssemblies().Select(a => a.Name!)
+                .Where(name => !name.StartsWith("System.", StringComparison.Ordinal)));
+
     [Fact]
-    public void Core_depends_only_on_the_base_class_library()
+    public void Client_brings_no_code_of_the_servers_and_at_most_50_000_lines()
     {
-        var allowed = typeof(object).Assembly.GetName().Name;
-        var foreign = typeof(Common.Now).Assembly.GetReferencedAssemblies()
-            .Where(a => a.Name != allowed && !a.Name!.StartsWith("System.", StringComparison.Ordinal))
-            .Select(a => a.Name);
-        Assert.Empty(foreign);
-        var packages = XDocument.Load(Path.Combine(Repository.Root, "src/Core/GrainKeeper.Core.csproj"))
-            .Descendants("PackageReference")
-            .Where(p => p.Attribute("PrivateAssets")?.Value != "all");
-        Assert.Empty(packages);
+        var lines = new[] { "src/Client/Library", "src/Platform", "src/Common" }
+            .SelectMany(Repository.SourceFiles).Sum(file => File.ReadLines(file).Count());
+
+        Assert.Equal(
+            ["GrainKeeper.Common", "GrainKeeper.Platform"],
+            typeof(Client.GrainKeeperClient).Assembly.GetReferencedAssemblies().Select(a => a.Name!)
+                .Where(name => name.StartsWith("GrainKeeper.", StringComparison.Ordinal)).Order());
+        Assert.InRange(lines, 1, 50_000);
     }
 
     [Fact]
@@ -112,11 +132,12 @@ public sealed partial class DependencyTests
     public void Core_folders_use_only_the_allowed_Core_folders(string folder)
     {
         var offences = new List<string>();
-        foreach (var file in Repository.SourceFiles("src/Core/" + folder))
+        var hosting = folder == Hosting ? [] : Repository.SourceFiles("src/Core/" + Hosting);
+        foreach (var file in Repository.SourceFiles("src/Core/" + folder).Except(hosting))
         {
             foreach (Match match in CoreNamespace().Matches(File.ReadAllText(file)))
             {
-                var named = match.Groups["folder"].Value;
+                var named = match.Groups["folder"].Value.Replace('.', '/');
                 if (named != folder && AllowedCoreReferences.ContainsKey(named) && !AllowedCoreReferences[folder].Contains(named))
                 {
                     offences.Add($"{Repository.Relative(file)} names {named}");
@@ -136,11 +157,13 @@ public sealed partial class DependencyTests
         Assert.Empty(folders.Except(AllowedCoreReferences.Keys));
     }
 
-    [Fact]
-    public void Core_types_do_not_use_tasks_threads_timers_files_or_sockets()
+    [Theory]
+    [InlineData("GrainKeeper.Core")]
+    [InlineData("GrainKeeper.Common")]
+    public void Core_types_do_not_use_tasks_threads_timers_files_or_sockets(string assembly)
     {
         string[] banned = ["System.Threading.Tasks", "System.Threading.Thread", "System.Threading.Timer", "System.Diagnostics.Stopwatch", "System.IO.File", "System.Net.Sockets"];
-        var members = typeof(Common.Now).Assembly.GetTypes()
+        var members = Assembly.Load(assembly).GetTypes()
             .SelectMany(t => t.GetMembers(BindingFlags.Instance | BindingFlags.Static | BindingFlags.Public | BindingFlags.NonPublic | BindingFlags.DeclaredOnly)
                 .SelectMany(TypesOf)
                 .Where(used => used.FullName is { } name && banned.Any(b => name.StartsWith(b, StringComparison.Ordinal)))
@@ -160,7 +183,7 @@ public sealed partial class DependencyTests
             .Select(t => t.FullName));
     }
 
-    /// <summary>Servers of version 0.1.0 identify a grain by its class name without the namespace. All grains are in one namespace, so that readers can see everything that a server can be asked.</summary>
+    /// <summary>Servers identify a grain by its class name without the namespace. All grains are in one namespace, so that readers can see everything that a server can be asked.</summary>
     [Fact]
     public void Grains_share_one_namespace_and_keep_the_type_names_of_earlier_releases()
     {
@@ -182,6 +205,6 @@ public sealed partial class DependencyTests
         _ => [],
     };
 
-    [GeneratedRegex(@"GrainKeeper\.Core\.(?<folder>[A-Z]\w+)")]
+    [GeneratedRegex(@"GrainKeeper\.Core\.(?<folder>AtomicCommit\.Hosting|[A-Z]\w+)")]
     private static partial Regex CoreNamespace();
 }

@@ -27,7 +27,7 @@ internal sealed record Mutation(ExpressionSyntax Condition, Change Change)
     /// <summary>The new code asks the switch only if the mutation would change the value.</summary>
     public ExpressionSyntax Apply(ExpressionSyntax code, int number, SemanticModel model)
     {
-        var on = $"global::GrainKeeper.Core.MutationSwitch.Is({number})";
+        var on = $"global::GrainKeeper.Common.MutationSwitch.Is({number})";
         return SyntaxFactory.ParseExpression(Change switch
         {
             Change.True => $"(({code}) || {on})",

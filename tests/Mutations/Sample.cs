@@ -8,7 +8,7 @@ namespace GrainKeeper.Mutations;
 internal static class Sample
 {
     private const string Switch = """
-        namespace GrainKeeper.Core;
+        namespace GrainKeeper.Common;
         public static class MutationSwitch
         {
             public static int Chosen;
@@ -23,11 +23,13 @@ internal static class Sample
         global using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
         """;
 
-    private static readonly string[] Projects = ["src/Core", "src/Messages", "src/Storage", "src/Client/Library"];
+    private static readonly string[] Projects =
+        ["src/Common", "src/Core", "src/Platform", "src/Storage", "src/Client/Library"];
 
     public static void Draw(int seed, int count, string[] paths)
     {
-        File.WriteAllText("src/Core/MutationSwitch.cs", Switch.Replace("COUNT", $"{count}", StringComparison.Ordinal));
+        File.WriteAllText(
+            "src/Common/MutationSwitch.cs", Switch.Replace("COUNT", $"{count}", StringComparison.Ordinal));
         var sources = ReadSources();
         var all = sources.SyntaxTrees
             .Where(file => paths.Any(path => $"{file.FilePath}/".StartsWith($"{path}/", StringComparison.Ordinal)))

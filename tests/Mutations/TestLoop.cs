@@ -11,7 +11,8 @@ namespace GrainKeeper.Mutations;
 /// </summary>
 internal sealed class TestLoop : Xunit.LongLivedMarshalByRefObject, IMessageSink
 {
-    private static readonly Type Switch = Type.GetType("GrainKeeper.Core.MutationSwitch, GrainKeeper.Core", true)!;
+    private static readonly Type Switch =
+        Type.GetType("GrainKeeper.Common.MutationSwitch, GrainKeeper.Common", true)!;
     private static readonly bool[] Asked = (bool[])Switch.GetField("Asked")!.GetValue(null)!;
     private static readonly SemaphoreSlim Finished = new(0);
     private readonly TextWriter _output = Console.Out;
