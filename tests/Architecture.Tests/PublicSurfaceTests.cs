@@ -6,19 +6,18 @@ namespace GrainKeeper.Architecture.Tests;
 /// <summary>Tests that the types of the protocols stay out of users' programs.</summary>
 public sealed partial class PublicSurfaceTests
 {
+    /// <summary>The analyzer compares each package with its lists. Aspire's two types need other dependencies.</summary>
     [Fact]
-    public void Core_Grains_and_Storage_get_no_new_public_types_outside_of_the_API_lists()
+    public void Each_package_lists_its_API_and_all_together_export_at_most_330_types()
     {
-        var listed = Directory.GetFiles(Path.Combine(Repository.Root, "tests/PublicApi"), "GrainKeeper.*")
-            .SelectMany(File.ReadLines).Select(line => line.Split(' ')[0]);
-        var unlisted = new[] { "Core", "Grains", "Storage" }
-            .SelectMany(name => Assembly.Load($"GrainKeeper.{name}").GetExportedTypes())
-            .Where(type => !type.IsNested && type.FullName!.StartsWith("GrainKeeper.", StringComparison.Ordinal))
-            .Select(type => type.FullName!).Except(listed);
+        var packages = Directory.GetFiles(Path.Combine(Repository.Root, "src"), "*.csproj", SearchOption.AllDirectories)
+            .Where(file => File.ReadAllText(file).Contains("/Package.props", StringComparison.Ordinal)).ToList();
+        var types = packages.Select(Path.GetFileNameWithoutExtension).Except(["GrainKeeper.Aspire.Hosting"])
+            .SelectMany(name => Assembly.Load(name!).GetExportedTypes())
+            .Count(type => type.FullName!.StartsWith("GrainKeeper.", StringComparison.Ordinal));
 
-        var added = unlisted.Except(File.ReadLines(Path.Combine(Repository.Root, "tests/PublicApi/unlisted.types")));
-
-        Assert.True(!added.Any(), $"Make these types internal, or list them as API:\n{string.Join('\n', added)}");
+        Assert.All(packages, file => Assert.Equal(2, new FileInfo(file).Directory!.GetFiles("PublicAPI.*").Length));
+        Assert.InRange(types, 1, 328);
     }
 
     [Fact]
