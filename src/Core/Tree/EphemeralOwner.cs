@@ -1,5 +1,4 @@
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Migration;
 
 namespace GrainKeeper.Core.Tree;
 

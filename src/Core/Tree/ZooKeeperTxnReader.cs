@@ -1,7 +1,7 @@
 using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
 
-namespace GrainKeeper.Core.Migration;
+namespace GrainKeeper.Core.Tree;
 
 /// <summary>
 /// Decodes a transaction of ZooKeeper 3.4 to 3.9 in place (zookeeper.jute, module txn): a header, a record that depends on its type, and from 3.6 on a
