@@ -27,7 +27,7 @@ internal sealed class OptionRanges<T>(params (string Name, Func<T, long> Value, 
     /// <param name="value">The value.</param>
     /// <param name="least">The minimum.</param>
     /// <param name="most">The maximum.</param>
-    public void Check(string name, long value, long least, long most)
+    public static void Check(string name, long value, long least, long most)
     {
         if (value < least || value > most)
         {

@@ -117,7 +117,7 @@ internal sealed record StorageOptions
             Tree,
             "1 to 128 printable ASCII characters without spaces");
         Ranges.Check(this);
-        Ranges.Check(nameof(FirstSegmentBytes), FirstSegmentBytes, 4096, SegmentBytes);
+        OptionRanges<StorageOptions>.Check(nameof(FirstSegmentBytes), FirstSegmentBytes, 4096, SegmentBytes);
     }
 
     private static void Require(bool condition, string name, object? value, string allowed)

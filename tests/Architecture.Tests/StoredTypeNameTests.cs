@@ -8,7 +8,7 @@ public sealed class StoredTypeNameTests
     [Fact]
     public void Public_types_of_Common_resolve_by_the_assemblies_that_had_them()
     {
-        Assert.NotNull(new Client.GrainKeeperClientOptions());
+        _ = Client.ConnectString.Parse("localhost"); // The first use of the client, as in every program.
         var types = typeof(TreeName).Assembly.GetExportedTypes();
 
         Assert.NotEmpty(types);

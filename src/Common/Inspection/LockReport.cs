@@ -1,6 +1,4 @@
-using System.Collections;
 using System.Text.Json.Serialization;
-using System.Text.Unicode;
 
 namespace GrainKeeper.Common.Inspection;
 

@@ -1,5 +1,3 @@
-using System.Diagnostics;
-
 namespace GrainKeeper.Common.Recovery;
 
 /// <summary>An order of a <c>RecoveryPlan</c> for one replica. The values are sent to servers.</summary>

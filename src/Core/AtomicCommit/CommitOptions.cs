@@ -84,8 +84,8 @@ public sealed record CommitOptions
     public void Validate()
     {
         Ranges.Check(this);
-        Ranges.Check(nameof(LockWait), LockWait, 1, VoteTimeout);
-        Ranges.Check(nameof(MaxResendInterval), MaxResendInterval, ResendInterval, Hour);
+        OptionRanges<CommitOptions>.Check(nameof(LockWait), LockWait, 1, VoteTimeout);
+        OptionRanges<CommitOptions>.Check(nameof(MaxResendInterval), MaxResendInterval, ResendInterval, Hour);
     }
 
     /// <summary>

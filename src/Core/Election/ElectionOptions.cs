@@ -44,9 +44,9 @@ public sealed record ElectionOptions
     public void Validate()
     {
         Ranges.Check(this);
-        Ranges.Check(nameof(ResendMax), ResendMax, ResendMin, 3_600_000);
-        Ranges.Check(nameof(FinalizeWait), FinalizeWait, 0, ResendMin);
-        Ranges.Check(nameof(PollIntervalMax), PollIntervalMax, PollInterval, 60_000);
+        OptionRanges<ElectionOptions>.Check(nameof(ResendMax), ResendMax, ResendMin, 3_600_000);
+        OptionRanges<ElectionOptions>.Check(nameof(FinalizeWait), FinalizeWait, 0, ResendMin);
+        OptionRanges<ElectionOptions>.Check(nameof(PollIntervalMax), PollIntervalMax, PollInterval, 60_000);
     }
 
     /// <summary>Formats the options without the secret, which must not reach a log.</summary>

@@ -1,5 +1,4 @@
 using System.Globalization;
-using System.Text.Json.Serialization;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Recovery;
 using GrainKeeper.Common.Servers;

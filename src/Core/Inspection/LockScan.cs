@@ -1,5 +1,4 @@
 using System.Collections;
-using System.Text.Json.Serialization;
 using System.Text.Unicode;
 using GrainKeeper.Common.Inspection;
 using GrainKeeper.Common.Tree;

@@ -1,5 +1,4 @@
 using System.Text;
-using System.Text.Json.Serialization;
 using GrainKeeper.Common;
 using GrainKeeper.Common.Inspection;
 using GrainKeeper.Common.Standby;

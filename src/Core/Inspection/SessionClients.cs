@@ -1,6 +1,5 @@
 using GrainKeeper.Common.Inspection;
 using GrainKeeper.Common.Jute;
-using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Requests;
 
 namespace GrainKeeper.Core.Inspection;

@@ -227,7 +227,7 @@ internal static class ReplicaOptionsValidator
 
         var min = options.MinSessionTimeout ?? options.TickTime * 2;
         var max = options.MaxSessionTimeout ?? (int)Math.Min(int.MaxValue, options.TickTime * 20L);
-        ReplicaOptions.Ranges.Check(nameof(ReplicaOptions.MinSessionTimeout), min, 1, int.MaxValue);
+        OptionRanges<ReplicaOptions>.Check(nameof(ReplicaOptions.MinSessionTimeout), min, 1, int.MaxValue);
         if (max < min)
         {
             throw new ArgumentException(

@@ -1,6 +1,5 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Tree;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Core.Requests;

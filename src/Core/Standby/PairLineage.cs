@@ -1,6 +1,5 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Standby;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Standby;
 

@@ -1,6 +1,5 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Watches;
-using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Watches;
 

@@ -110,7 +110,7 @@ public sealed record ZabOptions
     public void Validate()
     {
         Ranges.Check(this);
-        Ranges.Check(nameof(SyncTimeout), SyncTimeout, 2L * HeartbeatInterval, 3_600_000);
-        Ranges.Check(nameof(InitTimeout), InitTimeout, 2L * HeartbeatInterval, 3_600_000);
+        OptionRanges<ZabOptions>.Check(nameof(SyncTimeout), SyncTimeout, 2L * HeartbeatInterval, 3_600_000);
+        OptionRanges<ZabOptions>.Check(nameof(InitTimeout), InitTimeout, 2L * HeartbeatInterval, 3_600_000);
     }
 }

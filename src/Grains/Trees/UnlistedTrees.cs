@@ -1,7 +1,6 @@
 using System.Globalization;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Servers;
-using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Replica.Start;
 using GrainKeeper.Core.Replica.State;
 using GrainKeeper.Storage;

@@ -1,7 +1,6 @@
 using System.Text;
 using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Migration;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Storage.ZooKeeper;

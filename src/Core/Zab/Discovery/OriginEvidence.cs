@@ -1,4 +1,3 @@
-using System.Globalization;
 using GrainKeeper.Core.Quorum;
 
 namespace GrainKeeper.Core.Zab;

@@ -1,5 +1,4 @@
 using GrainKeeper.Common.Recovery;
-using GrainKeeper.Contracts.Servers;
 
 namespace GrainKeeper.Core.Zab;
 

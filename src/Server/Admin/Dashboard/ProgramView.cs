@@ -1,7 +1,6 @@
 using GrainKeeper.Common.Jute;
 using GrainKeeper.Common.Servers;
 using GrainKeeper.Common.Transactions;
-using GrainKeeper.Core.Inspection;
 using GrainKeeper.Grains.Inspection;
 
 namespace GrainKeeper.Silo.Admin.Dashboard;

@@ -2,7 +2,6 @@ using System.Text.Json.Serialization;
 using GrainKeeper.Common.Servers;
 using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
-using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Inspection;
 

@@ -8,7 +8,6 @@ using GrainKeeper.Common.Servers;
 using GrainKeeper.Contracts;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Servers;
-using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Requests;
