@@ -20,14 +20,15 @@ public sealed class ExceptionTests
     [InlineData(false, true, "CommitInDoubt CommitUnknown ConnectionLoss OperationTimeout OutcomeUnknown")]
     [InlineData(
         false, false,
-        "BulkLoad CommitCanceled DirectoryInUse DiskFull EmptyWitness Export Import InvariantViolation JuteFormat "
-            + "ServerStart Storage StorageCorrupt WrongDirectory")]
+        "BulkLoad Command CommitCanceled DamagedFile DatabaseUnavailable Demo DirectoryInUse DiskFull EmptyWitness "
+            + "Export Hello Import InvariantViolation Jaas JuteFormat NotTransferable RemoteRefusal ReplicaFailed "
+            + "ServerConnection ServerStart Storage StorageCorrupt UnknownSession WrongDirectory")]
     public void Every_exception_is_listed_with_its_default_answers(bool isNotApplied, bool isTransient, string names)
     {
         var found =
             from file in Directory.GetFiles(AppContext.BaseDirectory, "GrainKeeper.*.dll")
-            from type in Assembly.Load(Path.GetFileNameWithoutExtension(file)).GetExportedTypes()
-            where type.IsAssignableTo(typeof(Exception)) && !type.IsAbstract
+            from type in Assembly.Load(Path.GetFileNameWithoutExtension(file)).GetTypes()
+            where type.IsAssignableTo(typeof(Exception)) && !type.IsAbstract && !type.IsNested
             let error = (Exception)Create(type)!
             where error.IsNotApplied == isNotApplied && error.IsTransient == isTransient
             select type.Name[..^nameof(Exception).Length];
