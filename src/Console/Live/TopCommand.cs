@@ -292,6 +292,9 @@ internal static class TopTable
         .Add("conns", 5, true, r => ServerRow.Text(r.Server.Connections))
         .Add("waiting", 6, true, r => ServerRow.Text(r.Server.Outstanding))
         .Add("writes/s", 0, true, r => Number(r.WritesPerSecond, "0"))
+
+        // The rate and both latencies cover the ZooKeeper port, and need an answer to srvr. The latencies count from
+        // the server's start. "answer ms" is the time of the status query.
         .Add("reqs/s", 1, true, r => Number(r.RequestsPerSecond, "0"))
         .Add("avg ms", 2, true, r => Number(r.LatencyAverage, "0.0"))
         .Add("max ms", 8, true, r => ServerRow.Text(r.LatencyMax))

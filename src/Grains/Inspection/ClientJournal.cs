@@ -19,6 +19,9 @@ namespace GrainKeeper.Grains.Inspection;
 /// </summary>
 internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, ILogger logger) : IAsyncDisposable
 {
+    // The names are not in the log, because earlier versions must be able to read it. Each record has the last applied
+    // zxid, so each change gets the identities of its time. A new file begins with the sessions that still exist. Full
+    // files are deleted if the log no longer reaches back to them, beyond MaxBytes, or if the disk is nearly full.
     private const int FileBytes = 256 * 1024;
     private const long MaxBytes = 256 * 1024 * 1024;
     private const int MaxPending = 50_000;

@@ -23,6 +23,12 @@ internal interface IEnsembleInspector
     /// Revokes a session for the administrator, and returns it; no session if it has ended. Repeat the call until then,
     /// because servers that restart forget it.
     /// </summary>
+    /// <remarks>
+    /// First the leader refuses the session's requests and attaches. Then all servers close its connection, and
+    /// remember to refuse it if they become the leader. Finally the session expires like any other. Only this last
+    /// step deletes nodes, so a lost message, a restart or an election can delay or cancel the end, but cannot shorten
+    /// a lease.
+    /// </remarks>
     Task<InspectionReport> EndSessionAsync(string tree, Credentials caller, long session);
 
     /// <summary>Lists sessions by id, with exact paths. Returns null if this server cannot read the tree.</summary>
