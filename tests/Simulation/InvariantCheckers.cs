@@ -11,6 +11,12 @@ using GrainKeeper.Simulation.Servers;
 namespace GrainKeeper.Simulation;
 
 /// <summary>Combines all checks of one run.</summary>
+/// <remarks>
+/// No server shows a client uncommitted data, or less than was committed before its epoch. Each transaction executes
+/// its request exactly once, and requests keep their order, also across connections. No session expires early, or
+/// learns of its expiry while it has nodes. Every 400 ms and at the end, servers with the same last transaction have
+/// the same state.
+/// </remarks>
 internal sealed class InvariantCheckers
 {
     private readonly EventLoop _loop;

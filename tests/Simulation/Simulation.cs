@@ -11,6 +11,12 @@ using GrainKeeper.Simulation.Transactions;
 namespace GrainKeeper.Simulation;
 
 /// <summary>One run: an ensemble and its clients under faults, then without faults, then the final checks.</summary>
+/// <remarks>
+/// A run has 3 or 5 participants, at most one observer and some 250 transactions. Part of the runs use the codecs and
+/// streams between servers, and half of them check the records of atomic commit. The cores start from the options of a
+/// server (ShippedOptions). Within 30 s after the repair all servers must serve, all clients must have their replies,
+/// and unused sessions must have expired. A run fails if a core busy-waits, with 1,000 deadlines within a millisecond.
+/// </remarks>
 internal sealed class Simulation
 {
     private const long idleTicks = 14;

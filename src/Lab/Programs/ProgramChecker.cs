@@ -3,6 +3,11 @@ using GrainKeeper.Common.AtomicCommit.Programs;
 namespace GrainKeeper.Lab.Programs;
 
 /// <summary>Checks a <see cref="ProgramWorld"/> by what has really happened, which no process knows.</summary>
+/// <remarks>
+/// All databases have one outcome, which is the one that the program has learned, and a failed call has no effect. No
+/// worker or grain finishes a transaction that the operator must decide. Only a promotion, a restore or a very late
+/// preparation needs an operator. Every run ends without a lock, a barrier or an unfinished record.
+/// </remarks>
 internal sealed class ProgramChecker(ProgramWorld world)
 {
     /// <summary>A documented limit: a backup from before the preparation lacks its part of a commit.</summary>

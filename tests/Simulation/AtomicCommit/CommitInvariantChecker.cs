@@ -8,6 +8,10 @@ namespace GrainKeeper.Simulation.AtomicCommit;
 /// Checks the conditions under which each protocol may decide. They fail at once, whereas a wrong decision often needs
 /// further faults before <see cref="CommitOutcomeChecker"/> sees a disagreement.
 /// </summary>
+/// <remarks>
+/// At PreCommit and at the first commit, each Yes is on its participant's disk. In 3PC, no role commits while a
+/// participant that has not restarted lacks PreCommit.
+/// </remarks>
 internal sealed class CommitInvariantChecker(CommitSimulationWorld world)
 {
     private readonly Dictionary<TransactionId, PaxosChecker?> _paxos = [];

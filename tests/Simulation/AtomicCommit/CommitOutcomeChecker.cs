@@ -8,6 +8,10 @@ namespace GrainKeeper.Simulation.AtomicCommit;
 /// Checks every effect before it is executed, against the durable records and the earlier messages. It does not know how the parties decide. It checks the
 /// properties AC1 to AC3 of atomic commit. AC4 and AC5 need the end of the run, and are checked by <see cref="CommitSimulationWorld"/>.
 /// </summary>
+/// <remarks>
+/// Yes, PreCommitAck, promises, acceptances and a logged commit must be durable before they are sent. A ballot proposes
+/// one value for each instance.
+/// </remarks>
 internal sealed class CommitOutcomeChecker(CommitSimulationWorld world)
 {
     private readonly Dictionary<TransactionId, (Decision Decision, string By)> _decisions = [];

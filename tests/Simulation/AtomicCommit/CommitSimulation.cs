@@ -4,6 +4,13 @@ using GrainKeeper.Core.AtomicCommit;
 namespace GrainKeeper.Simulation.AtomicCommit;
 
 /// <summary>One seeded run of atomic commit: transactions under faults, then recovery, then the final checks.</summary>
+/// <remarks>
+/// A run has up to five participants, five acceptors and eight transactions. Processes crash before any effect, logs
+/// lose unforced records, forced writes may end with an unknown result, and messages are lost, duplicated and delayed
+/// by up to 3 s. In 3PC, which requires bounded delays, messages are only duplicated and reordered within 20 ms. AC5
+/// must hold two minutes after the repair. Only these runs and the small worlds check each effect and each durable
+/// record.
+/// </remarks>
 public sealed class CommitSimulation
 {
     private readonly CommitSimulationWorld _world;

@@ -8,6 +8,12 @@ namespace GrainKeeper.Simulation.AtomicCommit;
 /// Checks the invariants of Paxos Commit in one transaction. A value is chosen in an instance when a majority of the
 /// acceptors has stored it in one ballot. Sets of acceptors are bit masks.
 /// </summary>
+/// <remarks>
+/// An acceptor keeps its promises, accepts only proposed values, and reports its latest ones. A leader proposes after a
+/// majority has promised, takes the value of the highest ballot, and counts only the acceptances of one ballot
+/// together. An instance chooses one value. A decision has a durable majority of one ballot, or a participant's own
+/// abort.
+/// </remarks>
 internal sealed class PaxosChecker(TransactionId id, int participants, int acceptors)
 {
     private readonly Ballot[] _promised = new Ballot[acceptors + 1];

@@ -15,6 +15,9 @@ namespace GrainKeeper.Simulation.Checking;
 /// <remarks>
 /// The sequence only grows, except when the operator declares a loss, or a standby commits a copy of the other
 /// ensemble's state.
+/// The properties are integrity, total order, agreement, local and global primary order, and primary integrity. A
+/// committed transaction is on the disks of a quorum, and in the log of every later leader. An epoch has one leader; a
+/// quorum has promised it, and has stored its history before it serves.
 /// </remarks>
 internal sealed class BroadcastChecker(EventLoop loop, QuorumConfiguration configuration)
 {

@@ -10,6 +10,11 @@ namespace GrainKeeper.Simulation.Checking;
 /// Checks the messages of ZAB's phases against the logs and disks. <see cref="BroadcastChecker"/> sees a wrong message
 /// only if a quorum depends on it.
 /// </summary>
+/// <remarks>
+/// A promise is durable before ACKEPOCH, and afterwards the learner acknowledges nothing to an earlier leader. A
+/// leader's initial history is the latest of a quorum, and no synchronization takes a part of it from a learner. A
+/// server acknowledges only what is on its disk: for NEWLEADER, both history and epoch.
+/// </remarks>
 internal sealed class PhaseChecker(BroadcastChecker broadcast)
 {
     private readonly Dictionary<(ServerId Learner, ServerId Leader, long Channel), ZabMessage.AckEpoch> _promises = [];

@@ -5,6 +5,20 @@ using GrainKeeper.Lab.Traces;
 namespace GrainKeeper.Simulation.Exploration;
 
 /// <summary>One transaction of a program, until workers and the operator have nothing left to do.</summary>
+/// <remarks>
+/// <para>
+/// A program or the worker crashes, or is suspended. Requests and answers are lost or late. A session expires, a
+/// standby is promoted without the last writes, or the servers return to a copy without the record. A database is down,
+/// is restored, or refuses to prepare. The operator acts only when all is quiet, and aborts unless a part has
+/// committed. A backup from before the preparation lacks its part of a commit, and only that part is excused.
+/// </para>
+/// <para>
+/// These worlds omit ServerDecider, scopes, MySQL, stale reads, cancelled waits, elections without a loss, a second
+/// worker, and calls of a branch to further services. Programs use DetectRollbacks, and their ids have the exact zxid
+/// of the record's creation. They ask only once more for an outcome in doubt. Direct tests cover ServerCommit and
+/// VoteDelivery.
+/// </para>
+/// </remarks>
 internal sealed class ProgramRun : IProgramEnvironment
 {
     /// <summary>A worker finishes a transaction in this time, and the request does not fail.</summary>

@@ -6,6 +6,20 @@ namespace GrainKeeper.Simulation.Exploration;
 /// <param name="Name">Its name on the command line.</param>
 /// <param name="Bound">The number of deviations in the gate.</param>
 /// <param name="Run">Runs a schedule, with a listener for the trace or null. Throws if a property is violated.</param>
+/// <remarks>
+/// <para>
+/// A message is lost, or repeated or delayed by 3 ms; or it waits, with all later ones, until the receiver's next timer
+/// has fired, or for 30 s. Messages that have waited arrive in order, without another deviation. Before a process
+/// sends, writes or reports a result, it can crash, and starts at once or after 30 s. A participant can vote No.
+/// </para>
+/// <para>
+/// Every run must end. A transaction has the outcome that it reports, and leaves no lock, record or timer. After an
+/// election all servers serve, and commit a write. Elections use the default algorithm, and only votes and the writes
+/// of epochs offer deviations. A fixed seed determines when a crash is noticed, and what it leaves of ZAB's unflushed
+/// writes; the log of a commit protocol loses all of them. Only seeded runs try participants that are read-only or
+/// databases, and writes with an unknown result.
+/// </para>
+/// </remarks>
 internal sealed record SmallWorld(string Name, int Bound, Action<Schedule, Action<string>?> Run)
 {
     public static IReadOnlyList<SmallWorld> All { get; } =

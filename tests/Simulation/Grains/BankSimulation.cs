@@ -9,6 +9,10 @@ namespace GrainKeeper.Simulation.Grains;
 /// Transfers between account grains: with faults, many at once, one at a time, and after a restore of the logs. The
 /// roles of the protocols, the claims and the activations are the product's; logs, calls and storage are models.
 /// </summary>
+/// <remarks>
+/// The total is constant, no balance is negative, no commit is applied twice, and a read shows all earlier commits.
+/// Every lock ends, and a transaction without a conflict or fault commits. 3PC meets only crashes of its roles.
+/// </remarks>
 internal sealed class BankSimulation
 {
     public const int Silos = 3;

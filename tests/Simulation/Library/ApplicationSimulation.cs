@@ -8,6 +8,11 @@ namespace GrainKeeper.Simulation.Library;
 /// Runs <see cref="Applications"/> on the real .NET client, against real cores and modelled databases, and checks what
 /// they compute. Every fifth seed has no faults, only deadlines, and must finish without a recovery worker.
 /// </summary>
+/// <remarks>
+/// Each number equals the count of its commits, none is issued twice, and a session reads its own commits. Every
+/// application commits again after the faults, and at the end no barrier and nothing prepared is left. The guarded
+/// database runs each command statement by statement; its crashes lose open transactions and unflushed claims.
+/// </remarks>
 public sealed class ApplicationSimulation
 {
     private const long Millisecond = EventLoop.Millisecond;

@@ -6,6 +6,12 @@ namespace GrainKeeper.Simulation.Library;
 /// Runs <see cref="Carts"/> while their processes and servers have faults, which must need no operator. After the
 /// repair, carts must commit although calls fail and responses are lost.
 /// </summary>
+/// <remarks>
+/// Callers make up to eight calls to a service with Continues, which has three instances and calls a further service.
+/// Exactly the calls that count commit, or none, and an action of AfterCommit runs only for these. A committed call has
+/// seen all earlier calls, and no failed one. Connections run one command at a time. At the end all are closed, and
+/// nothing is prepared.
+/// </remarks>
 public sealed class CartSimulation
 {
     private const long Millisecond = EventLoop.Millisecond;

@@ -9,6 +9,12 @@ namespace GrainKeeper.Simulation.Library;
 /// Runs programs that use the real .NET client with all its recipes, against real cores. Only the client's clock,
 /// transport and scheduler are replaced. In every fifth seed only the programs' threads stall, and no call may fail.
 /// </summary>
+/// <remarks>
+/// Programs lose links, are suspended, die, cancel calls after any step, and dispose of their client at any time. After
+/// every event, at most the permitted holders have an uncancelled Lost, and the node of each exists. Results follow the
+/// order of calls, each snapshot is the state at its zxid, only its session deletes a node, and calls fail only as
+/// documented. At the end all calls have returned, caches are current, and no ephemeral node is left.
+/// </remarks>
 public sealed class LibrarySimulation
 {
     private const long Millisecond = EventLoop.Millisecond;

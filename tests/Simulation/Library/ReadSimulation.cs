@@ -13,6 +13,12 @@ namespace GrainKeeper.Simulation.Library;
 /// Works read and change grains with calls that join by themselves, and catch their failures. The shipped
 /// <see cref="ClusterResource"/> releases and repeats their reads, while other transactions change the same states.
 /// </summary>
+/// <remarks>
+/// A failed call has no effect, and a work that has read its change aborts. A change commits only if the work's reads
+/// are still valid, except those that it has released for its own separate transaction. Without other transactions, a
+/// work never waits for its own read, and commits after a failed call. These works have no crashes, and await all their
+/// calls. The call filter and the grain's side need Orleans' runtime, so only Orleans.Tests runs them.
+/// </remarks>
 public sealed class ReadSimulation
 {
     private const long Millisecond = EventLoop.Millisecond;

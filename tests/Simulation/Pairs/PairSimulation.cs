@@ -15,6 +15,20 @@ namespace GrainKeeper.Simulation.Pairs;
 /// servers, links and disks fail and an operator works. The run checks that acknowledged writes stay, except as a
 /// promotion has announced; that a lock has one holder; that participants and callers agree; and that service resumes.
 /// </summary>
+/// <remarks>
+/// <para>
+/// Each tree of each ensemble has the checks of ZAB and a TreeModel. Its committed sequence may shrink only by a
+/// restored copy, by the loss that a RecoveryPlan states, or when it copies the other ensemble. Only one ensemble may
+/// acknowledge. A recovery must keep the longest readable history of a server that can lead. A promotion's loss bound
+/// may be wrong by the difference of the standby's clocks. Outcomes may differ after a manual decision, a restore that
+/// cuts a commit, or a promotion that has warned of inconsistent trees.
+/// </para>
+/// <para>
+/// In every fifth seed with programs, services also call each other; another fifth of those with a pair runs carts.
+/// Only two clients of each tree have all replies and events compared with the model, and the search for a linear order
+/// does not run. Runs omit the combinations of features that servers refuse, but check the refusals during a migration.
+/// </para>
+/// </remarks>
 internal sealed class PairSimulation
 {
     private const long FaultyTime = 40 * EventLoop.Second;
