@@ -34,13 +34,21 @@ public sealed partial class DocumentationLinkTests
     }
 
     [Fact]
-    public void Documentation_pages_named_in_code_exist()
+    public void Pages_and_headings_named_in_code_scripts_and_alarms_exist()
     {
-        var missing = Repository.SourceFiles("src").Concat(Repository.SourceFiles("tests"))
-            .SelectMany(f => NamedPage().Matches(File.ReadAllText(f)).Select(m => (File: f, Page: m.Value)))
-            .Where(n => !File.Exists(Path.Combine(Repository.Root, n.Page)))
-            .Select(n => $"{Repository.Relative(n.File)}: {n.Page}");
-        Assert.Empty(missing);
+        var pages = Pages().ToDictionary(p => p, p => Prose(File.ReadAllLines(p)).ToList());
+        var named = (
+            from file in Files("*")
+            from match in NamedPage().Matches(File.ReadAllText(file))
+            let heading = match.Groups["heading"]
+            select (File: file, Link: match.Groups["link"] + (heading.Success ? "#" + Anchor(heading.Value) : null)))
+            .ToList();
+
+        Assert.True(named.Count > 200, "too few names of pages were found");
+        Assert.Empty(
+            from name in named
+            where !Leads(Path.Combine(Repository.Root, "README.md"), name.Link, pages)
+            select $"{Repository.Relative(name.File)}: {name.Link}");
     }
 
     [Fact]
@@ -63,10 +71,14 @@ public sealed partial class DocumentationLinkTests
         Assert.Empty(tooLong);
     }
 
-    private static IEnumerable<string> Pages() =>
-        Folders.SelectMany(folder => Directory.EnumerateFiles(Path.Combine(Repository.Root, folder), "*.md", SearchOption.AllDirectories))
-            .Where(f => !Repository.Relative(f).Split('/').Any(part => part is "obj" or "bin"))
-            .Concat(Directory.EnumerateFiles(Repository.Root, "*.md"));
+    private static IEnumerable<string> Pages() => Files("*.md");
+
+    /// <summary>Returns the matching files of the repository, except the output of builds.</summary>
+    private static IEnumerable<string> Files(string pattern) => Folders
+        .Select(folder => Path.Combine(Repository.Root, folder))
+        .SelectMany(folder => Directory.EnumerateFiles(folder, pattern, SearchOption.AllDirectories))
+        .Where(f => !Repository.Relative(f).Split('/').Any(p => p is "obj" or "bin" or "__pycache__" or ['.', ..]))
+        .Concat(Directory.EnumerateFiles(Repository.Root, pattern));
 
     private static bool Leads(string page, string link, Dictionary<string, List<string>> pages)
     {
@@ -104,7 +116,7 @@ public sealed partial class DocumentationLinkTests
     [GeneratedRegex("`[^`]*`")]
     private static partial Regex CodeSpan();
 
-    [GeneratedRegex(@"docs/(use|inside)/[\w-]+\.md")]
+    [GeneratedRegex(@"('(?<heading>[A-Z][\w ]+)' in )?(?<link>docs/(use|inside)/[\w-]+\.md(#[\w-]+)?)")]
     private static partial Regex NamedPage();
 
     [GeneratedRegex(@"`(?:[\w.]+/)*(?<name>\w+Tests)(?:\.\w+…?)?`")]

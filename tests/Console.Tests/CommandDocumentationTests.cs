@@ -10,7 +10,7 @@ public sealed class CommandDocumentationTests
     private static readonly Dictionary<string, string> Pages = new(StringComparer.Ordinal)
     {
         ["digest"] = "security.md#the-administrators-password",
-        ["reconfig"] = "change-servers.md#add-and-remove-servers-at-run-time",
+        ["reconfig"] = "operations.md#add-and-remove-servers-at-run-time",
         ["restore"] = "backup.md#undo-a-mistake",
         ["backup"] = "backup.md#back-up-all-trees",
         ["verify"] = "backup.md#verify-a-backup",
@@ -20,15 +20,15 @@ public sealed class CommandDocumentationTests
         ["recover"] = "recovery.md#gk-recover",
         ["export"] = "backup.md#export-and-import",
         ["status"] = "monitoring.md#gk-status",
-        ["check"] = "production.md",
-        ["locks"] = "incidents.md#who-holds-this-lock",
-        ["du"] = "incidents.md#what-uses-the-memory",
-        ["sessions"] = "incidents.md#sessions",
+        ["check"] = "production.md#checklist",
+        ["locks"] = "monitoring.md#who-holds-this-lock",
+        ["du"] = "monitoring.md#what-uses-the-memory",
+        ["sessions"] = "monitoring.md#sessions",
         ["tx"] = "transactions.md",
         ["log"] = "backup.md#inspect-a-data-directory",
-        ["migrate"] = "migrate.md",
+        ["migrate"] = "from-zookeeper.md#migrate-a-running-ensemble",
         ["certs"] = "security.md#certificates",
-        ["standby"] = "standby.md",
+        ["standby"] = "two-sites.md#a-standby-ensemble",
         ["lab"] = "lab.md",
     };
 

@@ -5,7 +5,7 @@ using GrainKeeper.Silo.Configuration;
 namespace GrainKeeper.Console.Tests;
 
 /// <summary>
-/// The ensemble of docs/use/first-ensemble.md, in this process. bash expands the page's commands, and this class runs
+/// The ensemble of docs/use/production.md, in this process. bash expands the page's commands, and this class runs
 /// those of <c>gk</c> with the page's configuration files. <c>packaging/guide</c> runs the whole page with packages.
 /// </summary>
 public sealed class FirstEnsemble : IAsyncLifetime
@@ -23,7 +23,7 @@ public sealed class FirstEnsemble : IAsyncLifetime
     private string[] _options = [];
 
     /// <summary>The commands of the page until the ensemble is ready.</summary>
-    public static string Script { get; } = string.Join('\n', Repository.Read("docs/use/first-ensemble.md")
+    public static string Script { get; } = string.Join('\n', Repository.Read("docs/use/production.md")
         .Split("## Connect")[0].Split('\n').Where(l => l is [' ', ' ', ' ', ' ', ..]).Select(l => l[4..]));
 
     /// <summary>The silo port of all servers. The other ports follow it.</summary>

@@ -118,7 +118,7 @@ class MySql(Server):
         self.initialize().start().sql(f"CREATE USER shop IDENTIFIED BY '{password}'; CREATE USER replica; "
                                       'GRANT REPLICATION SLAVE ON *.* TO replica'
                                       + ('; GRANT XA_RECOVER_ADMIN ON *.* TO shop' if MYSQLD else ''))
-        manual = (pathlib.Path(__file__).resolve().parents[2] / 'docs/use/transactions-mysql.md').read_text()
+        manual = (pathlib.Path(__file__).resolve().parents[2] / 'docs/use/transactions-programs.md').read_text()
         for database in DATABASES:
             self.sql(f'CREATE DATABASE {database}; GRANT SELECT, INSERT, DELETE ON {database}.* TO shop')
             self.sql(f"{TABLE}; {re.search('```sql(.*?)```', manual, re.S)[1]}", database)

@@ -6,7 +6,7 @@ using Xunit.Abstractions;
 
 namespace GrainKeeper.Differential.Tests;
 
-/// <summary>Sends the same random requests to a real ZooKeeper 3.8 and to a GrainKeeper server. docs/use/wire-differences.md lists the permitted differences.</summary>
+/// <summary>Sends the same random requests to a real ZooKeeper 3.8 and to a GrainKeeper server. docs/use/from-zookeeper.md#differences-for-clients lists the permitted differences.</summary>
 [Collection(ServersCollection.Name)]
 [Trait("Tier", "Full")]
 public sealed class DifferentialTests(ServerPair servers, ITestOutputHelper output)

@@ -21,7 +21,7 @@ public sealed class ExampleDatabases : IAsyncLifetime
     {
         _postgres = await ExternalStoreProcess.StartPostgresAsync("shared_buffers=2MB");
         using var directory = new TemporaryDirectory();
-        await File.WriteAllTextAsync(directory.Below("setup.sql"), ScriptOf("docs/use/setup.md"));
+        await File.WriteAllTextAsync(directory.Below("setup.sql"), ScriptOf("docs/use/tutorial.md"));
         var address = $"postgresql://gk@127.0.0.1:{_postgres.Port}/postgres";
         await ChildProcess.RunAsync("psql", ["-v", "ON_ERROR_STOP=1", "-f", directory.Below("setup.sql"), address]);
         await _postgres.StartAgainAsync();
@@ -33,6 +33,6 @@ public sealed class ExampleDatabases : IAsyncLifetime
         _mySql = await ExternalStoreProcess.StartMySqlAsync();
         SnippetAttribute.MySql = $"Server=127.0.0.1;Port={_mySql.Port}";
         await using var root = new MySqlConnector.MySqlConnection(SnippetAttribute.MySql + ";User=root;Pooling=false");
-        await Dapper.SqlMapper.ExecuteAsync(root, ScriptOf("docs/use/transactions-mysql.md"));
+        await Dapper.SqlMapper.ExecuteAsync(root, ScriptOf("docs/use/transactions-programs.md"));
     }
 }

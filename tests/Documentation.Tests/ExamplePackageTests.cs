@@ -6,10 +6,7 @@ namespace GrainKeeper.Documentation.Tests;
 [Trait("Tier", "Full")]
 public sealed partial class ExamplePackageTests
 {
-    /// <summary>
-    /// The manual and the packages' pages. Aspire.Tests compiles the examples for Aspire, and Process.Tests compares
-    /// the copies of a sample's files with these files.
-    /// </summary>
+    /// <summary>The manual and the packages' pages. Aspire.Tests compiles the examples for Aspire.</summary>
     public static TheoryData<string> Pages => [.. Files("docs/use", "*.md").Concat(Files("src", "README.md"))
         .Where(page => !page.StartsWith("src/Aspire/", StringComparison.Ordinal))
         .Where(page => Repository.Read(page).Contains("```csharp", StringComparison.Ordinal))];
@@ -89,7 +86,7 @@ public sealed partial class ExamplePackageTests
 
     [GeneratedRegex(
         @"^ *dotnet new (?<template>console|web)\b|^ *dotnet add package (?<package>\S+)"
-            + @"|^```csharp(?! aspire| sample)[^\n]*\n(?<code>.*?)^```",
+            + @"|^```csharp(?! aspire)[^\n]*\n(?<code>.*?)^```",
         RegexOptions.Multiline | RegexOptions.Singleline)]
     private static partial Regex Step();
 

@@ -113,17 +113,14 @@ public sealed class MessageSampleTests(MessageSampleTests.Servers servers)
     }
 
     [Theory]
-    [InlineData("CapAdapter.cs", "CapService.cs", "Dispatcher>()")]
-    [InlineData("WolverineAdapter.cs", "WolverineService.cs", "WolverineAdapter<Store>")]
-    public void Manual_shows_an_adapter_and_its_registration_as_in_the_sample(string adapter, string host, string name)
+    [InlineData("CapService.cs", "Dispatcher>()")]
+    [InlineData("WolverineService.cs", "WolverineAdapter<Store>")]
+    public void Manual_registers_an_adapter_as_the_sample_does(string host, string name)
     {
-        var page = Repository.Read("docs/use/transactions-messages.md");
-        var text = Repository.Read("samples/Messages/" + adapter)
-            .Replace("namespace GrainKeeper.Samples.Messages;\n\n", string.Empty, Ordinal);
+        var page = Repository.Read("docs/use/transactions-services.md");
         var registration = Repository.Read("samples/Messages/" + host).Split('\n')
             .Single(line => line.Contains(name, Ordinal));
 
-        Assert.Contains($"```csharp sample\n{text}```", page, Ordinal);
         Assert.Contains($"`{registration.Trim()}`", page, Ordinal);
     }
 

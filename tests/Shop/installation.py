@@ -116,7 +116,7 @@ class Installation:
         nodes += ['archive', *(f'archive/{n} {"a" * 400}' for n in range(ARCHIVE))]
         self.gk('shell', user=self.team, text=''.join(f'create /{node}\n' for node in nodes))
         self.configure()
-        settings = json.loads(self.localize(manual('first-ensemble.md').split('```json')[1].split('```')[0]))
+        settings = json.loads(self.localize(manual('production.md').split('```json')[1].split('```')[0]))
         levels = {'Default': 'Warning', 'GrainKeeper': 'Information'}
         settings |= {'postgres': self.database.connection_string, 'Logging': {'LogLevel': levels}}
         (self.folder / 'appsettings.json').write_text(json.dumps(settings))
@@ -134,7 +134,7 @@ class Installation:
 
     def found_ensemble(self):
         """bash expands the page's commands. The check for production runs at the end, after the upgrade."""
-        page = self.localize(manual('first-ensemble.md').split('## Connect')[0])
+        page = self.localize(manual('production.md').split('## Connect')[0])
         recorder = r'''apt-get() { :; }; scp() { :; }; ssh() { [[ $2 != cat* ]] || cat >server$id.cfg; }
                        gk() { printf '%s\t' "$@"; echo; }'''
         for line in self.run('bash', '-ec', '\n'.join([recorder, *re.findall('^    (.*)', page, re.M)])).splitlines():

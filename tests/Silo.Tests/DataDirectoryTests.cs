@@ -24,7 +24,7 @@ public sealed class DataDirectoryTests : IDisposable
         var place = Path.GetDirectoryName($"{_root}/data/{file}");
         Assert.Equal(
             $"dataDir: {place} contains data of ZooKeeper, which a server cannot read: clients would see an empty tree; import it with: import --from {_root}/data --data NEW --id N, "
-            + $"and set dataDir=NEW (docs/use/import.md); to start with an empty tree, use an empty directory or move {place} away",
+            + $"and set dataDir=NEW (docs/use/from-zookeeper.md#import-a-stopped-ensemble); to start with an empty tree, use an empty directory or move {place} away",
             error[(error.IndexOf("zoo.cfg:", StringComparison.Ordinal) is var at and >= 0 ? at : 0)..].Replace($"zoo.cfg:1: dataDir = '{_root}/data'", "dataDir", StringComparison.Ordinal));
     }
 

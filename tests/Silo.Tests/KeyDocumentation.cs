@@ -17,7 +17,7 @@ internal static class KeyDocumentation
         [TableOf("Keys that concern clients", IgnoredZooKeeperKeys.OfClients), TableOf("Keys that concern servers", IgnoredZooKeeperKeys.OfServers)];
 
     private static GeneratedTable TableOf(string heading, IEnumerable<IgnoredZooKeeperKeys> groups) => new(
-        "docs/use/zookeeper-keys.md",
+        "docs/use/configuration.md",
         heading,
         ["key", "behaviour and alternative"],
         groups.Select(g => new[] { Code(g.Keys), g.Alternative == "no action needed" ? g.ActualBehavior : $"{g.ActualBehavior}; {g.Alternative}" }));

@@ -67,7 +67,7 @@ tests:
               summary: "postgres.a has held a prepared transaction for minutes"
               description: "a database has held the locks of a prepared transaction for more than 5 minutes"
               remedy: "run `gk tx databases`"
-              manual: "docs/use/transactions-postgres.md"
+              manual: "docs/use/transactions-servers.md"
       - { eval_time: 14m, alertname: GrainKeeperDatabasePrepared, exp_alerts: [] }
       - { eval_time: 5m, alertname: GrainKeeperUnfinished, exp_alerts: [] }
       - eval_time: 7m
@@ -117,7 +117,7 @@ tests:
               summary: "If a fails, tree root has no leader: the witness has dropped writes that the other servers lack"
               description: "if the leader fails, no other server can lead: they lack writes that the witness has dropped"
               remedy: "start the others; do not restart the leader until one has caught up"
-              manual: "docs/use/witness.md"
+              manual: "docs/use/two-sites.md#when-the-witness-cannot-help"
       - { eval_time: 4m, alertname: GrainKeeperElections, exp_alerts: [] }
       - eval_time: 8m
         alertname: GrainKeeperElections
@@ -154,7 +154,7 @@ tests:
               summary: "a uses 90% of its memory"
               description: "the process needs nearly all memory"
               remedy: "add memory; after a deletion of millions of nodes, restart the server"
-              manual: "docs/use/overload.md#capacity-for-data"
+              manual: "docs/use/operations.md#capacity-for-data"
       - { eval_time: 22m, alertname: GrainKeeperMemory, exp_alerts: [] }
       - eval_time: 33m
         alertname: GrainKeeperMemory
@@ -164,7 +164,7 @@ tests:
               summary: "a uses 97% of its memory"
               description: "the process needs nearly all memory"
               remedy: "add memory; after a deletion of millions of nodes, restart the server"
-              manual: "docs/use/overload.md#capacity-for-data"
+              manual: "docs/use/operations.md#capacity-for-data"
       - { eval_time: 40m, alertname: GrainKeeperMemory, exp_alerts: [] }
       - eval_time: 8m
         alertname: GrainKeeperNoRoom
@@ -174,7 +174,7 @@ tests:
               summary: "a has no capacity left for more data in tree root"
               description: "new data is refused for lack of memory or disk space"
               remedy: "delete nodes, or add capacity"
-              manual: "docs/use/overload.md#capacity-for-data"
+              manual: "docs/use/operations.md#capacity-for-data"
       - { eval_time: 20m, alertname: GrainKeeperNoRoom, exp_alerts: [] }
       - eval_time: 8m
         alertname: GrainKeeperStandbyBehind
@@ -184,7 +184,7 @@ tests:
               summary: "The standby's copy of tree root is 60000 ms old"
               description: "the standby's copy is older than 10 s"
               remedy: "check the network and the standby's disks"
-              manual: "docs/use/standby.md"
+              manual: "docs/use/two-sites.md#a-standby-ensemble"
       - { eval_time: 15m, alertname: GrainKeeperStandbyBehind, exp_alerts: [] }
       - eval_time: 8m
         alertname: GrainKeeperStandbyAway

@@ -89,7 +89,7 @@ groups:
           summary: "If {{ $labels.instance }} fails, tree {{ $labels.tree }} has no leader: the witness has dropped writes that the other servers lack"
           description: "if the leader fails, no other server can lead: they lack writes that the witness has dropped"
           remedy: "start the others; do not restart the leader until one has caught up"
-          manual: "docs/use/witness.md"
+          manual: "docs/use/two-sites.md#when-the-witness-cannot-help"
       - alert: GrainKeeperElections
         # Each new leader increases the epoch, and unlike a counter the epoch survives restarts. A switch to a standby skips thousands.
         expr: max by (ensemble, tree) (max_over_time(grainkeeper_tree_epoch[10m]) - min_over_time(grainkeeper_tree_epoch[10m])) > 3 < 1000
@@ -122,7 +122,7 @@ groups:
           summary: "The disk of {{ $labels.instance }} is filling up: {{ with printf `grainkeeper_disk_free_bytes{instance='%s'}` $labels.instance | query }}{{ . | first | value | humanize1024 }}{{ end }}B are free"
           description: "logs and snapshots may need more space than is free"
           remedy: "free space, or move the data"
-          manual: "docs/use/change-servers.md#a-larger-disk"
+          manual: "docs/use/operations.md#a-larger-disk"
       - alert: GrainKeeperDiskFullSoon
         expr: predict_linear(grainkeeper_disk_free_bytes[30m], 4 * 3600) < 0 and grainkeeper_disk_free_bytes < 0.25 * grainkeeper_disk_size_bytes
         for: 5m
@@ -131,7 +131,7 @@ groups:
           summary: "The disk of {{ $labels.instance }} will be full within four hours; new data is refused earlier"
           description: "the disk will be full within four hours; new data is refused earlier"
           remedy: "free space or move the data immediately"
-          manual: "docs/use/change-servers.md#a-larger-disk"
+          manual: "docs/use/operations.md#a-larger-disk"
       - alert: GrainKeeperSlowDisk
         expr: rate(fsynctime_sum[5m]) / rate(fsynctime_count[5m]) > 50 and on (instance) grainkeeper_tree_serves
         for: 5m
@@ -164,7 +164,7 @@ groups:
           summary: "{{ $labels.instance }} gets more requests than it can serve"
           description: "clients send too much, and are delayed"
           remedy: "`/readyz` names the busiest client"
-          manual: "docs/use/overload.md"
+          manual: "docs/use/operations.md#overload"
       - alert: GrainKeeperMemory
         expr: >-
           max by (instance) (jvm_memory_bytes_used{job="grainkeeper",area="heap"} / jvm_memory_bytes_max) > 0.75 or
@@ -175,7 +175,7 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory"
           description: "the process needs nearly all memory"
           remedy: "add memory; after a deletion of millions of nodes, restart the server"
-          manual: "docs/use/overload.md#capacity-for-data"
+          manual: "docs/use/operations.md#capacity-for-data"
       - alert: GrainKeeperNoRoom
         expr: >-
           grainkeeper_tree_room_bytes < 16e6 and grainkeeper_tree_room_bytes / on (instance) group_left
@@ -186,7 +186,7 @@ groups:
           summary: "{{ $labels.instance }} has no capacity left for more data in tree {{ $labels.tree }}"
           description: "new data is refused for lack of memory or disk space"
           remedy: "delete nodes, or add capacity"
-          manual: "docs/use/overload.md#capacity-for-data"
+          manual: "docs/use/operations.md#capacity-for-data"
       - alert: GrainKeeperQuota
         expr: max by (ensemble, tree) (grainkeeper_tree_quota_used) >= 0.9
         for: 1m
@@ -195,7 +195,7 @@ groups:
           summary: "A subtree of tree {{ $labels.tree }} uses {{ $value | humanizePercentage }} of its quota"
           description: "a quota is nearly full; at a hard limit writes fail"
           remedy: "find it with `gk listquota`; delete nodes, or raise it"
-          manual: "docs/use/sharing.md#add-a-team"
+          manual: "docs/use/security.md#add-a-team"
       - alert: GrainKeeperFiles
         expr: open_file_descriptor_count / max_file_descriptor_count > 0.8 and on (instance) grainkeeper_tree_serves
         labels: { severity: warn }
@@ -219,7 +219,7 @@ groups:
           summary: "{{ $labels.participant }} has held a prepared transaction for minutes"
           description: "a database has held the locks of a prepared transaction for more than 5 minutes"
           remedy: "run `gk tx databases`"
-          manual: "docs/use/transactions-postgres.md"
+          manual: "docs/use/transactions-servers.md"
       - alert: GrainKeeperUnfinished
         expr: max by (ensemble, tree) (grainkeeper_tree_enlisted_age_seconds) > 300 or max by (database) (grainkeeper_client_transactions_age_seconds) > 300
         labels: { severity: warn }
@@ -236,7 +236,7 @@ groups:
           summary: "{{ $value }} participants with the log tree {{ $labels.tree }} cannot carry out a decision"
           description: "a grain or database fails to apply a decided transaction"
           remedy: "run `gk tx list`, and `gk tx show` for the exception"
-          manual: "docs/use/transactions-grains.md#when-a-commit-cannot-be-applied"
+          manual: "docs/use/transactions-servers.md#when-a-commit-cannot-be-applied"
       - alert: GrainKeeperContradiction
         expr: increase(grainkeeper_transactions_contradictions_total[1h]) > 0
         labels: { severity: page }
@@ -253,7 +253,7 @@ groups:
           summary: "The standby's copy of tree {{ $labels.tree }} is {{ $value }} ms old"
           description: "the standby's copy is older than 10 s"
           remedy: "check the network and the standby's disks"
-          manual: "docs/use/standby.md"
+          manual: "docs/use/two-sites.md#a-standby-ensemble"
       - alert: GrainKeeperStandbyAway
         expr: grainkeeper_tree_standby_connected == 0
         for: 1m

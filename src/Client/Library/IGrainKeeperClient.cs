@@ -267,7 +267,7 @@ public interface IGrainKeeperClient : IAsyncDisposable
     /// <param name="cancellationToken">Cancels the wait.</param>
     Task<NodeData> GetConfigurationAsync(CancellationToken cancellationToken = default);
 
-    /// <summary>Changes the ensemble's servers while they run (docs/use/change-servers.md). Requires administrator permissions; the tree must be the root tree.</summary>
+    /// <summary>Changes the ensemble's servers while they run (docs/use/operations.md#change-servers). Requires administrator permissions; the tree must be the root tree.</summary>
     /// <param name="joining">Servers to add or to give another role, separated by commas: <c>server.4=host:2888:3888:participant;2181</c>; null for none.</param>
     /// <param name="leaving">Ids of servers to remove, separated by commas; null for none.</param>
     /// <param name="newMembers">The complete new list, separated by commas; null to change the present one.</param>

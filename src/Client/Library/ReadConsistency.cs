@@ -1,6 +1,6 @@
 namespace GrainKeeper.Client;
 
-/// <summary>What a read guarantees. Stronger guarantees cost more: see docs/use/consistency.md.</summary>
+/// <summary>What a read guarantees. Stronger guarantees cost more: see docs/use/client.md#read-consistency.</summary>
 public enum ReadConsistency
 {
     /// <summary>

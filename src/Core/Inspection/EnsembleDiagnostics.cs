@@ -172,7 +172,7 @@ internal static class EnsembleDiagnostics
 
         var delay = pair.Delay < 0 ? string.Empty : string.Create(CultureInfo.InvariantCulture, $", {pair.Delay / 1_000.0:0.0} s behind");
         var summary = !pair.IsActive ? $" {name} is the standby of {other}{delay}." : $" {other} is its standby.";
-        var finding = pair.ServerListProblem.Length > 0 ? new Finding(HealthLevel.Weakened, $"Neither 'gk standby switch' nor a restart of all servers is possible: {pair.ServerListProblem}.", "See docs/use/standby.md.")
+        var finding = pair.ServerListProblem.Length > 0 ? new Finding(HealthLevel.Weakened, $"Neither 'gk standby switch' nor a restart of all servers is possible: {pair.ServerListProblem}.", "See docs/use/two-sites.md#a-standby-ensemble.")
             : !pair.IsActive && (pair.ContactAge is < 0 or > LongSilence) ? new Finding(
                 HealthLevel.Weakened, $"{name} has no contact with {other}: {(pair.Problem.Length > 0 ? pair.Problem : "it does not answer")}.", $"Repair the connection. If {other} is lost, 'gk standby promote' makes {name} active.")
             : pair.IsActive && !pair.Serves ? new Finding(

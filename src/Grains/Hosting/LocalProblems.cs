@@ -17,7 +17,8 @@ internal static class LocalProblems
     private static readonly ServerProblem Overload = new(
         nameof(ProblemKind.Overload),
         "clients send more requests than the server can process",
-        "Find them with 'gk top' and reduce their load, or find out why the servers are slow (docs/use/overload.md)");
+        "Find them with 'gk top' and reduce their load, or find out why the servers are slow "
+            + "(docs/use/operations.md#overload)");
 
     /// <summary>Returns the present problems.</summary>
     public static IEnumerable<ServerProblem> Find(IServiceProvider services)

@@ -168,7 +168,7 @@ internal sealed partial class SnapshotCommands(ServerConfiguration configuration
         var max = MemoryBudget / CostOfFile;
         if (context.Request.ContentLength is { } length && length > max)
         {
-            return new SnapshotCommandResult(StatusCodes.Status413PayloadTooLarge, $"the snapshot has {length} bytes, but the remaining memory allows only {max}: import it into stopped servers (docs/use/import.md), or add memory");
+            return new SnapshotCommandResult(StatusCodes.Status413PayloadTooLarge, $"the snapshot has {length} bytes, but the remaining memory allows only {max}: import it into stopped servers (docs/use/from-zookeeper.md#import-a-stopped-ensemble), or add memory");
         }
 
         context.Features.Get<IHttpMaxRequestBodySizeFeature>()?.MaxRequestBodySize = Math.Max(max, 1);

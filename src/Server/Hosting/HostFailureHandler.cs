@@ -67,7 +67,7 @@ internal sealed class ExitingFailureHandler : IServerFailureHandler
         error is StorageException ? ExitCodes.CannotStart : ExitCodes.Fatal,
         $"FATAL {message.ReplaceLineEndings(" ")} ({error.GetType().Name}: {error.Message.ReplaceLineEndings(" ")}){(IsOutOfMemory(error) ? Remedy : string.Empty)}");
 
-    private static string Remedy => FormattableString.Invariant($". Its heap is limited to {GC.GetGCMemoryInfo().TotalAvailableMemoryBytes >> 20} MB: give it more memory (docs/use/overload.md)");
+    private static string Remedy => FormattableString.Invariant($". Its heap is limited to {GC.GetGCMemoryInfo().TotalAvailableMemoryBytes >> 20} MB: give it more memory (docs/use/operations.md#overload)");
 
     private static bool IsOutOfMemory(Exception? error) => error is OutOfMemoryException || (error is not null && IsOutOfMemory(error.InnerException));
 }

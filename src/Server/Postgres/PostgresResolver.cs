@@ -182,7 +182,7 @@ internal sealed class PostgresResolver(PostgresParticipant database, PostgresFen
                 {
                     logger.LogError(
                         "{Database}: {Gid} was prepared {Age} s ago, and is no longer in the log. It was finished, and has reappeared with a standby or a backup that lacked the last writes, or its tree was " +
-                        "restored, promoted or recreated. It holds its locks until an administrator finishes it with the decision of the other participants of {Id}: COMMIT PREPARED or ROLLBACK PREPARED (docs/use/transactions-postgres.md)",
+                        "restored, promoted or recreated. It holds its locks until an administrator finishes it with the decision of the other participants of {Id}: COMMIT PREPARED or ROLLBACK PREPARED (docs/use/transactions-servers.md#watch)",
                         database.Options,
                         mark.Gid,
                         prepared.Age / 1000,

@@ -10,7 +10,7 @@ namespace GrainKeeper.Storage.ZooKeeper;
 
 /// <summary>
 /// Converts the data directory of a stopped GrainKeeper server, including all sessions, to a data directory from which ZooKeeper servers can start.
-/// See docs/use/migrate.md.
+/// See docs/use/from-zookeeper.md.
 /// </summary>
 internal static class ZooKeeperExport
 {

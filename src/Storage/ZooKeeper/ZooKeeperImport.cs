@@ -10,7 +10,7 @@ using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Storage.ZooKeeper;
 
-/// <summary>Creates a server's data directory from that of a stopped ZooKeeper server, 3.4 to 3.9. See docs/use/import.md.</summary>
+/// <summary>Creates a server's data directory from that of a stopped ZooKeeper server, 3.4 to 3.9. See docs/use/from-zookeeper.md.</summary>
 /// <remarks>
 /// It accepts a dataDir or the version-2 in it, and snapshots compressed by gzip. Without a snapshot, it needs the
 /// whole log from the first transaction. The parents of dropped ephemeral nodes count them as deleted children, but

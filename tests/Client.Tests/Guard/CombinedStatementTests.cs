@@ -10,7 +10,7 @@ using Microsoft.EntityFrameworkCore.Storage;
 
 namespace GrainKeeper.Client.Tests.Guard;
 
-/// <summary>Tests the commands that claim or check many locks, and the costs in docs/use/costs.md.</summary>
+/// <summary>Tests the commands that claim or check many locks, and the costs in docs/use/client.md.</summary>
 [Collection(nameof(GuardDatabases))]
 [Trait("Tier", "Full")]
 public sealed class CombinedStatementTests(GuardDatabases databases) : RecipeTest

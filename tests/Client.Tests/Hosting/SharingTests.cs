@@ -12,11 +12,11 @@ using Microsoft.Extensions.Hosting;
 
 namespace GrainKeeper.Client.Tests.Hosting;
 
-/// <summary>Runs the commands and settings of the page on sharing an ensemble for two teams.</summary>
+/// <summary>Runs the commands and settings of "Teams and ACLs" in the manual for two teams.</summary>
 [Trait("Tier", "Full")]
 public sealed partial class SharingTests : IAsyncLifetime
 {
-    private static readonly string Page = File.ReadAllText(Path.Combine(Repository.Root, "docs/use/sharing.md"));
+    private static readonly string Page = Repository.Read("docs/use/security.md").Split("## Teams and ACLs")[1];
     private TestSilo _silo = null!;
 
     private TemporaryDirectory Certificates { get; } = new();

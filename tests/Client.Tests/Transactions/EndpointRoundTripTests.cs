@@ -6,7 +6,7 @@ using Npgsql;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
-/// <summary>Counts what joined endpoints send to PostgreSQL, for docs/use/costs.md.</summary>
+/// <summary>Counts what joined endpoints send to PostgreSQL, for docs/use/client.md#costs-of-calls.</summary>
 [Collection(nameof(ShopDatabases))]
 [Trait("Tier", "Full")]
 public sealed class EndpointRoundTripTests(ShopDatabases shop, GrainKeeperTestServer server)

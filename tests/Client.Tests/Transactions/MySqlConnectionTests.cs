@@ -339,7 +339,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         var name = Assert.Single(await _server.QueryAsync("XA RECOVER"))[3]!;
 
         var (listed, shown) = (await Gk.RunAsync(silo, ["tx", "list"]), await Gk.RunAsync(silo, ["tx", "show", name]));
-        var page = await File.ReadAllTextAsync(Path.Combine(Repository.Root, "docs/use/transactions-mysql.md"));
+        var page = await File.ReadAllTextAsync(Path.Combine(Repository.Root, "docs/use/transactions-in-doubt.md"));
         await _server.RunAsync(page.Split('`').Single(s => s.StartsWith("XA COMMIT '", StringComparison.Ordinal))
             .Replace("ID", id, StringComparison.Ordinal)
             .Replace("0123456789abcdef", name.Split('@')[1], StringComparison.Ordinal));
@@ -427,7 +427,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
             "CREATE DATABASE plain; CREATE TABLE plain.taken (id int PRIMARY KEY); "
             + "GRANT SELECT, INSERT, DELETE ON plain.* TO 'shop'@'localhost'");
         await AssertRefusedAsync(_server.TextOf("plain"), null, "let an administrator run CREATE TABLE");
-        var page = await File.ReadAllTextAsync(Path.Combine(Repository.Root, "docs/use/transactions-mysql.md"));
+        var page = await File.ReadAllTextAsync(Path.Combine(Repository.Root, "docs/use/transactions-programs.md"));
         await _server.RunAsync("USE plain; " + page.Split("```sql")[1].Split("```")[0].Trim());
         await using var plain = new MySqlConnection(_server.TextOf("plain"));
         await using var transaction = Begin(await ConnectAsync());

@@ -89,7 +89,7 @@ public sealed class AdminServerTests
         }
 
         const string Ready = "ready: leads tree root\n";
-        const string Busy = "clients send more requests than the server can process: 10000 requests are waiting, and the server reads nothing more from 20 clients until these are answered. Reduce the load of the clients, or find out why the servers are slow (docs/use/overload.md)";
+        const string Busy = "clients send more requests than the server can process: 10000 requests are waiting, and the server reads nothing more from 20 clients until these are answered. Reduce the load of the clients, or find out why the servers are slow (docs/use/operations.md#overload)";
         Assert.Equal(Ready, await ReadHealthAsync(20));
         Assert.Equal(Ready, await ReadHealthAsync(0));
         Assert.Equal(Ready, await ReadHealthAsync(20));
@@ -115,7 +115,7 @@ public sealed class AdminServerTests
         }
 
         const string Ready = "ready: leads tree root\n";
-        const string Rest = "MB more data in memory and on disk, and refuse requests that need more (SystemError). Delete unused nodes, free disk space, or enlarge the disks or the memory (docs/use/overload.md)";
+        const string Rest = "MB more data in memory and on disk, and refuse requests that need more (SystemError). Delete unused nodes, free disk space, or enlarge the disks or the memory (docs/use/operations.md#overload)";
         Assert.Equal(Ready, await ReadHealthAsync(100 << 20));
         Assert.Equal($"{Ready}warning: the servers have capacity for 99 {Rest}\n", await ReadHealthAsync((100 << 20) - 1));
         Assert.Equal($"{Ready}warning: the servers have capacity for 0 {Rest}\n", await ReadHealthAsync(-5 << 20));

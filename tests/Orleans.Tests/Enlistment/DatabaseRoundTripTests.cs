@@ -3,7 +3,7 @@ using Npgsql;
 
 namespace GrainKeeper.Orleans.Tests.Enlistment;
 
-/// <summary>Counts what enlisted connections and grains send to their databases, for docs/use/costs.md.</summary>
+/// <summary>Counts what enlisted connections and grains send to their databases, for docs/use/client.md.</summary>
 [Collection(nameof(GrainKeeperFixture))]
 [Trait("Tier", "Full")]
 public sealed class DatabaseRoundTripTests(GrainKeeperFixture keeper)

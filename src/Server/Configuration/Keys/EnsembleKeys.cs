@@ -49,12 +49,13 @@ internal static class EnsembleKeys
             new NumberKey(
                 "standby.lease", "ms", MinLease, StandbyRecord.MaxLease, null,
                 "the servers stop serving after this time without contact with a majority of the "
-                    + "[standby](standby.md)'s servers. Applies to the next `gk standby follow`. Ensemble-wide",
+                    + "[standby](two-sites.md#a-standby-ensemble)'s servers. Applies to the next "
+                    + "`gk standby follow`. Ensemble-wide",
                 (c, v) => c with { StandbyLease = (int)v }) { Absent = 0 },
             KeyFactories.Replica.Switch(
                 "standby.required", o => o.RequiresPair,
                 "refuse clients until the ensemble has joined a pair, as a "
-                    + "[rebuilt region](standby.md#rebuild-a-region) must. Set it on all servers",
+                    + "[rebuilt region](two-sites.md#rebuild-a-region) must. Set it on all servers",
                 (o, on) => o with { RequiresPair = on }),
         ],
         Read);

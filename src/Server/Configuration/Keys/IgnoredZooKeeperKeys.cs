@@ -1,6 +1,6 @@
 namespace GrainKeeper.Silo.Configuration;
 
-/// <summary>ZooKeeper keys that are accepted but have no effect. In the order of docs/use/zookeeper-keys.md.</summary>
+/// <summary>ZooKeeper keys that are accepted but have no effect. In the order of docs/use/configuration.md.</summary>
 /// <param name="ActualBehavior">The behaviour of this server, independent of the value.</param>
 /// <param name="Alternative">What an operator can do instead.</param>
 /// <param name="Keys">The keys, including equivalent Java system properties.</param>
@@ -72,7 +72,8 @@ internal sealed record IgnoredZooKeeperKeys(string ActualBehavior, string Altern
         new("observers also write logs and snapshots", Nothing, "syncEnabled", "observer.syncEnabled"),
         new("see the metric fsynctime", Nothing, "fsync.warningthresholdms"),
         new("this is not configurable", Nothing, "initialConfig", "version"),
-        new("the configuration file has the server list", "see docs/use/change-servers.md", "standaloneEnabled"),
+        new("the configuration file has the server list", "see docs/use/operations.md#change-servers",
+            "standaloneEnabled"),
         new("a server line has one address", "use one that moves with the server", "multiAddress.enabled", "multiAddress.reachabilityCheckEnabled", "multiAddress.reachabilityCheckTimeoutMs"),
         new("two servers serve only while both run", "use three servers", "oraclePath"),
         new("the leader also serves clients", "omit it from connect strings", "leaderServes"),

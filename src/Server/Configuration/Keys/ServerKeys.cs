@@ -122,7 +122,7 @@ internal static class ServerKeys
         {
             values.Error(
                 logs == data ? DataDir : DataLogDir, $"{logs} contains trees.import of an interrupted import: the server would start empty",
-                "remove trees.import and import again (docs/use/import.md)");
+                "remove trees.import and import again (docs/use/from-zookeeper.md#import-a-stopped-ensemble)");
             return;
         }
 
@@ -147,7 +147,7 @@ internal static class ServerKeys
                 var apart = logs == data ? string.Empty : $" --log-dir {ShellWord.Quote(logs)}";
                 var take = found.CanBeImported
                     ? $"import it with: import --from {ShellWord.Quote(data)}{apart} --data NEW --id N, "
-                        + "and set dataDir=NEW (docs/use/import.md)"
+                        + "and set dataDir=NEW (docs/use/from-zookeeper.md#import-a-stopped-ensemble)"
                     : "copy its nodes with a client";
                 values.Error(
                     directory == data ? DataDir : DataLogDir, $"{found.Place} contains data of {found.Product}, which a server cannot read: clients would see an empty tree",

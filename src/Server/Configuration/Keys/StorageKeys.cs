@@ -57,7 +57,7 @@ internal static class StorageKeys
                 "check the files for damage at this rate; 0 = never",
                 (o, v) => o with { VerifyBytesPerSecond = v }),
             KeyFactories.Storage.Number(
-                "witness.logBytes", "bytes", nameof(StorageOptions.WitnessLogBytes), "log of each tree that a [witness](witness.md) keeps; it needs 256 MiB more", (o, v) => o with { WitnessLogBytes = v }),
+                "witness.logBytes", "bytes", nameof(StorageOptions.WitnessLogBytes), "log of each tree that a [witness](two-sites.md#a-witness) keeps; it needs 256 MiB more", (o, v) => o with { WitnessLogBytes = v }),
         ],
         Read);
 

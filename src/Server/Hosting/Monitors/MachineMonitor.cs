@@ -78,7 +78,8 @@ internal sealed partial class CapacityMonitor(ITreeStatusSource trees, ILogger<C
                 ProblemKind.Capacity,
                 $"the servers have capacity for {Math.Max(0, capacity) >> 20} MB more data in memory and on disk, and "
                     + "refuse requests that need more (SystemError)",
-                "Delete unused nodes, free disk space, or enlarge the disks or the memory (docs/use/overload.md)");
+                "Delete unused nodes, free disk space, or enlarge the disks or the memory "
+                    + "(docs/use/operations.md#overload)");
         if (_problem is { } problem && now >= _logAfter)
         {
             _logAfter = now + LogInterval;

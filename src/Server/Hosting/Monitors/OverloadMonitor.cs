@@ -91,7 +91,7 @@ internal sealed partial class OverloadMonitor(
                 + $"server reads nothing more from {heldBack} {(heldBack == 1 ? "client" : "clients")} until these are "
                 + "answered",
             $"Reduce the load of {(busiest is null ? "the clients" : "that client")}, or find out why the servers are "
-                + "slow (docs/use/overload.md)");
+                + "slow (docs/use/operations.md#overload)");
     }
 
     [LoggerMessage(LogLevel.Warning, "Overload: {Problem}.")]

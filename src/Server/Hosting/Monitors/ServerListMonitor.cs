@@ -22,7 +22,7 @@ internal sealed partial class ServerListMonitor(
         return moved is not [var (line, stored), ..] ? null
             : $"{FileOf(configuration, ensemble)} overrides the addresses of {moved.Count} server lines: server "
                 + $"{line.Id} is {stored}, not {line}. If the servers have moved, stop all of them, and change the "
-                + "addresses in this file on each; otherwise correct the lines (docs/use/change-servers.md)";
+                + "addresses in this file on each; otherwise correct the lines (docs/use/operations.md#change-servers)";
     }
 
     public Task StartAsync(CancellationToken cancellationToken)
