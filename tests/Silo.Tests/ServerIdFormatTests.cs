@@ -28,9 +28,9 @@ public sealed class ServerIdFormatTests
     }
 
     [Fact]
-    public void Hello_with_single_byte_ids_keeps_format_of_version_4f6844a()
+    public void Hello_with_single_byte_ids_keeps_format_of_version_0_10_0()
     {
-        var silo = "10.0.0.1:2888@7"u8;
+        var silo = "10.0.0.1:2888@07"u8;
         Assert.Equal([1, (byte)'c', 3, 255, (byte)silo.Length, .. silo, 0, 0, 0, 0, 0, 0, 0, 9, .. new byte[HelloProtocol.NonceBytes]], Hello(3, 255).Encode());
     }
 

@@ -51,7 +51,7 @@ internal sealed class GrainCallConnections(
     public async Task OutboundAsync(ConnectionContext context, ConnectionDelegate next)
     {
         var silo = context.Items.TryGetValue(Target, out var target) ? (EndPoint)target! : context.RemoteEndPoint!;
-        if (!PeerDialer.IsHello(context) && (peers.FindRoute(silo)?.ProvesSecret ?? RequiresProof))
+        if (!PeerDialer.IsHello(context) && (peers.FindRoute(silo) is not null || RequiresProof))
         {
             using var limit = new CancellationTokenSource(HelloProtocol.HandshakeTimeout);
             await HelloHandshake.DialGrainCallsAsync(new HelloPipe(context.Transport), role.Value, silo, limit.Token);
@@ -117,11 +117,10 @@ internal sealed class GrainCallConnections(
 
     // In an external table, a silo without a hello connection is not a server, or a server that is joining or down.
     // A server that dials from another address gives a proof after its hello.
-    private bool ExpectsNoProof(ConnectionContext context) => peers.HasPeerWithoutProof
-        || (PeerTlsMiddleware.GetPeerFingerprint(context) is { } shown && peers.MayOmitProofOverTls(shown))
-        || (!RequiresProof && ListedSilos.Any(silo => !silo.SiloAddress.Equals(self.SiloAddress)
+    private bool ExpectsNoProof(ConnectionContext context) =>
+        !RequiresProof && ListedSilos.Any(silo => !silo.SiloAddress.Equals(self.SiloAddress)
             && !silo.SiloAddress.Equals(peers.FindRoute(silo.SiloAddress.Endpoint)?.Silo)
-            && (!SiloNames.TryParse(silo.Name, out _) || ComesFrom(context, silo))));
+            && (!SiloNames.TryParse(silo.Name, out _) || ComesFrom(context, silo)));
 
     // With an external table, a server gives no proof until a hello shows that the target expects one.
     private bool MayHaveDialledBeforeHello(ConnectionContext context) =>

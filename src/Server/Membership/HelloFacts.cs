@@ -7,7 +7,7 @@ namespace GrainKeeper.Silo.Membership;
 
 /// <summary>
 /// What a server states about itself in the handshake. The proofs cover it. Each field has a tag and a length, and
-/// readers skip unknown tags, so a new fact only needs the next tag. <see cref="OlderHello"/> serves earlier versions.
+/// readers skip unknown tags, so a new fact only needs the next tag.
 /// </summary>
 internal sealed record HelloFacts
 {
@@ -21,17 +21,14 @@ internal sealed record HelloFacts
         HasServed = 3,
     }
 
-    /// <summary>Its features; null if it names them only when it becomes active.</summary>
-    public PeerFeature? Features { get; init; }
+    /// <summary>Its features.</summary>
+    public PeerFeature Features { get; init; }
 
     /// <summary>Its last loss.</summary>
     public LossRecord Loss { get; init; }
 
     /// <summary>Whether it has served at its address after that loss.</summary>
     public bool HasServed { get; init; }
-
-    /// <summary>Whether its Orleans connections prove the secret. All servers that send this frame do.</summary>
-    public bool ProvesSecret { get; init; } = true;
 
     /// <exception cref="HelloException">The bytes are not valid fields in ascending order.</exception>
     public static HelloFacts Decode(ReadOnlyMemory<byte> body)
@@ -68,12 +65,8 @@ internal sealed record HelloFacts
     {
         var output = new ArrayBufferWriter<byte>();
         var writer = new FixedWidthWriter(output);
-        if (Features is { } features)
-        {
-            Begin(ref writer, Tag.Features, sizeof(int));
-            writer.Int((int)features);
-        }
-
+        Begin(ref writer, Tag.Features, sizeof(int));
+        writer.Int((int)Features);
         Begin(ref writer, Tag.Loss, sizeof(long) + sizeof(int) + sizeof(byte));
         Loss.Write(ref writer);
         Begin(ref writer, Tag.HasServed, sizeof(bool));

@@ -17,6 +17,9 @@ namespace GrainKeeper.Silo.Membership;
 /// </summary>
 internal static class HelloHandshake
 {
+    private const string TooOld = "it runs version 0.7.0 or earlier, which cannot run beside this version: "
+        + "upgrade all servers to 0.10.0 first, or stop all of them and then upgrade them";
+
     /// <summary>Performs the dialer's side.</summary>
     /// <returns>The identity of the listener.</returns>
     /// <exception cref="HelloException">One side refuses the other, or the received data is not a valid hello.</exception>
@@ -26,7 +29,10 @@ internal static class HelloHandshake
         var own = self.Encode();
         await pipe.WritePrefaceAsync(HelloProtocol.Version, cancellationToken);
         await pipe.WriteAsync(HelloFrameType.Hello, own, cancellationToken);
-        var (facts, body) = await ExpectAfterFactsAsync(pipe, HelloFrameType.Welcome, cancellationToken);
+        var first = await pipe.ReadAsync(cancellationToken);
+        await RefuseUnless(pipe, () => RequireFacts(first?.Type != HelloFrameType.Welcome), cancellationToken);
+        var facts = Expect(first, HelloFrameType.Facts);
+        var body = await ExpectAsync(pipe, HelloFrameType.Welcome, cancellationToken);
         if (body.Length <= HelloProtocol.ProofBytes)
         {
             throw new HelloException("the peer's welcome is malformed");
@@ -37,9 +43,9 @@ internal static class HelloHandshake
         await RefuseUnless(pipe, () => role.Check(listener, peer), cancellationToken);
         identity = Cover(identity, facts);
         await RefuseUnless(pipe, () => Verify(body.AsSpan()[^HelloProtocol.ProofBytes..], role.Proof(byDialer: false, own, identity)), cancellationToken);
-        own = Cover(own, await SendFactsAsync(pipe, self, listener, cancellationToken));
+        own = Cover(own, await SendFactsAsync(pipe, self, cancellationToken));
         await pipe.WriteAsync(HelloFrameType.Proof, role.Proof(byDialer: true, own, identity), cancellationToken);
-        return WithFacts(listener, facts);
+        return listener with { Facts = HelloFacts.Decode(facts) };
     }
 
     /// <summary>Performs the listener's side, after the preface.</summary>
@@ -51,14 +57,16 @@ internal static class HelloHandshake
         var theirs = await ExpectAsync(pipe, HelloFrameType.Hello, cancellationToken);
         var dialer = HelloIdentity.Decode(theirs);
         await RefuseUnless(pipe, () => role.Check(dialer, expected: null), cancellationToken);
-        var self = role.IdentityFor(dialer.From, dialer.ExchangesFacts);
-        var own = Cover(self.Encode(), await SendFactsAsync(pipe, self, dialer, cancellationToken));
+        await RefuseUnless(pipe, () => RequireFacts(dialer.OffersFacts), cancellationToken);
+        var self = role.IdentityFor(dialer.From);
+        var own = Cover(self.Encode(), await SendFactsAsync(pipe, self, cancellationToken));
         byte[] welcome = [.. self.Encode(), .. role.Proof(byDialer: false, theirs, own)];
         await pipe.WriteAsync(HelloFrameType.Welcome, welcome, cancellationToken);
-        var (facts, proof) = await ExpectAfterFactsAsync(pipe, HelloFrameType.Proof, cancellationToken);
+        var facts = await ExpectAsync(pipe, HelloFrameType.Facts, cancellationToken);
+        var proof = await ExpectAsync(pipe, HelloFrameType.Proof, cancellationToken);
         theirs = Cover(theirs, facts);
         await RefuseUnless(pipe, () => Verify(proof, role.Proof(byDialer: true, theirs, own)), cancellationToken);
-        return WithFacts(dialer, facts);
+        return dialer with { Facts = HelloFacts.Decode(facts) };
     }
 
     /// <summary>Performs the dialer's side for an Orleans connection to the silo that announces an address.</summary>
@@ -103,32 +111,14 @@ internal static class HelloHandshake
         [.. Encoding.ASCII.GetBytes($"\0{target}\0"), .. nonce];
 
     // Returns the bytes of one side that a proof covers. An identity has a known length, so they have one meaning.
-    private static byte[] Cover(byte[] identity, byte[]? facts) =>
-        facts is null ? identity : [.. identity, (byte)HelloFrameType.Facts, .. facts];
+    private static byte[] Cover(byte[] identity, byte[] facts) => [.. identity, (byte)HelloFrameType.Facts, .. facts];
 
-    private static HelloIdentity WithFacts(HelloIdentity peer, byte[]? facts) =>
-        facts is null ? peer : peer with { Facts = HelloFacts.Decode(facts) };
-
-    private static async Task<byte[]?> SendFactsAsync(
-        HelloPipe pipe, HelloIdentity self, HelloIdentity peer, CancellationToken cancellationToken)
+    private static async Task<byte[]> SendFactsAsync(
+        HelloPipe pipe, HelloIdentity self, CancellationToken cancellationToken)
     {
-        if (!peer.ExchangesFacts)
-        {
-            return null;
-        }
-
         var facts = self.Facts.Encode();
         await pipe.WriteAsync(HelloFrameType.Facts, facts, cancellationToken);
         return facts;
-    }
-
-    private static async Task<(byte[]? Facts, byte[] Body)> ExpectAfterFactsAsync(
-        HelloPipe pipe, HelloFrameType type, CancellationToken cancellationToken)
-    {
-        var frame = await pipe.ReadAsync(cancellationToken);
-        return frame is (HelloFrameType.Facts, var facts)
-            ? (facts, await ExpectAsync(pipe, type, cancellationToken))
-            : (null, Expect(frame, type));
     }
 
     private static async Task<byte[]> ExpectAsync(
@@ -153,6 +143,14 @@ internal static class HelloHandshake
         if (version != HelloProtocol.Version)
         {
             throw new HelloException($"it uses version {version} of the protocol between servers, this server uses {HelloProtocol.Version}; run the same release on all servers", refused: true);
+        }
+    }
+
+    private static void RequireFacts(bool areOffered)
+    {
+        if (!areOffered)
+        {
+            throw new HelloException(TooOld, refused: true);
         }
     }
 
@@ -199,20 +197,13 @@ internal sealed class HelloAuthenticator(ServerConfiguration configuration, Ense
 
     /// <summary>Returns this server's identity for one connection.</summary>
     /// <param name="peer">The other side.</param>
-    /// <param name="exchangesFacts">Whether the other side does; null for a dialer, which cannot know.</param>
-    public HelloIdentity IdentityFor(ServerId peer, bool? exchangesFacts = null)
+    public HelloIdentity IdentityFor(ServerId peer)
     {
         var loss = ensemble.Loss.Announce();
         var hasServed = loss.Stage == LossStage.Recorded;
         var facts = new HelloFacts { Features = PeerFeature.All, Loss = loss, HasServed = hasServed };
-        var nonce = exchangesFacts == true
-            ? RandomNumberGenerator.GetBytes(HelloProtocol.NonceBytes)
-            : OlderHello.CreateNonce(facts);
-        return new(configuration.ClusterId, configuration.Self, peer, silo, ListDigest, nonce)
-        {
-            ExchangesFacts = exchangesFacts ?? true,
-            Facts = facts,
-        };
+        var nonce = RandomNumberGenerator.GetBytes(HelloProtocol.NonceBytes);
+        return new(configuration.ClusterId, configuration.Self, peer, silo, ListDigest, nonce) { Facts = facts };
     }
 
     /// <summary>Verifies that the other side is an acceptable peer.</summary>

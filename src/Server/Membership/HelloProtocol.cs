@@ -83,8 +83,8 @@ internal enum HelloFrameType : byte
     Proof = 3,
 
     /// <summary>
-    /// The sender's silo is active and accepts calls. The first byte of the body is the version of the streams between replicas; servers of version
-    /// 0.1.0 omit it and are refused. The second byte is the <see cref="OlderHello.FeatureByte"/>.
+    /// The sender's silo is active and accepts calls. The first byte of the body is the version of the streams between
+    /// replicas. Further bytes are ignored.
     /// </summary>
     Active = 4,
 
@@ -106,7 +106,7 @@ internal enum HelloFrameType : byte
     /// <summary>The sender has declared the receiver's silo dead.</summary>
     Evicted = 10,
 
-    /// <summary>The sender's <see cref="HelloFacts"/>, before the frame with its proof. Since 0.8.0.</summary>
+    /// <summary>The sender's <see cref="HelloFacts"/>, before the frame with its proof.</summary>
     Facts = 11,
 
     /// <summary>The identity of the sender's history (8 bytes), before a <see cref="ServerList"/>.</summary>
@@ -125,11 +125,14 @@ internal sealed record HelloIdentity(string ClusterId, ServerId From, ServerId T
     private const int MaxSiloBytes = 80;
     private const int LongIds = 4;
 
-    /// <summary>Whether it sends and reads <see cref="HelloFrameType.Facts"/> on this connection.</summary>
-    public bool ExchangesFacts { get; init; }
+    /// <summary>
+    /// Whether the generation of its silo had a leading zero, which offers <see cref="HelloFrameType.Facts"/>.
+    /// <see cref="Encode"/> always writes that zero, because 0.10.0 omits its facts without it.
+    /// </summary>
+    public bool OffersFacts { get; private init; } = true;
 
     /// <summary>What it states about itself. They are not a part of the encoded identity.</summary>
-    public HelloFacts Facts { get => field ?? OlderHello.ReadNonce(Nonce.Span); init; }
+    public HelloFacts Facts { get; init; } = new();
 
     /// <summary>Whether its server list may be that of a lost transaction, or of a drill.</summary>
     public bool HasOtherList { get; init; }
@@ -138,7 +141,8 @@ internal sealed record HelloIdentity(string ClusterId, ServerId From, ServerId T
     public byte[] Encode()
     {
         var cluster = Encoding.UTF8.GetBytes(ClusterId);
-        var silo = Encoding.ASCII.GetBytes(ExchangesFacts ? OlderHello.OfferFacts(Silo) : Silo.ToParsableString());
+        var address = Silo.ToParsableString();
+        var silo = Encoding.ASCII.GetBytes(address.Insert(address.LastIndexOf('@') + 1, "0"));
         var isShort = From.IsShort && To.IsShort;
         var bytes = new byte[1 + cluster.Length + 2 + (isShort ? 0 : LongIds) + 1 + silo.Length + 8 + HelloProtocol.NonceBytes];
         var rest = bytes.AsSpan();
@@ -194,7 +198,7 @@ internal sealed record HelloIdentity(string ClusterId, ServerId From, ServerId T
 
         return new(cluster, from, to, ParseSilo(silo), BinaryPrimitives.ReadUInt64BigEndian(rest), rest[8..].ToArray())
         {
-            ExchangesFacts = OlderHello.OffersFacts(silo),
+            OffersFacts = silo.AsSpan(silo.LastIndexOf('@') + 1) is ['0', _, ..],
         };
     }
 

@@ -2,7 +2,6 @@ using System.Buffers.Binary;
 using System.Text;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Recovery;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Peers;
@@ -22,10 +21,6 @@ namespace GrainKeeper.Silo.Membership;
 /// </remarks>
 internal sealed class HelloSession
 {
-    private const string TooOld = "it runs a release that cannot exchange data with this one: upgrade it to version 0.2.0 first";
-
-    private const string KnowsNoWitness = "it runs version 0.2.0 or earlier, which does not support witnesses: upgrade it, or remove the witness from the server list until all servers are upgraded";
-
     private readonly PeerTracker _peers;
     private readonly HelloConnection _connection;
     private readonly PeerSocket _socket;
@@ -104,21 +99,12 @@ internal sealed class HelloSession
     /// <returns>The reason when the connection must end; otherwise null.</returns>
     private async ValueTask<string?> HandleAsync(byte type, ReadOnlyMemory<byte> body)
     {
-        switch (OlderHello.ReadType(type, body.Length))
+        switch ((HelloFrameType)type)
         {
-            case HelloFrameType.Active when body.Span is [>= PeerTransport.Version, .. var rest]:
-                var features = _peer.Facts.Features ?? OlderHello.ReadFeatures(rest);
-                if (!features.HasFlag(PeerFeature.Extensions)
-                    && _peers.Ensemble.Quorum.Members.Any(m => m.Role == MemberRole.Witness))
-                {
-                    throw Refuse(KnowsNoWitness);
-                }
-
+            case HelloFrameType.Active when body.Span is [>= PeerTransport.Version, ..]:
                 _socket.Peer.SetActive(_socket, isPeer: true);
-                _peers.SetPeerActive(_connection, features);
+                _peers.SetPeerActive(_connection, _peer.Facts.Features);
                 return null;
-            case HelloFrameType.Active:
-                throw Refuse(TooOld);
             case HelloFrameType.Ping:
                 return null;
             case HelloFrameType.Origin when BinaryPrimitives.TryReadInt64BigEndian(body.Span, out var id):
@@ -139,12 +125,6 @@ internal sealed class HelloSession
             default:
                 throw new HelloException($"frame type {type} is not allowed after the handshake");
         }
-    }
-
-    private HelloException Refuse(string reason)
-    {
-        Send(HelloFrameType.Refused, Encoding.UTF8.GetBytes(reason));
-        return new HelloException(reason, refused: true);
     }
 
     // The peer has proved that it belongs to the ensemble, and only sends the lists of committed reconfigurations.
@@ -177,7 +157,7 @@ internal sealed class HelloSession
 
                 if (!isActive && _peers.SelfActive.IsCompleted)
                 {
-                    Send(HelloFrameType.Active, [PeerTransport.Version, OlderHello.FeatureByte]);
+                    Send(HelloFrameType.Active, [PeerTransport.Version]);
                     _socket.Peer.SetActive(_socket, isPeer: false);
                     isActive = true;
                 }
@@ -189,7 +169,7 @@ internal sealed class HelloSession
                     sentList = _peers.Ensemble.List.Version;
                     var origin = new byte[sizeof(long)];
                     BinaryPrimitives.WriteInt64BigEndian(origin, _peers.Ensemble.ReadOrigin().Value);
-                    Send(OlderHello.OriginFrameFor(_peer), origin);
+                    Send(HelloFrameType.Origin, origin);
                     Send(HelloFrameType.ServerList, _peers.Ensemble.Text.Span);
                 }
 
@@ -262,7 +242,7 @@ internal sealed class PeerAdmission(PeerTracker peers, AddressConflict conflict,
 
         return peer with { HasOtherList = isOther && !succeeds };
 
-        // A server of another history or of an earlier version may be a replacement, but displaces none.
+        // A server of another history may be a replacement, but displaces none.
         bool IsElsewhere() => peers.FindDialled(peer.From) is { } listed
             ? !listed.Equals(peer.Silo) && (isOther || theirs.History != own.History)
             : isOther;

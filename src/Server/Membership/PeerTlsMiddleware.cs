@@ -93,8 +93,8 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
     }
 
     /// <summary>
-    /// Refuses a client's certificate, because clients and servers often share an authority, and older servers
-    /// prove no secret for grain calls. An ensemble whose servers have such certificates themselves continues to work.
+    /// Refuses a client's certificate, because clients and servers often share an authority, and a plain silo
+    /// proves no secret for grain calls. An ensemble whose servers have such certificates themselves continues to work.
     /// </summary>
     private static string? FindWrongPurpose(X509Certificate2 own, X509Certificate2 shown)
     {
@@ -122,7 +122,7 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
             : null;
         return host is null ? ([address], peer?.Certificate)
 
-            // If several servers have the same port, versions before 0.2.0 verify only the address, so the address is accepted here too.
+            // If several servers have the same port, a certificate for the address is accepted too.
             : lines.Length > 1 ? ([host, address], null)
             : ([host], null);
     }

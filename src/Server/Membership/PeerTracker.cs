@@ -82,31 +82,6 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
         }
     }
 
-    /// <summary>Whether a connected peer is too old to prove the secret on Orleans' connections.</summary>
-    public bool HasPeerWithoutProof
-    {
-        get
-        {
-            lock (_lock)
-            {
-                return _peers.Values.Any(p => p.Connections.Exists(c => !c.ProvesSecret));
-            }
-        }
-    }
-
-    /// <summary>
-    /// Whether a certificate may belong to a server before 0.7.0, whose Orleans connections prove no secret over TLS.
-    /// Such a server can renew its certificate after its hello. The version of a starting peer is still unknown.
-    /// </summary>
-    public bool MayOmitProofOverTls(string certificate)
-    {
-        lock (_lock)
-        {
-            return _peers.Values.Any(p => p.Connections.Exists(
-                c => c.Active ? p.Announced?.HasFlag(PeerFeature.Branches) != true : c.Certificate == certificate));
-        }
-    }
-
     /// <inheritdoc/>
     public bool IsUp(ServerId peer)
     {
@@ -226,7 +201,6 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
 
             var connection = new HelloConnection(identity.From, identity.Silo, dialled, abort, certificate)
             {
-                ProvesSecret = identity.Facts.ProvesSecret,
                 DialledAt = dialled ? remote : null,
             };
             peer.Route = dialled || !identity.Silo.Equals(peer.Route?.Silo) ? connection : peer.Route;
@@ -556,11 +530,8 @@ internal sealed partial class PeerTracker : IPeerLiveness, IAsyncDisposable
 
         public SiloAddress? Evicted { get; set; }
 
-        // Servers before 0.5.0 would not restart after an eviction.
         public SiloAddress? Evictable =>
-            Route is { ProvesSecret: true } && !Equals(_last, Evicted) && !Connections.Exists(c => c.Silo.Equals(_last))
-                ? _last
-                : null;
+            !Equals(_last, Evicted) && !Connections.Exists(c => c.Silo.Equals(_last)) ? _last : null;
 
         /// <summary>The features that it has announced last. They remain while it is down.</summary>
         public PeerFeature? Announced { get; set; }
@@ -644,9 +615,6 @@ internal sealed class HelloConnection(ServerId peer, SiloAddress silo, bool dial
 
     /// <summary>The address at which this server has reached the peer; null if the peer has dialed.</summary>
     public EndPoint? DialledAt { get; init; }
-
-    /// <inheritdoc cref="HelloFacts.ProvesSecret"/>
-    public bool ProvesSecret { get; init; }
 
     public bool Active { get; set; }
 

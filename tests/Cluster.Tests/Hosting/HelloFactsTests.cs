@@ -12,11 +12,12 @@ using Orleans.Runtime;
 
 namespace GrainKeeper.Cluster.Tests.Hosting;
 
-/// <summary>Tests the facts of a handshake, between servers of this version and with those of 0.7.0.</summary>
+/// <summary>Tests the facts of a handshake, and the refusal of servers that offer none.</summary>
 public sealed class HelloFactsTests : IAsyncLifetime, IAsyncDisposable
 {
     private const string Frame = "0104000000FF000000" + "020D000000" + "05000000000000008403000004" + "030100000001";
-    private const string NonceOf070 = "474B50524F564553" + "0484030000050000000000" + "00112233445566778899" + "535256";
+    private const string TooOld = "it runs version 0.7.0 or earlier, which cannot run beside this version: "
+        + "upgrade all servers to 0.10.0 first, or stop all of them and then upgrade them";
 
     private static readonly HelloFacts Served =
         new() { Features = (PeerFeature)0xFF, Loss = new(new(5), new(900), LossStage.Recorded), HasServed = true };
@@ -27,7 +28,6 @@ public sealed class HelloFactsTests : IAsyncLifetime, IAsyncDisposable
     public enum Damage
     {
         None,
-        OfferRemoved,
         FactsRemoved,
         FactsChanged,
     }
@@ -59,23 +59,15 @@ public sealed class HelloFactsTests : IAsyncLifetime, IAsyncDisposable
         Assert.Throws<HelloException>(() => HelloFacts.Decode(Convert.FromHexString(frame)));
 
     [Fact]
-    public void Nonce_for_earlier_versions_keeps_the_bytes_of_0_7_0()
-    {
-        var nonce = Convert.ToHexString(OlderHello.CreateNonce(Served));
-
-        Assert.Equal((NonceOf070[..38], NonceOf070[^6..]), (nonce[..38], nonce[^6..]));
-        Assert.Equal(Served with { Features = null }, OlderHello.ReadNonce(Convert.FromHexString(NonceOf070)));
-        Assert.False(OlderHello.ReadNonce(Convert.FromHexString(NonceOf070[..^6] + "000000")).HasServed);
-    }
-
-    [Fact]
-    public void Offer_of_facts_keeps_its_bytes_and_the_silo_that_earlier_versions_read()
+    public void Identity_has_the_leading_zero_without_which_0_10_0_sends_no_facts()
     {
         var silo = SiloAddress.New(IPAddress.Loopback, 9, 7);
 
-        Assert.Equal("127.0.0.1:9@07", OlderHello.OfferFacts(silo));
-        Assert.Equal(silo, SiloAddress.FromParsableString("127.0.0.1:9@07"));
-        Assert.False(OlderHello.OffersFacts("127.0.0.1:9@0"));
+        var bytes = new HelloIdentity("members", new(1), new(2), silo, 0, new byte[32]).Encode();
+
+        Assert.Equal(IdentityOf(1, 2, "127.0.0.1:9@07"u8), bytes);
+        Assert.Equal(silo, HelloIdentity.Decode(bytes).Silo);
+        Assert.False(HelloIdentity.Decode(IdentityOf(1, 2, "127.0.0.1:9@0"u8)).OffersFacts);
     }
 
     [Fact]
@@ -84,11 +76,9 @@ public sealed class HelloFactsTests : IAsyncLifetime, IAsyncDisposable
         var (dialed, accepted) = Connect(Damage.None, Damage.None);
 
         Assert.Equal((FactsOf(2), FactsOf(1)), ((await dialed).Facts, (await accepted).Facts));
-        Assert.False((await dialed).Nonce.Span.StartsWith("GKPROVES"u8));
     }
 
     [Theory]
-    [InlineData(Damage.OfferRemoved, Damage.None)]
     [InlineData(Damage.FactsRemoved, Damage.None)]
     [InlineData(Damage.FactsChanged, Damage.None)]
     [InlineData(Damage.None, Damage.FactsRemoved)]
@@ -98,7 +88,7 @@ public sealed class HelloFactsTests : IAsyncLifetime, IAsyncDisposable
         var (dialed, accepted) = Connect(toListener, toDialer);
 
         await Assert.ThrowsAsync<HelloException>(() => accepted);
-        if (toListener is Damage.None or Damage.OfferRemoved)
+        if (toListener == Damage.None)
         {
             await Assert.ThrowsAsync<HelloException>(() => dialed);
         }
@@ -141,47 +131,37 @@ public sealed class HelloFactsTests : IAsyncLifetime, IAsyncDisposable
         var (listener, dialer) = CreatePipes();
         var dialed = HelloHandshake.DialAsync(dialer, Role(1), new(2), _limit.Token);
 
-        byte[] welcome = [.. OlderIdentity(2, 1), .. new byte[HelloProtocol.ProofBytes]];
+        byte[] welcome = [.. Role(2).IdentityFor(new(1)).Encode(), .. new byte[HelloProtocol.ProofBytes]];
+        await listener.WriteAsync(HelloFrameType.Facts, Served.Encode(), _limit.Token);
         await listener.WriteAsync(HelloFrameType.Welcome, welcome, _limit.Token);
 
         Assert.Contains("another ensemble secret", (await Assert.ThrowsAsync<HelloException>(() => dialed)).Message);
     }
 
     [Fact]
-    public async Task Dialer_of_0_7_0_gets_only_the_frames_that_it_knows()
+    public async Task Dialer_of_0_7_0_is_refused_with_a_remedy()
     {
         var (older, newer) = CreatePipes();
         var accepted = HelloHandshake.AcceptAsync(newer, Role(2), HelloProtocol.Version, _limit.Token);
-        var hello = OlderIdentity(1, 2);
 
-        await older.WriteAsync(HelloFrameType.Hello, hello, _limit.Token);
-        var (type, welcome) = (await older.ReadAsync(_limit.Token))!.Value;
-        await older.WriteAsync(HelloFrameType.Proof, Role(1).Proof(true, hello, welcome[..^32]), _limit.Token);
+        await older.WriteAsync(HelloFrameType.Hello, IdentityOf(1, 2, "127.0.0.1:9@7"u8), _limit.Token);
 
-        Assert.Equal(HelloFrameType.Welcome, type);
-        Assert.Equal(Role(1).Proof(false, hello, welcome[..^32]), welcome[^32..]);
-        Assert.Equal(FactsOf(2) with { Features = null }, OlderHello.ReadNonce(welcome.AsSpan(^64..^32)));
-        Assert.Equal(Served with { Features = null }, (await accepted).Facts);
-        Assert.False((await accepted).ExchangesFacts);
+        await AssertRefusedAsync(older, accepted);
     }
 
     [Fact]
-    public async Task Listener_of_0_7_0_gets_only_the_frames_that_it_knows()
+    public async Task Listener_of_0_7_0_is_refused_with_a_remedy()
     {
         var (older, newer) = CreatePipes();
         var dialed = HelloHandshake.DialAsync(newer, Role(1), new(2), _limit.Token);
-        var own = OlderIdentity(2, 1);
+        var own = IdentityOf(2, 1, "127.0.0.1:9@7"u8);
+        Assert.Equal(2, (int?)await older.TryReadPrefaceAsync(_limit.Token));
+        var (_, hello) = (await older.ReadAsync(_limit.Token))!.Value;
 
-        var version = await older.TryReadPrefaceAsync(_limit.Token);
-        var (first, hello) = (await older.ReadAsync(_limit.Token))!.Value;
         byte[] welcome = [.. own, .. Role(2).Proof(false, hello, own)];
         await older.WriteAsync(HelloFrameType.Welcome, welcome, _limit.Token);
-        var (second, proof) = (await older.ReadAsync(_limit.Token))!.Value;
 
-        Assert.Equal((2, HelloFrameType.Hello, HelloFrameType.Proof), ((int?)version, first, second));
-        Assert.Equal(Role(2).Proof(true, hello, own), proof);
-        Assert.Equal(FactsOf(1) with { Features = null }, OlderHello.ReadNonce(hello.AsSpan(^32)));
-        Assert.Equal((Served with { Features = null }, false), ((await dialed).Facts, (await dialed).ExchangesFacts));
+        await AssertRefusedAsync(older, dialed);
     }
 
     [Fact]
@@ -215,8 +195,7 @@ public sealed class HelloFactsTests : IAsyncLifetime, IAsyncDisposable
             ReadOnlyMemory<byte>[] challenges =
             [
                 (await nearDialer.ReadAsync(limit))!.Value.Body, (await nearListener.ReadAsync(limit))!.Value.Body,
-                role.IdentityFor(new(2)).Nonce, role.IdentityFor(new(2), exchangesFacts: true).Nonce,
-                sasl.Begin().Answer([]).Token!.Value,
+                role.IdentityFor(new(2)).Nonce, sasl.Begin().Answer([]).Token!.Value,
             ];
             return Array.ConvertAll(challenges, c => Convert.ToHexString(c.Span));
         }
@@ -254,13 +233,21 @@ public sealed class HelloFactsTests : IAsyncLifetime, IAsyncDisposable
     private static HelloFacts FactsOf(int server) =>
         new() { Features = PeerFeature.All, Loss = new(new(server), new(100 * server), LossStage.Declared) };
 
-    private static byte[] OlderIdentity(byte from, byte to) =>
-        [7, .. "members"u8, from, to, 13, .. "127.0.0.1:9@7"u8, .. new byte[8], .. Convert.FromHexString(NonceOf070)];
+    private static byte[] IdentityOf(byte from, byte to, ReadOnlySpan<byte> silo) =>
+        [7, .. "members"u8, from, to, (byte)silo.Length, .. silo, .. new byte[8 + HelloProtocol.NonceBytes]];
 
     private static (HelloPipe, HelloPipe) CreatePipes()
     {
         var (here, there) = (new Pipe(), new Pipe());
         return (new(new DuplexPipe(here.Reader, there.Writer)), new(new DuplexPipe(there.Reader, here.Writer)));
+    }
+
+    private async Task AssertRefusedAsync(HelloPipe older, Task handshake)
+    {
+        var (type, reason) = (await older.ReadAsync(_limit.Token))!.Value;
+        Assert.Equal((HelloFrameType.Refused, TooOld), (type, HelloHandshake.ReadReason(reason)));
+        var error = await Assert.ThrowsAsync<HelloException>(() => handshake);
+        Assert.Equal((true, TooOld), (error.Refused, error.Message));
     }
 
     private HelloAuthenticator Role(int server)
@@ -289,8 +276,6 @@ public sealed class HelloFactsTests : IAsyncLifetime, IAsyncDisposable
         {
             var relayed = (type, damage) switch
             {
-                (HelloFrameType.Hello, Damage.OfferRemoved) =>
-                    (HelloIdentity.Decode(body) with { ExchangesFacts = false }).Encode(),
                 (HelloFrameType.Facts, Damage.FactsRemoved) => null,
                 (HelloFrameType.Facts, Damage.FactsChanged) => Served.Encode(),
                 _ => body,

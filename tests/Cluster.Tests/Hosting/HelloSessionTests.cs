@@ -42,17 +42,18 @@ public sealed class HelloSessionTests
     }
 
     [Theory]
-    [InlineData((byte)PeerFeature.Extensions, 2)]
-    [InlineData(byte.MaxValue, null)]
-    public async Task Peer_that_does_not_pack_roles_is_remembered_while_it_is_down(byte flags, int? expected)
+    [InlineData(PeerFeature.All & ~PeerFeature.SessionKeys, 2)]
+    [InlineData(PeerFeature.All, null)]
+    internal async Task Peer_without_session_keys_is_remembered_while_it_is_down(PeerFeature features, int? expected)
     {
         await using var peers = Peers();
         var (up, down) = Observe(peers);
         peers.SetSelfActive();
-        var (session, peer, sent) = StartSession(peers);
+        var (session, peer, sent) = StartSession(peers, Identity() with { Facts = new() { Features = features } });
         Assert.Equal((null, 2), (Lacking(isKnown: true), Lacking(isKnown: false)));
 
-        await peer.WriteAsync(HelloFrameType.Active, new[] { PeerTransport.Version, flags }, CancellationToken.None);
+        // Version 0.10.0 appends a byte.
+        await peer.WriteAsync(HelloFrameType.Active, new byte[] { PeerTransport.Version, 255 }, CancellationToken.None);
         await up.Task.WaitAsync(Timeout);
         await sent.CompleteAsync();
         await down.Task.WaitAsync(Timeout);
@@ -60,71 +61,8 @@ public sealed class HelloSessionTests
         Assert.Equal((expected, 3), (Lacking(isKnown: true), Lacking(isKnown: false)));
         await session.WaitAsync(Timeout);
 
-        int? Lacking(bool isKnown) => peers.Features.Lacking(PeerFeature.PackedRoles)
+        int? Lacking(bool isKnown) => peers.Features.Lacking(PeerFeature.SessionKeys)
             .Where(server => peers.Features.IsKnown(server) == isKnown).Min(server => (int?)server.Value);
-    }
-
-    [Theory]
-    [InlineData((byte)PeerFeature.Extensions, false)]
-    [InlineData(byte.MaxValue, true)]
-    public async Task Connections_may_be_held_only_after_every_server_has_announced_it(byte flags, bool mayHold)
-    {
-        await using var peers = Peers(MemberRole.Witness);
-        var (up, down) = Observe(peers);
-        peers.SetSelfActive();
-        var (session, peer, sent) = StartSession(peers);
-        Assert.False(peers.Features.Allows(PeerFeature.LoggedAttaches));
-
-        await peer.WriteAsync(HelloFrameType.Active, new[] { PeerTransport.Version, flags }, CancellationToken.None);
-        await up.Task.WaitAsync(Timeout);
-        Assert.Equal(mayHold, peers.Features.Allows(PeerFeature.LoggedAttaches));
-
-        await sent.CompleteAsync();
-        await down.Task.WaitAsync(Timeout);
-        Assert.Equal(mayHold, peers.Features.Allows(PeerFeature.LoggedAttaches));
-        await session.WaitAsync(Timeout);
-    }
-
-    [Theory]
-    [InlineData(new byte[] { PeerTransport.Version }, true)]
-    [InlineData(new byte[] { PeerTransport.Version, 0 }, true)]
-    [InlineData(new byte[] { PeerTransport.Version, (byte)PeerFeature.Extensions, 7 }, false)]
-    public async Task Peer_that_does_not_announce_ClickHouse_Keepers_operations_is_outdated_while_it_is_up(byte[] announcement, bool isOutdated)
-    {
-        await using var peers = Peers();
-        var (up, down) = Observe(peers);
-        peers.SetSelfActive();
-        var (session, peer, sent) = StartSession(peers);
-        var active = (await peer.ReadAsync(CancellationToken.None))!.Value;
-        Assert.Equal(Convert.ToHexString([PeerTransport.Version, 255]), Convert.ToHexString(active.Body));
-
-        await peer.WriteAsync(HelloFrameType.Active, announcement, CancellationToken.None);
-        await up.Task.WaitAsync(Timeout);
-        Assert.Equal(isOutdated ? [new ServerId(2)] : [], peers.Features.Lacking(PeerFeature.Extensions));
-
-        await sent.CompleteAsync();
-        await down.Task.WaitAsync(Timeout);
-        Assert.Empty(peers.Features.Lacking(PeerFeature.Extensions));
-        await session.WaitAsync(Timeout);
-    }
-
-    [Theory]
-    [InlineData(new byte[0], MemberRole.Participant, "upgrade it to version 0.2.0 first")]
-    [InlineData(new byte[] { PeerTransport.Version }, MemberRole.Witness, "it runs version 0.2.0 or earlier, which does not support witnesses")]
-    public async Task Outdated_peer_is_refused_with_the_release_to_upgrade_to(byte[] announcement, MemberRole third, string reason)
-    {
-        await using var peers = Peers(third);
-        peers.SetSelfActive();
-        var (session, peer, _) = StartSession(peers);
-        await peer.WriteAsync(HelloFrameType.Active, announcement, CancellationToken.None);
-
-        var error = await Assert.ThrowsAsync<HelloException>(() => session.WaitAsync(Timeout));
-        Assert.True(error.Refused);
-        Assert.Contains(reason, error.Message, StringComparison.Ordinal);
-        Assert.False(peers.IsUp(new ServerId(2)));
-        Assert.Equal(HelloFrameType.Active, (await peer.ReadAsync(CancellationToken.None))!.Value.Type);
-        var refused = (await peer.ReadAsync(CancellationToken.None))!.Value;
-        Assert.Equal((HelloFrameType.Refused, error.Message), (refused.Type, System.Text.Encoding.UTF8.GetString(refused.Body)));
     }
 
     [Fact]
@@ -173,9 +111,7 @@ public sealed class HelloSessionTests
     [InlineData(5, 0, false)]
     [InlineData(0, 6, true)]
     [InlineData(5, null, true)]
-    [InlineData(5, 5, true, false)]
-    [InlineData(5, 6, false, false)]
-    public async Task Server_list_of_another_history_is_ignored(int own, int? other, bool isLearned, bool isOld = true)
+    public async Task Server_list_of_another_history_is_ignored(int own, int? other, bool isLearned)
     {
         await using var peers = Peers();
         peers.Ensemble.ReadOrigin = () => new HistoryId(own);
@@ -183,7 +119,8 @@ public sealed class HelloSessionTests
         var list = "server.1=a:1:2:participant\nserver.2=b:1:2:participant\nversion=7"u8.ToArray();
 
         byte[] origin = other is { } id ? [0, 0, 0, 0, 0, 0, 0, (byte)id] : [];
-        await peer.WriteAsync(isOld ? HelloFrameType.Ping : HelloFrameType.Origin, origin, CancellationToken.None);
+        var type = other is null ? HelloFrameType.Ping : HelloFrameType.Origin;
+        await peer.WriteAsync(type, origin, CancellationToken.None);
         await peer.WriteAsync(HelloFrameType.ServerList, list, CancellationToken.None);
         await sent.CompleteAsync();
         await session.WaitAsync(Timeout);
@@ -191,15 +128,12 @@ public sealed class HelloSessionTests
         Assert.Equal(isLearned ? 7 : 0, peers.Ensemble.List.Version.Value);
     }
 
-    // A server up to 0.7.0 ends the connection at a frame of an unknown type.
-    [Theory]
-    [InlineData(false, 6)]
-    [InlineData(true, 12)]
-    public async Task Origin_is_sent_in_a_frame_that_the_peer_knows(bool exchangesFacts, int type)
+    [Fact]
+    public async Task Origin_precedes_the_server_list()
     {
         await using var peers = Peers();
         peers.Ensemble.ReadOrigin = () => new HistoryId(5);
-        var (session, peer, sent) = StartSession(peers, Identity() with { ExchangesFacts = exchangesFacts });
+        var (session, peer, sent) = StartSession(peers);
         var list = "server.1=a:1:2:participant\nserver.2=b:1:2:participant\nversion=7"u8.ToArray();
 
         await peer.WriteAsync(HelloFrameType.ServerList, list, CancellationToken.None);
@@ -210,25 +144,7 @@ public sealed class HelloSessionTests
         }
         while (frame is (HelloFrameType.Ping, []));
 
-        Assert.Equal((type, "0000000000000005"), ((int)frame.Type, Convert.ToHexString(frame.Body)));
-        await sent.CompleteAsync();
-        await session.WaitAsync(Timeout);
-    }
-
-    [Fact]
-    public async Task Proven_features_replace_the_byte_for_earlier_versions()
-    {
-        await using var peers = Peers(MemberRole.Witness);
-        var (up, _) = Observe(peers);
-        peers.SetSelfActive();
-        var facts = new HelloFacts { Features = PeerFeature.All };
-        var (session, peer, sent) = StartSession(peers, Identity() with { ExchangesFacts = true, Facts = facts });
-
-        byte[] active = [PeerTransport.Version, (byte)PeerFeature.Extensions];
-        await peer.WriteAsync(HelloFrameType.Active, active, CancellationToken.None);
-        await up.Task.WaitAsync(Timeout);
-
-        Assert.True(peers.Features.Allows(PeerFeature.LoggedAttaches));
+        Assert.Equal((12, "0000000000000005"), ((int)frame.Type, Convert.ToHexString(frame.Body)));
         await sent.CompleteAsync();
         await session.WaitAsync(Timeout);
     }

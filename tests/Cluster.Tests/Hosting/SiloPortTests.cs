@@ -1,9 +1,7 @@
 using System.Net;
 using System.Net.Security;
 using System.Net.Sockets;
-using System.Security.Cryptography;
 using GrainKeeper.Contracts.Servers;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Membership;
@@ -20,48 +18,25 @@ namespace GrainKeeper.Cluster.Tests.Hosting;
 public sealed class SiloPortTests
 {
     [Fact]
-    public async Task Connection_without_a_proof_reaches_Orleans_only_while_an_older_server_is_connected()
+    public async Task Connection_without_a_proof_does_not_reach_Orleans()
     {
-        await using var cluster = new MiniCluster(2);
-        await cluster.StartAsync(1);
-        var peers = cluster[1].Services.GetRequiredService<PeerTracker>();
-        var silo = SiloAddress.New(IPAddress.Loopback, cluster.ConfigurationOf(2).SelfEntry.SiloPort, 1);
-        var older = new HelloIdentity("members", new(2), new(1), silo, 0, new byte[HelloProtocol.NonceBytes]);
+        await using var cluster = await MiniCluster.StartAsync(2);
+        await cluster.WaitForFullMeshAsync();
 
         using var refused = await BeginOrleansAsync(cluster[1]);
+
         Assert.False(await ReceivesAsync(refused));
-
-        var hello = peers.AddConnection(older, dialled: false, () => { });
-        using var admitted = await BeginOrleansAsync(cluster[1]);
-        Assert.True(await ReceivesAsync(admitted));
-
-        peers.RemoveConnection(hello, "it was upgraded");
-        await Eventually.Is(async () => !await ReceivesAsync(admitted), "the connection is closed");
     }
 
     [Fact]
-    public async Task Certificate_replaces_the_proof_only_for_a_starting_peer_or_beside_an_older_one()
+    public async Task Certificate_of_a_connected_server_does_not_replace_the_proof()
     {
         using var authority = new TestCertificateAuthority();
-        await using var cluster = new MiniCluster(2, c => c with { PeerTls = authority.For(c.Self.Value) });
-        await cluster.StartAsync(1);
-        var (peer, client) = (PeerCertificates.Load(authority.For(2)), PeerCertificates.Load(authority.For(9)));
-        var peers = cluster[1].Services.GetRequiredService<PeerTracker>();
-        var silo = SiloAddress.New(IPAddress.Loopback, cluster.ConfigurationOf(2).SelfEntry.SiloPort, 1);
-        var identity = new HelloAuthenticator(cluster.ConfigurationOf(2), peers.Ensemble, silo).IdentityFor(new(1));
-        Assert.False(await IsAdmittedAsync(cluster[1], client));
+        await using var cluster = await MiniCluster.StartAsync(
+            2, c => c with { PeerTls = authority.For(c.Self.Value) });
+        await cluster.WaitForFullMeshAsync();
 
-        var fingerprint = peer.Own.Certificate.GetCertHashString(HashAlgorithmName.SHA256);
-        var hello = peers.AddConnection(identity, dialled: false, () => { }, fingerprint);
-        await Eventually.Is(() => IsAdmittedAsync(cluster[1], peer), "the starting peer is admitted");
-        Assert.False(await IsAdmittedAsync(cluster[1], client));
-
-        peers.SetPeerActive(hello, PeerFeature.All & ~(PeerFeature.LockOrder | PeerFeature.Branches));
-        await Eventually.Is(() => IsAdmittedAsync(cluster[1], client), "a renewed certificate is admitted");
-
-        peers.SetPeerActive(hello, PeerFeature.All);
-        Assert.False(await IsAdmittedAsync(cluster[1], client) || await IsAdmittedAsync(cluster[1], peer));
-        peers.RemoveConnection(hello, "the test has ended");
+        Assert.False(await IsAdmittedAsync(cluster[1], PeerCertificates.Load(cluster[2].Configuration.PeerTls!)));
     }
 
     [Fact]
@@ -101,10 +76,11 @@ public sealed class SiloPortTests
             .ConfigureEndpoints(IPAddress.Loopback, LoopbackPorts.Take(), 0)
             .Configure<ClusterOptions>(o => (o.ServiceId, o.ClusterId) = ("grainkeeper", id))).Build();
         await plain.StartAsync().WaitAsync(TimeSpan.FromMinutes(1));
-        using var admitted = await BeginOrleansAsync(cluster[1]);
+        using var admitted = await BeginOrleansAsync(cluster[1], IPAddress.Parse("127.0.0.3"));
         Assert.True(await ReceivesAsync(admitted));
 
         await plain.StopAsync();
+        await Eventually.Is(async () => !await ReceivesAsync(admitted), "the connection is closed");
         await Eventually.Is(
             async () =>
             {
@@ -236,17 +212,18 @@ public sealed class SiloPortTests
         }
     }
 
-    private static async Task<Socket> ConnectAsync(MiniServer server)
+    private static async Task<Socket> ConnectAsync(MiniServer server, IPAddress? from = null)
     {
         var socket = new Socket(SocketType.Stream, ProtocolType.Tcp);
+        socket.Bind(new IPEndPoint(from ?? IPAddress.Loopback, 0));
         await socket.ConnectAsync(IPAddress.Loopback, server.Configuration.SelfEntry.SiloPort);
         return socket;
     }
 
     // Sends the length of Orleans' preamble. Orleans sends its own preamble as soon as it gets a connection.
-    private static async Task<Socket> BeginOrleansAsync(MiniServer server)
+    private static async Task<Socket> BeginOrleansAsync(MiniServer server, IPAddress? from = null)
     {
-        var socket = await ConnectAsync(server);
+        var socket = await ConnectAsync(server, from);
         await socket.SendAsync(new byte[] { 100, 0, 0, 0 });
         return socket;
     }
