@@ -304,8 +304,6 @@ internal sealed partial class DataCapacity(MemoryCapacity memory, DiskCapacity d
 
         private Task StartAsync(CancellationToken cancellationToken)
         {
-            capacity.Records.LimitForEarlierRelease(
-                options.Limits.GetRolesOfEarlierRelease(options.Replica), () => liveness.Features);
             var measurement = new SideTask("The measurement of the disk", logger);
             capacity.MeasureNow = () => measurement.Run(Measure);
             _timer = measurement.Repeat(Measure, (int)_interval.TotalMilliseconds, startsNow: true);

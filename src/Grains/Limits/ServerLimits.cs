@@ -131,10 +131,6 @@ internal sealed record ServerLimits
     /// <param name="live">Bytes that this process uses.</param>
     internal static long GetMachineReserve(long live) => Math.Min(live / 8, 1L << 30);
 
-    /// <summary>The roles in a tree that version 0.3.0 allows with the same memory and settings.</summary>
-    internal int GetRolesOfEarlierRelease(ReplicaOptions replica) => (int)ReduceDefault(
-        replica.MaxCommits, new ReplicaOptions().MaxCommits, Math.Clamp(Heap / (8 * 1024), 200_000, 1_000_000));
-
     /// <summary>Bytes of a disk that the trees may not take.</summary>
     /// <param name="disk">The bytes of the trees' files plus the free bytes.</param>
     internal long GetDiskReserve(long disk) => Math.Min((IsWitness ? 1 : 4) * LogSegment, disk / 4);

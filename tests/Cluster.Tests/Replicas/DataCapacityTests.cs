@@ -1,7 +1,6 @@
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Grains.Limits;
 using Microsoft.Extensions.Logging.Abstractions;
@@ -84,52 +83,6 @@ public sealed class DataCapacityTests
         tree.SetRecords(new(1, 0, Megabyte));
         memory.Records.SetCapacity(_disk.Available.PersistentData);
         Assert.Equal((-Megabyte, null), (_disk.Available.PersistentData, Shortage(TransactionStage.Begin)));
-    }
-
-    [Theory]
-    [InlineData(512, null, 200_000)]
-    [InlineData(4_000, null, 512_000)]
-    [InlineData(64_000, null, 1_000_000)]
-    [InlineData(512, 2_000_000, 2_000_000)]
-    public void Limit_of_roles_of_the_earlier_release_applies_until_its_last_server_is_upgraded(
-        long heap, int? configured, int roles)
-    {
-        var (replica, tree, features) = (new ReplicaOptions(), NewTree(), PeerFeature.Extensions);
-        var limits = new ServerLimits { Heap = heap * Megabyte };
-        _capacity.Transactions.Records!.LimitForEarlierRelease(
-            limits.GetRolesOfEarlierRelease(replica with { MaxCommits = configured ?? replica.MaxCommits }),
-            () => new(new PeerFeatures.Peer(new ServerId(2), features)));
-        TransactionStage[] stages = [TransactionStage.Begin, TransactionStage.Vote, TransactionStage.Finish];
-
-        Assert.Equal([0, 1, 2, 0, 2], new[] { roles - 1, roles, roles / 4 * 5, 0, 2 * roles }.Select(CountRefused));
-        Assert.Matches($"{roles} roles .* while server 2 runs version 0.3.0", Shortage(TransactionStage.Begin));
-        features = PeerFeature.All;
-        Assert.Equal(0, CountRefused(2 * roles));
-
-        int CountRefused(int present)
-        {
-            tree.SetRecords(new(present, 0, 0));
-            return stages.Count(stage => Shortage(stage) is not null);
-        }
-    }
-
-    [Fact]
-    public void Server_of_unknown_version_limits_the_roles_unless_a_tree_is_already_far_above_the_limit()
-    {
-        var (tree, peers) = (NewTree(), new PeerFeatures(new PeerFeatures.Peer(new ServerId(3), Announced: null)));
-        _capacity.Transactions.Records!.LimitForEarlierRelease(1_000, () => peers);
-
-        Assert.Equal((null, null), (ShortageAt(999), ShortageAt(1_250)));
-        Assert.Matches("1000 roles .* while server 3 may run version 0.3.0", ShortageAt(1_000));
-        Assert.Null(Shortage(TransactionStage.Vote));
-        peers = PeerFeatures.Complete;
-        Assert.Null(ShortageAt(1_000));
-
-        string? ShortageAt(int roles)
-        {
-            tree.SetRecords(new(roles, 0, 0));
-            return Shortage(TransactionStage.Begin);
-        }
     }
 
     private DataCapacity.Tree NewTree() => new(
