@@ -20,7 +20,7 @@ public sealed record TransactionNo(string Participant, string Reason)
 /// <summary>Why a participant has voted No.</summary>
 public enum NoVoteCause
 {
-    /// <summary>An exception, an outage or a limit. Also every No while a server before 0.7.0 is running.</summary>
+    /// <summary>An exception, an outage or a limit.</summary>
     Other = 0,
 
     /// <summary>

@@ -87,7 +87,7 @@ internal sealed record ParticipantClaim(
     /// <summary>The maximum number of transactions in one claim.</summary>
     public const int MaxHeld = 10_000;
 
-    /// <summary>Whether the leader must also refuse the claim if it knows no claim of the participant.</summary>
+    /// <summary>The opposite of <see cref="IsNewActivation"/>. A leader of 0.10.0 needs it.</summary>
     [Id(4)]
     public bool IsRenewal { get; init; }
 

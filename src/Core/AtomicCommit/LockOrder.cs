@@ -38,8 +38,7 @@ internal sealed class LockOrder(TransactionDescriptor descriptor, LockPlan plan)
 
     /// <summary>Returns how a participant is asked; null before its turn.</summary>
     public LockTurn? TurnOf(int index) =>
-        plan == LockPlan.Unordered ? LockTurn.Unordered
-        : _current != None && index > _current ? null
+        _current != None && index > _current ? null
         : index == _last && !_hasWithdrawn ? LockTurn.Last
         : _current == None ? LockTurn.Try
         : index == _withholding ? LockTurn.Withhold
@@ -95,9 +94,6 @@ internal sealed class LockOrder(TransactionDescriptor descriptor, LockPlan plan)
 /// <summary>How a coordinator begins to ask for votes.</summary>
 internal enum LockPlan
 {
-    /// <summary>All at once, and all may wait. Servers up to 0.6.0 understand only this.</summary>
-    Unordered,
-
     /// <summary>All at once, and one after another after a conflict.</summary>
     Optimistic,
 
@@ -108,7 +104,7 @@ internal enum LockPlan
 /// <summary>How a participant gets its locks. The values are sent, and only rise within a transaction.</summary>
 internal enum LockTurn
 {
-    /// <summary>It waits, and sends only messages of version 0.6.0.</summary>
+    /// <summary>The request names no turn. It waits, and reports neither its locks nor the cause of a No.</summary>
     Unordered = 0,
 
     /// <summary>It reports a conflict instead of waiting. Its vote may be withdrawn.</summary>

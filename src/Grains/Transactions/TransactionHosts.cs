@@ -20,9 +20,6 @@ namespace GrainKeeper.Grains.Transactions;
 /// </summary>
 internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, IAsyncDisposable
 {
-    /// <summary>The peers' features are computed at most once in this many milliseconds.</summary>
-    private const int FeaturesInterval = 100;
-
     private readonly ConcurrentDictionary<string, TransactionHost> _hosts = new(StringComparer.Ordinal);
     private readonly Lock _gate = new();
 
@@ -37,8 +34,6 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
     private TransactionHost? _acceptor;
     private AcceptorLog? _acceptorLog;
     private bool _stopped;
-    private volatile PeerFeatures? _features;
-    private long _featuresDue;
 
     public TransactionHosts(
         GrainKeeperServerOptions options,
@@ -85,26 +80,9 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         && (_acceptor?.RoleCount >= limit - Math.Min(limit / 4, 1_000)
             || _trees.Capacity.Transactions.IsFull(TransactionStage.Begin));
 
-    /// <summary>Whether all servers have <see cref="PeerFeature.GrainWatermarks"/>. Thread-safe.</summary>
-    public bool AllowsWatermarks => Features.Allows(PeerFeature.GrainWatermarks);
-
-    /// <summary>Whether all servers, also stopped ones, apply a grain's votes in their order. Thread-safe.</summary>
-    /// <remarks>The other ensemble of a pair may be older, and take over at any moment.</remarks>
-    public bool OrdersVotes => Features.HaveAll(PeerFeature.LockOrder) && !_trees.Standby.IsPaired;
-
-    private PeerFeatures Features
-    {
-        get
-        {
-            if (Environment.TickCount64 is var now && now >= Volatile.Read(ref _featuresDue))
-            {
-                _features = _liveness.Features;
-                Volatile.Write(ref _featuresDue, now + FeaturesInterval);
-            }
-
-            return _features!;
-        }
-    }
+    /// <summary>Whether a grain may vote while its last commit is being stored. Thread-safe.</summary>
+    /// <remarks>A pair exchanges no version, and its other ensemble may take over at any moment.</remarks>
+    public bool OrdersVotes => !_trees.Standby.IsPaired;
 
     /// <summary>All hosts of transaction roles on this server.</summary>
     public IReadOnlyList<TransactionHost> Hosts => [.. _hosts.Values, .. _acceptor is { } acceptor ? new[] { acceptor } : []];
@@ -300,7 +278,6 @@ internal sealed class TransactionHosts : ILifecycleParticipant<ISiloLifecycle>, 
         HasWitness = HasWitness,
         FindAcceptorShortage = FindAcceptorShortage,
         CountAcceptorRoles = () => _acceptor?.RoleCount ?? 0,
-        OrdersLocks = () => Features.Allows(PeerFeature.LockOrder),
         NeedsTwoPhase = () => _trees.Standby.IsPaired,
         CrashesBefore = (machine, effect) => CrashesBefore?.Invoke(machine, effect) == true,
         StopsRoleBefore = (machine, effect) => StopsRoleBefore?.Invoke(machine, effect) == true,

@@ -14,8 +14,6 @@ internal sealed class ActivationProbe : IParticipantState
 
     public List<string> Finished { get; } = [];
 
-    public bool MayCompact { get; set; } = true;
-
     public bool MustProveKey { get; set; }
 
     public bool IsTyped { get; set; }

@@ -31,7 +31,7 @@ internal static class CommitRoles
             notes: isDatabase, mayHaveLost));
 
     /// <summary>Returns a coordinator that has asked for the votes.</summary>
-    public static TransactionStateMachineProbe Begin(CommitProtocol protocol, LockPlan plan = LockPlan.Unordered)
+    public static TransactionStateMachineProbe Begin(CommitProtocol protocol, LockPlan plan = LockPlan.Optimistic)
     {
         var machine = TransactionStateMachineFactory.Create(Key("coordinator"), protocol, Limits, [], true, () => 1);
         var coordinator = new TransactionStateMachineProbe(machine) { Plan = plan };

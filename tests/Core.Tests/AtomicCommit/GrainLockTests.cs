@@ -107,16 +107,13 @@ public sealed class GrainLockTests
         Assert.Equal("?kept", _grain.Finished[0]);
     }
 
-    [Theory]
-    [InlineData(true, "!a")]
-    [InlineData(false, "a")]
-    public void Undo_without_the_lock_is_stored_in_a_form_that_all_servers_know(bool mayCompact, string entry)
+    [Fact]
+    public void Undo_without_the_lock_is_stored_as_undone()
     {
-        _grain.MayCompact = mayCompact;
         _grain.Activate();
 
         Assert.Equal(("Renewal", "store a", "a: ok"), (_grain.Abort("a", undo: 1), _grain.Grant(), _grain.Stored()));
-        Assert.Equal([entry], _grain.Finished);
+        Assert.Equal(["!a"], _grain.Finished);
     }
 
     [Fact]

@@ -41,7 +41,7 @@ public sealed class ParticipantTurnTests
     }
 
     [Fact]
-    public void Conflict_after_the_whole_lock_wait_is_a_No_whose_cause_older_coordinators_do_not_get()
+    public void Conflict_after_the_whole_lock_wait_is_a_No_whose_cause_only_a_request_with_a_turn_gets()
     {
         var p = Asked(LockTurn.Try);
         p.Wait(Limits.LockWait);

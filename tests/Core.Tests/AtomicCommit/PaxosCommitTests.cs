@@ -164,8 +164,7 @@ public sealed class PaxosCommitTests
     public void Leader_commits_when_a_majority_has_accepted_each_Yes_vote_in_ballot_0()
     {
         var l = Leader();
-        Assert.Equal(
-            ["a ← Prepare (3 participants, 1 bytes)", "b ← Prepare (3 participants, 1 bytes)", "c ← Prepare (3 participants, 1 bytes)"], l.Submit(CommitProtocol.PaxosCommit));
+        Assert.Equal(["a ← Try", "b ← Try", "c ← Last"], l.Submit(CommitProtocol.PaxosCommit));
         Assert.Empty(l.Receive("acceptor1", CreatePhase2B(Ballot.Zero, true, true, true)));
         Assert.Empty(l.Receive("acceptor1", CreatePhase2B(Ballot.Zero, true, true, true)));
         Assert.Empty(l.Receive("acceptor2", new TransactionMessage.Phase2B(Ballot.Zero, Votes(Ballot.Zero, true, true), All)));

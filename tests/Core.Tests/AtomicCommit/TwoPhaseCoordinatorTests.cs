@@ -16,7 +16,7 @@ public sealed class TwoPhaseCoordinatorTests
     public void Coordinator_logs_the_commit_before_sending_it_and_ends_after_all_acknowledgements()
     {
         var c = Make();
-        Assert.Equal(["a ← Prepare (2 participants, 1 bytes)", "b ← Prepare (2 participants, 1 bytes)"], c.Submit(CommitProtocol.TwoPhase, A, B));
+        Assert.Equal(["a ← Try", "b ← Last"], c.Submit(CommitProtocol.TwoPhase, A, B));
         Assert.Empty(c.Receive("a", Yes));
         Assert.Equal(["force commit"], c.Receive("b", Yes));
         Assert.Equal(["decided Commit", "reply committed", "a ← Commit", "b ← Commit"], c.CompleteForcedWrite());
@@ -66,7 +66,7 @@ public sealed class TwoPhaseCoordinatorTests
         var c = Make();
         c.Submit(CommitProtocol.TwoPhase, A, B);
         c.Receive("a", Yes);
-        Assert.Equal(Enumerable.Repeat(new[] { "b ← Prepare (2 participants, 1 bytes)", "check b" }, 4).SelectMany(e => e), c.Wait(9_999));
+        Assert.Equal(Enumerable.Repeat(new[] { "b ← Last", "check b" }, 4).SelectMany(e => e), c.Wait(9_999));
         Assert.Equal(["decided Abort", "reply aborted [] no vote within 10000 ms from b", "a ← Rollback", "b ← Rollback"], c.Wait(1));
     }
 
@@ -101,7 +101,7 @@ public sealed class TwoPhaseCoordinatorTests
         var c = Make();
         c.Submit(CommitProtocol.TwoPhase, A, B, C);
         c.Receive("a", Yes);
-        Assert.Equal(["b ← Prepare", "c ← Prepare", "check b c"], c.Wait().Select(e => e.StartsWith("check", StringComparison.Ordinal) ? e : e[..11]));
+        Assert.Equal(["b ← Try", "c ← Last", "check b c"], c.Wait());
         Assert.Empty(c.RemoveParticipant("a"));
         Assert.Equal(
             ["decided Abort", "reply aborted [b: its tree was deleted] b does not exist: its tree was deleted",

@@ -73,8 +73,6 @@ internal sealed class AccountActivation : IParticipantState
 
     private byte[] Encoded => BitConverter.GetBytes(State.Balance);
 
-    public bool MayCompact => !_bank.IsFaulty(0.02) || _account.HasUndo;
-
     public bool MustProveKey => _account.IsTyped && State.ETag == 0;
 
     public bool IsTyped => _account.IsTyped;

@@ -23,8 +23,6 @@ internal sealed class InstantGrain : IParticipantState
 
     public List<string> Finished { get; } = [];
 
-    public bool MayCompact => true;
-
     public bool MustProveKey => false;
 
     public bool IsTyped => true;

@@ -74,19 +74,16 @@ public sealed class ParticipantActivationTests
         Assert.IsType<ActivationEffect.Deactivate>(Assert.Single(_grain.Wait(ParticipantActivation.StorageTimeout)));
     }
 
-    [Theory]
-    [InlineData(true, FinishedTransactions.Recent + 2)]
-    [InlineData(false, 1_000)]
-    public void List_of_version_0_5_is_compacted_once_no_such_server_is_left(bool mayCompact, int entries)
+    [Fact]
+    public void List_of_version_0_5_is_compacted()
     {
         string[] ids = [.. Enumerable.Range(1, 1_000).Select(i => $"{(i % 2 == 0 ? "root" : "ro")}:1:{i * 7 % 1_001}")];
         _grain.Finished.AddRange(ids);
-        _grain.MayCompact = mayCompact;
         LockByFirst();
         _grain.Step(new ActivationInput.Finish(this, First, 1, Decision.Commit, default));
 
         var finished = new FinishedTransactions(_grain.Finished);
-        Assert.Equal(entries, _grain.Finished.Count);
+        Assert.Equal(FinishedTransactions.Recent + 2, _grain.Finished.Count);
         Assert.All(ids.Skip(1).Append(First), id => Assert.True(finished.Covers(id)));
         Assert.All([Second, "root:2:1", "r:1:1"], id => Assert.False(finished.Covers(id)));
     }
@@ -118,12 +115,9 @@ public sealed class ParticipantActivationTests
         Assert.Equal($"{First} waits for {Second}, which has locked account.a", VoteIn(_grain.Wait(100)).Reason);
     }
 
-    [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public void Each_vote_of_a_transaction_is_undone_once(bool mayCompact)
+    [Fact]
+    public void Each_vote_of_a_transaction_is_undone_once()
     {
-        _grain.MayCompact = mayCompact;
         LockByFirst();
         var undo = new ActivationInput.Finish(this, First, 1, Decision.Abort, new byte[1]);
         var stored = new ActivationInput.StorageAnswered(null);
@@ -137,12 +131,11 @@ public sealed class ParticipantActivationTests
     }
 
     [Theory]
-    [InlineData(true, true, true)]
-    [InlineData(false, true, false)]
-    [InlineData(true, false, false)]
-    public void Typed_grain_votes_during_a_write_unless_a_server_is_older(bool orders, bool compacts, bool isEarly)
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Typed_grain_votes_during_a_write_only_if_votes_are_ordered(bool isEarly)
     {
-        (_grain.IsTyped, _grain.OrdersVotes, _grain.MayCompact) = (true, orders, compacts);
+        (_grain.IsTyped, _grain.OrdersVotes) = (true, isEarly);
         LockByFirst();
         _grain.Prepare(Second);
         Assert.IsType<ActivationEffect.Store>(Assert.Single(_grain.Commit(First)));
@@ -236,8 +229,6 @@ public sealed class ParticipantActivationTests
         public ParticipantActivation Core { get; }
 
         public List<string> Finished { get; } = [];
-
-        public bool MayCompact { get; set; }
 
         public bool IsTyped { get; set; }
 

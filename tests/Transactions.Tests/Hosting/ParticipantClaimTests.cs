@@ -57,9 +57,9 @@ public sealed class ParticipantClaimTests
     }
 }
 
-internal static class EarlierClaims
+internal static class TestClaims
 {
-    /// <summary>Sends a claim as the grains of version 0.5.0 do.</summary>
+    /// <summary>Sends a new claim or a renewal, as a grain does.</summary>
     public static async Task<ParticipantClaimResult> ClaimAsync(
         this TransactionParticipantService service,
         ParticipantId name,

@@ -176,7 +176,7 @@ internal sealed class TransactionHostHarness : ITransactionMessageRouter, IParti
                 {
                     // Simulates a participant's grain, which sends a claim regularly: a host may have crashed after it
                     // called the grain and before it recorded the answer.
-                    var holdings = await _hosts[name].Participants.ClaimAsync(new ParticipantId("account." + name), _activation, fresh: false, [holder]);
+                    var holdings = await _hosts[name].Participants.ClaimAsync(new ParticipantId("account." + name), _activation, fresh: true, [holder]);
                     if (holdings.FinishedTransactions.Length > 0)
                     {
                         Assert.Empty(holdings.PreparedTransactions);

@@ -18,7 +18,7 @@ internal abstract record ActivationInput
         /// <summary>Whether an abort only withdraws the vote, so that the leader may ask for another one.</summary>
         public bool IsWithdrawal { get; init; }
 
-        /// <summary>The claim that the leader knew when it sent a commit; empty before version 0.7.0.</summary>
+        /// <summary>The claim that the leader knew when it sent a commit.</summary>
         public Guid Claim { get; init; }
     }
 
@@ -73,16 +73,13 @@ internal interface IParticipantState
     /// <summary>The list that is stored with the state, see <see cref="FinishedTransactions"/>.</summary>
     List<string> Finished { get; }
 
-    /// <summary>Whether all servers understand watermarks.</summary>
-    bool MayCompact { get; }
-
     /// <summary>Whether a write must show, before a Yes, that the storage accepts the grain's key.</summary>
     bool MustProveKey => false;
 
     /// <summary>Whether the undo data of its votes is a <see cref="StateChange"/>.</summary>
     bool IsTyped => false;
 
-    /// <summary>Whether all servers apply a vote only after its predecessor.</summary>
+    /// <summary>Whether it may vote while the commit of the vote's predecessor is being stored.</summary>
     bool OrdersVotes => false;
 
     /// <summary>Returns an id that no claim has had.</summary>
@@ -107,9 +104,6 @@ internal enum ClaimKind
 
     /// <summary>Changes nothing, and succeeds only if the claim has been valid without interruption.</summary>
     Renewal,
-
-    /// <summary>Succeeds unless the leader knows another claim. Grains up to version 0.5.0 send it.</summary>
-    Repeated,
 }
 
 /// <summary>The result of a claim.</summary>

@@ -7,7 +7,7 @@ namespace GrainKeeper.Core.AtomicCommit.Grains;
 /// <remarks>
 /// Transactions do not arrive in the order of their ids. So a grain stores an exemption before it votes on one below a
 /// watermark, and a watermark rises only with the commit of the transaction that holds the lock. Therefore no
-/// watermark covers a transaction between its vote and its commit. Earlier versions ignore the new entries.
+/// watermark covers a transaction between its vote and its commit.
 /// <para>An exemption costs a second write. It is needed for a transaction that 16 others have overtaken, and while the
 /// home tree has lower epochs than before, because it was restored with --keep-epoch.</para>
 /// </remarks>

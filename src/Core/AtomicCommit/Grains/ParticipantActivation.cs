@@ -374,15 +374,14 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
 
     private void Store(ActivationInput.Finish call, bool holdsOnlyLock)
     {
-        var mayCompact = state.MayCompact;
-        if (call.Decision == Decision.Abort && (mayCompact || call.IsWithdrawal))
+        if (call.Decision == Decision.Abort)
         {
             Finished.AddUndone(call.Id);
         }
         else
         {
             Finished.Add(call.Id);
-            if (mayCompact && holdsOnlyLock)
+            if (holdsOnlyLock)
             {
                 Finished.Compact();
             }
@@ -390,7 +389,7 @@ internal sealed class ParticipantActivation(string name, IParticipantState state
 
         // No other activation can then store a higher watermark with this commit, which might cover the next vote.
         var vote = FindVote(call.Id);
-        _isReproducible = state.IsTyped && mayCompact && holdsOnlyLock && StateChange.HasState(vote!.Undo.Span)
+        _isReproducible = state.IsTyped && holdsOnlyLock && StateChange.HasState(vote!.Undo.Span)
             && !vote.IsInherited;
         UseStorage(new ActivationEffect.Store(call, vote?.Undo ?? default));
     }

@@ -409,11 +409,6 @@ internal sealed class HostedTransactionRole(HostIncarnation incarnation, Transac
     private LockPlan ChoosePlan(TransactionRequest request)
     {
         var participants = request.Descriptor.Participants;
-        if (!Environment.OrdersLocks)
-        {
-            return LockPlan.Unordered;
-        }
-
         for (var i = 1; i < participants.Count; i++)
         {
             if (MustKeepVote(participants[i]) || (participants.Count <= FewGrains && IsBusy(request, i - 1)))
@@ -563,7 +558,7 @@ internal sealed class HostedTransactionRole(HostIncarnation incarnation, Transac
         _sharesRounds || IsUnawaitedEnd(entry) ? entry with { MayWait = true } : entry;
 
     private bool IsOrderedGrain(ParticipantStateMachine participant) =>
-        incarnation.Claims.ContainsKey(participant.Participant) && Environment.OrdersLocks;
+        incarnation.Claims.ContainsKey(participant.Participant);
 
     private bool HasBusyGrain(ParticipantStateMachine participant) =>
         IsOrderedGrain(participant) && participant.Descriptor!.Participants.Any(HasRival);

@@ -19,9 +19,6 @@ internal interface IRoleEnvironment
     /// <summary>The monotonic part of <see cref="Now"/>.</summary>
     long Time { get; }
 
-    /// <summary>Whether all servers understand the messages of <see cref="LockOrder"/>.</summary>
-    bool OrdersLocks => true;
-
     /// <summary>Whether the log refuses a decision unless the prepared records of its early votes precede it.</summary>
     bool ChecksEarlyVotes => false;
 

@@ -36,8 +36,7 @@ internal static class ParticipantClaims
     private static ClaimAnswer Answer(HostIncarnation host, ParticipantId participant, ClaimRequest request, long limit)
     {
         var isKnown = host.Claims.TryGetValue(participant, out var last);
-        var mayReplace = request.Kind == ClaimKind.New || (request.Kind == ClaimKind.Repeated && !isKnown);
-        if (last != request.Claim && !mayReplace)
+        if (last != request.Claim && request.Kind != ClaimKind.New)
         {
             return new(ClaimStatus.Replaced, "another activation of the grain has claimed the participant");
         }

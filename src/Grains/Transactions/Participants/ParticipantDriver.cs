@@ -63,9 +63,6 @@ internal sealed class ParticipantDriver<TState> : IParticipantState
     public List<string> Finished => _storage.State.Finished;
 
     /// <inheritdoc/>
-    public bool MayCompact => _servers.AllowsWatermarks;
-
-    /// <inheritdoc/>
     public bool MustProveKey => _code.IsTyped && !_isStored;
 
     /// <inheritdoc/>
@@ -367,7 +364,7 @@ internal static class ClaimMessages
 
     public static ClaimRequest ToRequest(this ParticipantClaim claim) => new(
         claim.Activation,
-        claim.IsNewActivation ? ClaimKind.New : claim.IsRenewal ? ClaimKind.Renewal : ClaimKind.Repeated,
+        claim.IsNewActivation ? ClaimKind.New : ClaimKind.Renewal,
         claim.HeldTransactions,
         claim.NeedsBarrier);
 

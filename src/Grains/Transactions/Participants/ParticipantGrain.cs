@@ -97,7 +97,7 @@ public abstract class ParticipantGrain<TState, TOperation>
         var change = StateChange.Encode(_storage.State.State.Data, next.Data);
         _unlogged = change is null ? (transaction, _storage.State.State, next) : null;
 
-        // Version 0.6.0 expects the operation as redo data, and ignores the undo data. So it can apply this vote too.
+        // The operation is the redo data. It runs again if the logged change does not fit the stored state.
         return ParticipantVote.Yes(operations, change);
     }
 

@@ -139,24 +139,22 @@ public sealed class HostedCoordinatorTests
     }
 
     [Theory]
-    [InlineData("account.a account.b", true, false, "Try")]
-    [InlineData("account.a account.b", false, false, "Unordered")]
-    [InlineData("account.a tree.shop", true, false, "Try")]
-    [InlineData("account.a tree.shop", true, true, "Withhold")]
-    [InlineData("account.busy account.c", true, false, "Withhold")]
-    [InlineData("account.busy account.c account.d", true, false, "Withhold")]
-    [InlineData("account.busy account.c account.d account.e", true, false, "Try")]
+    [InlineData("account.a account.b", false, "Try")]
+    [InlineData("account.a tree.shop", false, "Try")]
+    [InlineData("account.a tree.shop", true, "Withhold")]
+    [InlineData("account.busy account.c", false, "Withhold")]
+    [InlineData("account.busy account.c account.d", false, "Withhold")]
+    [InlineData("account.busy account.c account.d account.e", false, "Try")]
     public void Participants_are_asked_in_order_if_a_conflict_is_known_or_a_vote_must_be_final(
-        string participants, bool ordersLocks, bool isPaired, string turn)
+        string participants, bool isPaired, string turn)
     {
         var busy = new TransactionMessage.Prepare(Request(participants: "account.busy").Descriptor, default);
         _log.Receive(TransactionLogProbe.Key(9, "account.busy"), busy);
-        (_log.OrdersLocks, _log.IsPaired) = (ordersLocks, isPaired);
+        _log.IsPaired = isPaired;
 
         var calls = _log.Do(() => Begin(Request(participants: participants))).Split("; ");
 
         Assert.Equal(turn == "Withhold" ? 1 : participants.Split(' ').Length, calls.Length);
-        Assert.Equal(turn == "Unordered", calls[0] == "Send Prepare Unordered");
     }
 
     [Theory]
@@ -184,9 +182,9 @@ public sealed class HostedCoordinatorTests
         CommitProtocol protocol, bool hasDecided, string expected)
     {
         var request = Request(protocol, "account.a account.b");
-        (_log.OrdersLocks, _log.ChecksEarlyVotes) = (false, true);
+        _log.ChecksEarlyVotes = true;
         var key = Begin(request);
-        (_log.OrdersLocks, _log.Host.Claims[Grain.Participant]) = (true, Guid.Empty);
+        _log.Host.Claims[Grain.Participant] = Guid.Empty;
         var prepare = new TransactionMessage.Prepare(request.Descriptor, default);
         _log.Receive(key with { Role = Grain }, prepare, protocol: protocol);
         var no = new TransactionMessage.Voted(TransactionVote.No("no money"));

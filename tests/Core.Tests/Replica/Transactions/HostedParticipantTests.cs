@@ -180,14 +180,12 @@ public sealed class HostedParticipantTests
     }
 
     [Theory]
-    [InlineData(true, true, true, "Write Decided later; Finish Commit")]
-    [InlineData(false, true, true, "Write Decided")]
-    [InlineData(true, false, true, "Write Decided")]
-    [InlineData(true, true, false, "Write Decided")]
+    [InlineData(true, true, "Write Decided later; Finish Commit")]
+    [InlineData(false, true, "Write Decided")]
+    [InlineData(true, false, "Write Decided")]
     public void Claimed_grain_with_a_waiting_rival_applies_a_commit_before_its_record(
-        bool isClaimed, bool hasRival, bool ordersLocks, string expected)
+        bool isClaimed, bool hasRival, string expected)
     {
-        _log.OrdersLocks = ordersLocks;
         _ = isClaimed ? Claim(Activation) : null;
         MustPrepare(First);
         _ = hasRival ? Prepare(Key(2, Grain)) : null;
@@ -197,9 +195,8 @@ public sealed class HostedParticipantTests
 
     [Theory]
     [InlineData(ClaimKind.New, 2, ClaimStatus.Granted, 1)]
-    [InlineData(ClaimKind.Repeated, 2, ClaimStatus.Replaced, 2)]
-    [InlineData(ClaimKind.Repeated, 1, ClaimStatus.Granted, 1)]
-    [InlineData(ClaimKind.Repeated, null, ClaimStatus.Granted, 1)]
+    [InlineData(ClaimKind.Renewal, 2, ClaimStatus.Replaced, 2)]
+    [InlineData(ClaimKind.Renewal, 1, ClaimStatus.Granted, 1)]
     [InlineData(ClaimKind.Renewal, null, ClaimStatus.Replaced, null)]
     internal void Only_a_new_activation_replaces_a_claim(ClaimKind kind, int? before, ClaimStatus status, int? after)
     {

@@ -30,8 +30,6 @@ internal sealed class ScriptedRoleHost : IRoleEnvironment, ITransactionCaller, I
 
     public Now Now => new(Time, Time);
 
-    public bool OrdersLocks { get; set; } = true;
-
     public bool ChecksEarlyVotes { get; set; }
 
     public bool IsPaired { get; set; }
