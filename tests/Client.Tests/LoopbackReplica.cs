@@ -40,7 +40,7 @@ internal sealed class LoopbackReplica : ReplicaHarness, IServerDialer
     {
         var options = new ReplicaOptions
         {
-            Zab = new ZabOptions { RecentTxns = recentTxns },
+            Zab = new ZabOptions { RecentTxns = recentTxns, NewHistoryId = new HistoryId(1) },
             TickTime = 200, MinSessionTimeout = 400, MaxSessionTimeout = 60_000, ContainerCheckInterval = 100, Secret = "0123456789abcdef"u8.ToArray(),
             EnforceQuota = true,
             ReadOnlyMode = readOnlyMode,

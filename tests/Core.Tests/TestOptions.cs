@@ -3,14 +3,11 @@ using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests;
 
-/// <summary>Makes the harnesses run the shipped protocol, unless a test names another one.</summary>
+/// <summary>Makes the harnesses run the shipped protocol.</summary>
 internal static class TestOptions
 {
     /// <summary>The options of a server's root tree. The harnesses do not change options derived from these.</summary>
     public static ZabOptions Shipped { get; } = Complete(new ZabOptions());
-
-    /// <summary>The protocol of version 0.3.0, for <see cref="Replica.TestServer.Options"/>.</summary>
-    public static ZabOptions Version030 { get; } = new();
 
     /// <summary>Adds the shipped switches to a test's limits. Options with an identity are complete already.</summary>
     public static ReplicaOptions Complete(ReplicaOptions limits)
@@ -21,7 +18,9 @@ internal static class TestOptions
             LearnsSilence = limits.Zab.SyncTimeout == ShippedOptions.Zab.SyncTimeout,
             ThriftyDelay = ShippedOptions.Zab.ThriftyDelay,
         };
-        return zab.ChecksOrigin ? limits : ShippedOptions.For(limits with { Zab = zab }, limits.Tree, new HistoryId(7));
+        return zab.NewHistoryId != HistoryId.None
+            ? limits
+            : ShippedOptions.For(limits with { Zab = zab }, limits.Tree, new HistoryId(7));
     }
 
     /// <inheritdoc cref="Complete(ReplicaOptions)"/>

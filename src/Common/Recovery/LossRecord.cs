@@ -10,7 +10,7 @@ namespace GrainKeeper.Common.Recovery;
 /// <param name="Stage">How far the event has come.</param>
 internal readonly record struct LossRecord(HistoryId History, Epoch Epoch, LossStage Stage)
 {
-    /// <summary>A random number of its first leader, because a drill can choose the same epoch. Since 0.7.0.</summary>
+    /// <summary>A random number of its first leader, because a drill can choose the same epoch.</summary>
     public HistoryId Tag { get; init; }
 
     /// <summary>Whether a quorum has continued after the loss.</summary>

@@ -129,9 +129,6 @@ internal sealed class ReplicaCore : IZabApplication
         _peer = new ZabPeer(self, committed, zab, history, this, firstChannel)
         {
             IsCopy = () => !_listsTrees && _standby!.Pair.Role == PairRole.Standby,
-            KnowsLosses = server => !_host.Peers.Lacking(PeerFeature.Losses).Contains(server),
-            KnowsBranches = server => !_host.Peers.Lacking(PeerFeature.Branches).Contains(server)
-                || (!_host.Peers.IsKnown(server) && Peer.History.Loss != default),
         };
         _lineage = new TreeLineage(state, _peer, _listsTrees, () => _standby!.Epochs, ProposeOwn);
         _standby = new StandbyCoordinator(
@@ -533,7 +530,6 @@ internal sealed class ReplicaCore : IZabApplication
     {
         _leader?.LearnerJoined(learner);
         _standby.Leadership?.OnLearnerJoined();
-        _lineage.OnLearnerJoined();
     }
 
     void IZabApplication.LearnerLost(ServerId learner, Now now, List<Effect> effects)
@@ -821,7 +817,7 @@ internal sealed class ReplicaCore : IZabApplication
     {
         if (_standby.Pair.CanPropose && !_standby.IsHolding && !_standby.StepDown.IsDue)
         {
-            _lineage.Continue(_isServing, _now.Wall);
+            _lineage.Continue(_now.Wall);
         }
 
         _standby.Finish(_isServing);

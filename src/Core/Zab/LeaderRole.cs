@@ -257,7 +257,7 @@ internal sealed class LeaderRole : PeerRole
 
     private void Join(ServerId learner, ZabEnvelope first, Now now, List<Effect> effects)
     {
-        if (first.Message is ZabMessage.FollowerInfo { Branch: { } branch } info && info.Origin?.Id == History.Id
+        if (first.Message is ZabMessage.FollowerInfo { Branch: { } branch } info && info.Origin.Id == History.Id
             && branch.IsAheadOf(Peer.Branch) && !Peer.Branch.Excludes(branch))
         {
             // Either this leader is deposed, or a copy of the volumes has run elsewhere. Only a quorum knows which.
@@ -304,7 +304,7 @@ internal sealed class LeaderRole : PeerRole
                 Commits.OnDurable(link, m.UpTo, now, effects);
                 break;
             case ZabMessage.LossInfo m
-                when link.Origin?.HasTransactions == true && Peer.Losses.IsOfOtherBranch(m.Loss, effects):
+                when link.Origin.HasTransactions && Peer.Losses.IsOfOtherBranch(m.Loss, effects):
                 Learners.Drop(link, "it has taken part in a recovery that the leader lacks", now, effects);
                 break;
             case ZabMessage.LossInfo m:

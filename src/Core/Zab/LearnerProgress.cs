@@ -52,8 +52,8 @@ internal sealed class LearnerProgress(ServerId id, int place, ZabChannel channel
     /// <summary>Whether the learner keeps only the end of the log.</summary>
     public bool IsWitness { get; } = info.Witness;
 
-    /// <summary>The origin of the learner's data when it joined; null if it runs 0.3.0 or earlier.</summary>
-    public HistoryOrigin? Origin { get; } = info.Origin;
+    /// <summary>The origin of the learner's data when it joined.</summary>
+    public HistoryOrigin Origin { get; } = info.Origin;
 
     /// <summary>Whether the learner has sent <see cref="ZabMessage.AckHistoryInfo"/>.</summary>
     public bool HasStoredIdentity { get; set; }

@@ -94,9 +94,8 @@ internal sealed class LearnerRole : PeerRole
         _lastMessageAt = _progressAt = now.Monotonic;
         _nextTick = now.Monotonic + Options.HeartbeatInterval;
         var info = new ZabMessage.FollowerInfo(
-            History.AcceptedEpoch, _label == ReplicaRole.Observing, Peer.Configuration.Version, Options.IsWitness);
-        var branch = Peer.KnowsBranches(_leader) ? Peer.Branch : (Branch?)null;
-        Send(Options.ChecksOrigin ? info with { Origin = Peer.ReportedOrigin, Branch = branch } : info, effects);
+            History.AcceptedEpoch, _label == ReplicaRole.Observing, Peer.ReportedOrigin, Options.IsWitness);
+        Send(info with { Branch = Peer.Branch }, effects);
     }
 
     public override void Exit(string reason, List<Effect> effects)
@@ -586,7 +585,7 @@ internal sealed class LearnerRole : PeerRole
         if (_stage == Stage.MakingPromiseDurable)
         {
             _stage = Stage.AwaitingSync;
-            Peer.Losses.Announce(_leader, _channel, effects);
+            Peer.Losses.Announce(_channel, effects);
             Send(new ZabMessage.AckEpoch(History.CurrentEpoch, History.LastLogged, History.OldestLogged, _newlyAccepted, History.AcceptedEpoch), effects);
             Peer.Become(this, ZabPhase.Synchronization, $"promised epoch {History.AcceptedEpoch} to server {_leader}", now, effects);
             return;
@@ -597,7 +596,7 @@ internal sealed class LearnerRole : PeerRole
             _stage = Stage.MakingEpochDurable;
             if (History.CurrentEpoch < History.AcceptedEpoch)
             {
-                Peer.Losses.Enter(_leader, _leaderLoss, effects);
+                Peer.Losses.Enter(_leaderLoss, effects);
                 _awaitedToken = History.EnterEpoch(History.AcceptedEpoch, effects);
                 return;
             }

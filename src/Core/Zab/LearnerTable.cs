@@ -52,7 +52,6 @@ internal sealed class LearnerTable(ZabPeer peer)
             Configurations.IsParticipant(l.Id) ? new Zxid(Math.Max(0, Durable[l.ServerIndex])) : l.Sent)
         {
             IsWitness = l.IsWitness,
-            LacksOrigin = l.Origin is null && peer.Options.ChecksOrigin,
         }),
     ];
 
@@ -261,7 +260,4 @@ internal readonly record struct LearnerPosition(ServerId Server, bool IsSynchron
 {
     /// <summary>Whether it keeps only the end of the log.</summary>
     public bool IsWitness { get; init; }
-
-    /// <summary>Whether it runs 0.3.0 or earlier: it has reported no origin to a leader that checks origins.</summary>
-    internal bool LacksOrigin { get; init; }
 }

@@ -20,8 +20,7 @@ internal static class ZabEnvelopeCodec
     private const byte ObserverFlag = 1;
     private const byte WitnessFlag = 2;
 
-    // Servers up to 0.3.0 reject a longer FOLLOWERINFO, but ignore its configuration version. So the origin takes
-    // the place of that version. From the highest byte down: this mark, a byte of flags, and the identity.
+    // The origin in FOLLOWERINFO, from the highest byte down: this mark, a byte of flags, and the identity.
     private const long OriginMark = 0x7f;
     private const int OriginMarkShift = 56;
     private const long EmptyReasonMask = 3;
@@ -86,7 +85,7 @@ internal static class ZabEnvelopeCodec
                 w.Header(envelope, Tag.FollowerInfo);
                 w.Int(m.AcceptedEpoch.Value);
                 w.Byte((byte)((m.Observer ? ObserverFlag : 0) | (m.Witness ? WitnessFlag : 0)));
-                w.Long(m.Origin is { } origin ? Pack(origin) : m.ConfigurationVersion.Value);
+                w.Long(Pack(m.Origin));
                 if (m.Branch is { } branch)
                 {
                     w.Branch(branch);
@@ -305,22 +304,16 @@ internal static class ZabEnvelopeCodec
     {
         var epoch = r.Epoch();
         var flags = r.Byte("role");
-        var info = flags <= (ObserverFlag | WitnessFlag)
-            ? new ZabMessage.FollowerInfo(epoch, (flags & ObserverFlag) != 0, r.Zxid(), (flags & WitnessFlag) != 0)
+        var packed = flags <= (ObserverFlag | WitnessFlag)
+            ? r.Long("origin")
             : throw r.CreateError("role", $"{flags} is unknown");
-        var packed = info.ConfigurationVersion.Value;
-        if (packed >> OriginMarkShift != OriginMark)
-        {
-            return info;
-        }
-
         var bits = packed >> HistoryId.Bits;
         var reason = (EmptyReason)(bits & EmptyReasonMask);
         var origin = new HistoryOrigin(new HistoryId(packed), (bits & TransactionsFlag) != 0, reason);
         origin = (bits & EvidenceFlag) == 0 ? origin : origin with { Id = HistoryId.None, Evidence = origin.Id };
         Branch? branch = r.Remaining > 0 ? r.Branch() : null;
         return Pack(origin) == packed
-            ? info with { ConfigurationVersion = default, Origin = origin, Branch = branch }
+            ? new(epoch, (flags & ObserverFlag) != 0, origin, (flags & WitnessFlag) != 0) { Branch = branch }
             : throw r.CreateError("origin", $"0x{packed:x} has unknown flags");
     }
 

@@ -20,15 +20,12 @@ internal abstract record ZabMessage
     /// <summary>Phase 1: a learner joins. The first message of a channel (ZooKeeper's FOLLOWERINFO and OBSERVERINFO).</summary>
     /// <param name="AcceptedEpoch">The learner's accepted epoch.</param>
     /// <param name="Observer">Whether it has no vote.</param>
-    /// <param name="ConfigurationVersion">The configuration it knows. Not sent together with an origin.</param>
+    /// <param name="Origin">The origin of its data.</param>
     /// <param name="Witness">Whether it keeps only the end of the log, and no tree.</param>
     public sealed record FollowerInfo(
-        Epoch AcceptedEpoch, bool Observer, Zxid ConfigurationVersion, bool Witness = false) : ZabMessage
+        Epoch AcceptedEpoch, bool Observer, HistoryOrigin Origin, bool Witness = false) : ZabMessage
     {
-        /// <summary>The origin of the learner's data. Null from servers up to 0.3.0.</summary>
-        public HistoryOrigin? Origin { get; init; }
-
-        /// <summary>Its branch. Needs <see cref="PeerFeature.Branches"/>.</summary>
+        /// <summary>Its branch. A learner of 0.10.0 without a loss omits it until it knows its leader.</summary>
         internal Branch? Branch { get; init; }
     }
 
@@ -36,8 +33,8 @@ internal abstract record ZabMessage
     internal sealed record OtherBranch(Branch Branch) : ZabMessage;
 
     /// <summary>
-    /// In any phase: the identity of the leader's history. Sent only to a learner that has reported its origin. The
-    /// learner stores the identity, or leaves if it has transactions of another history.
+    /// In any phase: the identity of the leader's history. The learner stores the identity, or leaves if it has
+    /// transactions of another history.
     /// </summary>
     /// <param name="Id">The identity.</param>
     /// <param name="IsEstablished">Whether a quorum follows the leader.</param>
@@ -47,14 +44,11 @@ internal abstract record ZabMessage
     /// <summary>Learner to leader: the original identity of a history that is not established is on its disk.</summary>
     public sealed record AckHistoryInfo : ZabMessage;
 
-    /// <summary>
-    /// Phase 1, in a tree other than the root tree: the leader's server list. It precedes LEADERINFO for a learner that
-    /// has reported its origin, which takes the place of its own version in FOLLOWERINFO.
-    /// </summary>
+    /// <summary>Phase 1, in a tree other than the root tree: the leader's server list, before LEADERINFO.</summary>
     /// <param name="Version">The version of the list. A learner with another one promises nothing.</param>
     public sealed record ConfigurationInfo(Zxid Version) : ZabMessage;
 
-    /// <summary>Phase 1, in both directions: the sender's last loss. Needs <see cref="PeerFeature.Losses"/>.</summary>
+    /// <summary>Phase 1, in both directions: the sender's last loss.</summary>
     /// <param name="Loss">The record.</param>
     internal sealed record LossInfo(LossRecord Loss) : ZabMessage;
 

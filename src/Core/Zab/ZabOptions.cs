@@ -68,8 +68,7 @@ public sealed record ZabOptions
 
     /// <summary>
     /// The identity that this server gives to a history if it has to create one. A server uses a new random value at
-    /// each load. The default, <see cref="HistoryId.None"/>, selects the protocol of 0.3.0, which assumes that all
-    /// disks belong to one history and were never emptied.
+    /// each load. A replica refuses to start with the default, <see cref="HistoryId.None"/>.
     /// </summary>
     public HistoryId NewHistoryId { get; init; }
 
@@ -87,8 +86,6 @@ public sealed record ZabOptions
     /// learner must then have the same list, because their own log does not show which one is newer.
     /// </summary>
     internal bool AdoptsConfigurations { get; init; }
-
-    internal bool ChecksOrigin => NewHistoryId != HistoryId.None;
 
     /// <summary>The range of each option. In addition, the timeouts are at least two heartbeats.</summary>
     internal static OptionRanges<ZabOptions> Ranges { get; } = new(

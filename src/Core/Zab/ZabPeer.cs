@@ -68,6 +68,7 @@ internal sealed class ZabPeer
         ArgumentOutOfRangeException.ThrowIfGreaterThan(self.Value, ServerId.Max, nameof(self));
         ArgumentOutOfRangeException.ThrowIfNegative(firstChannel);
         ArgumentOutOfRangeException.ThrowIfGreaterThanOrEqual(firstChannel, 1L << 55);
+        ArgumentOutOfRangeException.ThrowIfEqual(options.NewHistoryId, HistoryId.None);
         options.Validate();
         Self = self;
         Options = options;
@@ -234,12 +235,6 @@ internal sealed class ZabPeer
     internal PeerSurvey Survey { get; }
 
     internal LossExchange Losses { get; }
-
-    /// <summary>Whether a server has <see cref="PeerFeature.Losses"/>.</summary>
-    internal Func<ServerId, bool> KnowsLosses { get; init; } = static _ => true;
-
-    /// <summary>Whether a server has <see cref="PeerFeature.Branches"/>.</summary>
-    internal Func<ServerId, bool> KnowsBranches { get; init; } = static _ => false;
 
     internal Branch Branch => Branch.Of(Summary);
 

@@ -78,7 +78,11 @@ public sealed class ReplicaMetricsTests
             var clients = new ClientMemoryLimiter(limits, NullLogger<ClientMemoryLimiter>.Instance);
             _replicaMetrics = new ReplicaMetrics(Tree, clients, new DataCapacity.Tree(new DataCapacity(limits), clients, new ServerId(1), static () => _alone, Post));
             var last = log.Count > 0 ? log[^1].Zxid : Zxid.Zero;
-            var options = new ReplicaOptions { Secret = "0123456789abcdef"u8.ToArray() };
+            var options = new ReplicaOptions
+            {
+                Secret = "0123456789abcdef"u8.ToArray(),
+                Zab = new() { NewHistoryId = new HistoryId(1) },
+            };
             var state = new ReplicaState();
             log.ForEach(state.Replay);
             _core = new ReplicaCore(new ServerId(1), _alone, options, new RecoveredHistory(last.Epoch, last.Epoch, last, Zxid.Zero, [.. log]), state, 1L << 20, seed: 1);

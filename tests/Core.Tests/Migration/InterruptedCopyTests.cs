@@ -179,7 +179,7 @@ public sealed class InterruptedCopyTests
         var first = Sent(Step(new LeaderProxyInput.Connected()));
         Receive(17, (long)epoch << 32, [0, 1, 0, 0]);
         (_channel, _sequence) = (_channel + 1, 0);
-        Answer(new ZabMessage.FollowerInfo(last.Epoch, false, Zxid.Zero));
+        Answer(new ZabMessage.FollowerInfo(last.Epoch, false, default));
         var position = Sent(Answer(new ZabMessage.AckEpoch(last.Epoch, last, Zxid.Zero, last == Zxid.Zero, new Epoch(epoch))));
         return (BinaryPrimitives.ReadInt32BigEndian(first), BinaryPrimitives.ReadInt64BigEndian(position[sizeof(int)..]));
     }

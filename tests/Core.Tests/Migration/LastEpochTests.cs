@@ -41,7 +41,7 @@ public sealed class LastEpochTests
     private int Open(long channel, int accepted)
     {
         Assert.Contains(Step(new LeaderProxyInput.ReplicaLooking()), e => e is LeaderProxyEffect.Elect);
-        var info = new ZabMessage.FollowerInfo(new Epoch(accepted), false, Zxid.Zero);
+        var info = new ZabMessage.FollowerInfo(new Epoch(accepted), false, default);
         return Assert.IsType<ZabMessage.LeaderInfo>(Sent(Step(new LeaderProxyInput.ReplicaMessage(new ZabEnvelope(channel, 0, info))))).NewEpoch.Value;
     }
 

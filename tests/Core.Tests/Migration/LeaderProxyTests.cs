@@ -225,7 +225,7 @@ public sealed class LeaderProxyTests
     public void Inputs_of_earlier_connections_and_channels_are_ignored()
     {
         Assert.Empty(Step(new LeaderProxyInput.Connected()) + Receive(LeaderInfo, Z(0)));
-        Assert.Empty(Answer(new ZabMessage.FollowerInfo(Epoch.None, false, Zxid.Zero)));
+        Assert.Empty(Answer(new ZabMessage.FollowerInfo(Epoch.None, false, default)));
         Assert.Empty(Answer(new ZabMessage.Leaving("late")));
         Follow();
 
@@ -424,7 +424,7 @@ public sealed class LeaderProxyTests
     private string Introduce()
     {
         (_channel, _sequence) = (_channel + 1, 0);
-        return Answer(new ZabMessage.FollowerInfo(new Epoch(5), false, Zxid.Zero));
+        return Answer(new ZabMessage.FollowerInfo(new Epoch(5), false, default));
     }
 
     /// <summary>Synchronizes a replica that lacks nothing, and returns the effects of UPTODATE.</summary>

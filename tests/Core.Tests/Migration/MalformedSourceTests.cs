@@ -97,7 +97,7 @@ public sealed class MalformedSourceTests
             {
                 if (effects[i] is LeaderProxyEffect.Elect)
                 {
-                    Answer(new ZabMessage.FollowerInfo(Epoch.None, false, Zxid.Zero));
+                    Answer(new ZabMessage.FollowerInfo(Epoch.None, false, default));
                 }
                 else if (effects[i] is ZabEffect.Send { Envelope.Message: ZabMessage.LeaderInfo leader })
                 {

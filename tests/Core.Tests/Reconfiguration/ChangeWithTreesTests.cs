@@ -97,23 +97,9 @@ public class ChangeWithTreesTests
             .Select((weight, i) => new Member(new ServerId(i), MemberRole.Participant, weight[0] - '0')));
     }
 
-    [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public void Server_that_has_missed_two_changes_cannot_lead(bool reportsOrigins)
+    [Fact]
+    public void Server_that_has_missed_two_changes_cannot_lead()
     {
-        if (!reportsOrigins)
-        {
-            foreach (var server in _tree.Servers)
-            {
-                _tree.Kill(server);
-                server.Options = _tree.Options with { Zab = TestOptions.Version030 };
-                server.Restart();
-            }
-
-            Assert.True(_tree.TryElect(1, 2, 3, 4, 5));
-        }
-
         Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
         Adopt(2, 3, 4, 5);
         Assert.True(_tree.TryElect(3, 1, 2, 4, 5));
@@ -247,22 +233,6 @@ public class ChangeWithTreesTests
         AssertRefused(ErrorCode.ReconfigInProgress, _administrator.Received.Single(r => r.Xid == xid).Error, "created");
         AssertRefused(ErrorCode.ReconfigInProgress, _administrator.Change(1, 2, 3, 4), "tree u has no leader");
         Assert.Equal(ErrorCode.Ok, _administrator.Error(OpCode.Delete, Frames.PathVersion("/zookeeper/trees/u")));
-        Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
-    }
-
-    [Fact]
-    public void Change_is_refused_while_a_server_of_an_earlier_version_is_connected()
-    {
-        _root.Kill(_root[3]);
-        _root[3].Options = _root.Options with { Zab = TestOptions.Version030 };
-        _root[3].Restart();
-        _root[3].LedTrees = () => throw new InvalidOperationException("an earlier version cannot read this request");
-        _root[3].Step(new ReplicaInput.Zab(new ZabInput.Elected(_root[1].Id)));
-        _root.Run();
-
-        AssertRefused(ErrorCode.Unimplemented, _administrator.Change(1, 2, 3, 4), "server 3 runs 0.3.0");
-
-        _root.Kill(_root[3]);
         Assert.Equal(ErrorCode.Ok, _administrator.Change(1, 2, 3, 4));
     }
 

@@ -332,7 +332,7 @@ public class ReconfigurationTests
         var ensemble = new TestEnsemble(3, Enabled);
         var leader = ensemble.Leader;
         var (nonMember, first) = (ensemble.AddUnconfiguredServer().Id, (1L << 40) | 4);
-        leader.Step(new ReplicaInput.Zab(new ZabInput.MessageReceived(nonMember, new ZabEnvelope(first, 0, new ZabMessage.FollowerInfo(new Epoch(77), false, Zxid.Zero)))));
+        leader.Step(new ReplicaInput.Zab(new ZabInput.MessageReceived(nonMember, new ZabEnvelope(first, 0, new ZabMessage.FollowerInfo(new Epoch(77), false, default)))));
         ensemble.Run();
         Assert.Equal(leader, ensemble.Leader);
         Assert.Equal(1, leader.Peer.CurrentEpoch.Value);

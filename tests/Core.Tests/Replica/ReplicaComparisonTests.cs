@@ -84,16 +84,14 @@ public sealed class ReplicaComparisonTests
     }
 
     [Theory]
-    [InlineData(true, true, 2)]
-    [InlineData(false, true, 0)]
-    [InlineData(true, false, 0)]
-    public void Idle_servers_are_asked_once_unless_digests_are_off_or_they_run_0_3_0(bool on, bool isNew, int expected)
+    [InlineData(true, 2)]
+    [InlineData(false, 0)]
+    public void Idle_servers_are_asked_once_unless_digests_are_off(bool on, int expected)
     {
-        var zab = isNew ? TestOptions.Shipped : TestOptions.Version030;
         var ensemble = new TestEnsemble(3, Options, elect: false);
         foreach (var server in ensemble.Servers)
         {
-            server.Options = ensemble.Options with { Zab = zab with { Digest = on } };
+            server.Options = ensemble.Options with { Zab = TestOptions.Shipped with { Digest = on } };
             server.Restart();
         }
 

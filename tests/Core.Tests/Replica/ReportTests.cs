@@ -152,8 +152,8 @@ public sealed class ReportTests
         var delete = new Txn(zxid, TxnKind.Application, TestTransactions.Delete("/a"));
         (ZabMessage Message, string Text, bool IsRoutine)[] cases =
         [
-            (new ZabMessage.FollowerInfo(epoch, false, zxid), "FOLLOWERINFO accepted epoch 2", false),
-            (new ZabMessage.FollowerInfo(epoch, true, zxid), "OBSERVERINFO accepted epoch 2", false),
+            (new ZabMessage.FollowerInfo(epoch, false, default), "FOLLOWERINFO accepted epoch 2", false),
+            (new ZabMessage.FollowerInfo(epoch, true, default), "OBSERVERINFO accepted epoch 2", false),
             (new ZabMessage.LeaderInfo(epoch), "LEADERINFO epoch 2", false),
             (new ZabMessage.AckEpoch(default, zxid, default, true, epoch), "ACKEPOCH 2, last 0x9", false),
             (new ZabMessage.SyncDiff(zxid), "DIFF up to 0x9", false),

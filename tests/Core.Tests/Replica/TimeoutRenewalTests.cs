@@ -1,4 +1,3 @@
-using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Forwarding;
@@ -61,22 +60,6 @@ public class TimeoutRenewalTests
         _ensemble.Elect(2);
         _ensemble.Advance(25_000);
         Assert.Equal(client.SessionId, Return(client, 1, 30_000).SessionId);
-    }
-
-    [Fact]
-    public void Leader_of_an_older_version_keeps_the_previous_session_timeout()
-    {
-        var client = new TestClient(_ensemble[1]).Connect(10_000);
-        var again = new TestClient(_ensemble[2]);
-        var answer = new ByteBuffer();
-        ForwardingMessageCodec.WriteAttached(answer, again.Id.Value, client.SessionId, 10_000);
-        _ensemble.Hold(_ensemble[2], _ensemble.Leader);
-        again.BeginConnect(5_000, client.SessionId, client.Password);
-        _ensemble.Run();
-        _ensemble.NextApplicationMessage = answer.Written[..^1].ToArray();
-        _ensemble.Release(_ensemble[2], _ensemble.Leader);
-
-        Assert.Equal((client.SessionId, 10_000), (again.SessionId, again.Timeout));
     }
 
     [Fact]

@@ -1,3 +1,5 @@
+using System.Buffers;
+using System.Text;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
@@ -5,11 +7,12 @@ using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Standby;
 using GrainKeeper.Core.Tests.Reconfiguration;
 using GrainKeeper.Core.Tests.Standby;
+using GrainKeeper.Core.Tree;
 using GrainKeeper.Core.Zab;
 
 namespace GrainKeeper.Core.Tests.Replica;
 
-/// <summary>Tests the upgrade of server 3, which has received an original history with 0.3.0.</summary>
+/// <summary>Tests the disk of server 3, which has received an original history with 0.3.0, without its id.</summary>
 public sealed class UpgradedJoinerTests
 {
     private static readonly HistoryId Original = TestOptions.Shipped.NewHistoryId;
@@ -23,11 +26,11 @@ public sealed class UpgradedJoinerTests
     [InlineData(3)]
     public void Server_joins_or_leads_after_its_upgrade(int leader)
     {
-        Assert.True(_ensemble.TryElect(1, 2));
+        Assert.True(_ensemble.TryElect(1, 2, 3));
         new TestClient(_ensemble[1]).Connect().Create("/kept");
-        RestartJoiner(TestOptions.Version030, leader: 1);
+        StoreNote(witness: -1);
 
-        RestartJoiner(_ensemble.Options.Zab, leader);
+        StartWithoutIdentity(leader);
 
         Assert.Equal(ErrorCode.Ok, new TestClient(Joiner).Connect().Exists("/kept").Error);
         Assert.All(_ensemble.Servers, s => Assert.Equal((Original, true), (s.Peer.HistoryId, s.Core.Status.Serving)));
@@ -38,11 +41,10 @@ public sealed class UpgradedJoinerTests
     [InlineData(3)]
     public void Server_of_a_standby_joins_after_its_upgrade_even_if_it_is_elected_first(int elected)
     {
-        Assert.True(_ensemble.TryElect(1, 2));
+        Assert.True(_ensemble.TryElect(1, 2, 3));
         _ensemble[1].Command(new StandbyCommand.SetRecord(_ensemble[1].CreateRecord() with { IsSecond = true }));
-        RestartJoiner(TestOptions.Version030, leader: 1);
 
-        RestartJoiner(_ensemble.Options.Zab, elected);
+        StartWithoutIdentity(elected);
         _ensemble.TryElect(1, 2, 3);
 
         Assert.DoesNotContain(Joiner.Roles, change => change.IsExcluded);
@@ -52,8 +54,9 @@ public sealed class UpgradedJoinerTests
     [Fact]
     public void Data_that_another_ensemble_of_that_version_has_written_stays_excluded()
     {
+        Assert.True(_ensemble.TryElect(1, 2, 3));
+        StoreNote(witness: -1);
         Assert.True(_ensemble.TryElect(1, 2));
-        RestartJoiner(TestOptions.Version030, leader: 1);
         _ensemble.Kill(Joiner);
         Joiner.Empty(EmptyReason.Unknown);
         var configuration = Joiner.Committed;
@@ -64,7 +67,10 @@ public sealed class UpgradedJoinerTests
         var last = Joiner.Peer.LastLogged;
         Joiner.Committed = configuration;
 
-        RestartJoiner(_ensemble.Options.Zab, leader: 1);
+        _ensemble.Kill(Joiner);
+        Joiner.Image.HistoryId = HistoryId.None;
+        Joiner.Restart();
+        Joiner.Run(new ReplicaInput.Zab(new ZabInput.Elected(_ensemble[1].Id)));
 
         Assert.Equal((true, last), (Joiner.Roles[^1].IsExcluded, Joiner.Peer.LastLogged));
     }
@@ -73,42 +79,46 @@ public sealed class UpgradedJoinerTests
     public void Witness_joins_after_its_upgrade()
     {
         var members = _ensemble.Configuration.Members.Take(2).Append(new Member(Joiner.Id, MemberRole.Witness));
+        Joiner.Options = _ensemble.Options with { Zab = _ensemble.Options.Zab with { IsWitness = true } };
         foreach (var server in _ensemble.Servers)
         {
             server.Committed = new QuorumConfiguration(Zxid.Zero, members);
+            server.Restart();
         }
 
-        _ensemble[1].Restart();
-        _ensemble[2].Restart();
-        Assert.True(_ensemble.TryElect(1, 2));
+        Assert.True(_ensemble.TryElect(1, 2, 3));
         new TestClient(_ensemble[1]).Connect().Create("/kept");
-        RestartJoiner(TestOptions.Version030 with { IsWitness = true }, leader: 1);
-        var noted = Joiner.Peer.LastLogged;
-        RestartJoiner(TestOptions.Version030 with { IsWitness = true }, leader: 1);
-        Assert.Equal(noted, Joiner.Peer.LastLogged);
+        StoreNote(witness: 3);
+        Assert.True(_ensemble.TryElect(1, 2));
 
-        RestartJoiner(_ensemble.Options.Zab with { IsWitness = true }, leader: 1);
+        StartWithoutIdentity(leader: 1);
 
         Assert.Equal((Original, ZabPhase.Broadcast), (Joiner.Peer.HistoryId, Joiner.Peer.Phase));
     }
 
-    [Fact]
-    public void Leader_notes_the_origin_only_once()
+    /// <summary>Restarts all servers with the transaction that a leader has logged for a learner of 0.3.0.</summary>
+    private void StoreNote(int witness)
     {
-        Assert.True(_ensemble.TryElect(1, 2));
-        new TestClient(_ensemble[1]).Connect();
-        RestartJoiner(TestOptions.Version030, leader: 1);
-        var noted = Joiner.Peer.LastLogged;
-
-        RestartJoiner(TestOptions.Version030, leader: 1);
-
-        Assert.Equal((noted, Original), (Joiner.Peer.LastLogged, OriginNote.Read(Joiner.State).Noted));
+        var (output, peer) = (new ArrayBufferWriter<byte>(), _ensemble[1].Peer);
+        var zxid = Zxid.Of(peer.CurrentEpoch, peer.LastLogged.Counter + 1);
+        var data = Encoding.ASCII.GetBytes(FormattableString.Invariant($"0 0 0 0 origin={Original},0,{witness}"));
+        var writer = new TxnWriter(output);
+        writer.Begin(new TxnHeader(0, 0, 0, OpCode.Create));
+        writer.Create(
+            OpCode.Create, "/zookeeper/config/lineage"u8, data, false, AclList.ReadOnly, NodeKind.Persistent, 0, 1);
+        writer.End();
+        _ensemble.Servers.ForEach(_ensemble.Kill);
+        foreach (var server in _ensemble.Servers)
+        {
+            server.Image.Append(new Txn(zxid, TxnKind.Application, output.WrittenMemory));
+            server.Restart();
+        }
     }
 
-    private void RestartJoiner(ZabOptions version, int leader)
+    private void StartWithoutIdentity(int leader)
     {
         _ensemble.Kill(Joiner);
-        Joiner.Options = _ensemble.Options with { Zab = version };
+        Joiner.Image.HistoryId = HistoryId.None;
         Joiner.Restart();
         _ = leader == 3 ? _ensemble.TryElect(3, 1, 2) : _ensemble.TryElect(1, 2, 3);
     }

@@ -53,16 +53,13 @@ public sealed class LossChainTests
     }
 
     [Theory]
-    [InlineData("recovered", false)]
-    [InlineData("recovered", true)]
-    [InlineData("interrupted", false)]
-    [InlineData("restored", false)]
-    public void Disk_of_a_trial_gets_no_promise_if_it_wins_an_election(string kind, bool runsOldVersion)
+    [InlineData("recovered")]
+    [InlineData("interrupted")]
+    [InlineData("restored")]
+    public void Disk_of_a_trial_gets_no_promise_if_it_wins_an_election(string kind)
     {
         var (original, trial) = Fork(kind);
         Start(trial, original, original);
-        var features = new PeerFeatures.Peer(new(1), runsOldVersion ? PeerFeature.Losses : PeerFeature.All);
-        _ensemble[2].Step(new ReplicaInput.PeersChanged(new(features)));
 
         Elect(new(1));
 
@@ -85,23 +82,6 @@ public sealed class LossChainTests
             new ReplicaInput.Zab(new ZabInput.PeerSurveyed(new(1), successor) { IsElsewhere = isElsewhere }));
 
         Assert.Equal(isElsewhere ? ReplicaCondition.Complete : ReplicaCondition.Foreign, _ensemble[3].Peer.Condition);
-    }
-
-    [Theory]
-    [InlineData(false)]
-    [InlineData(true)]
-    public void Trial_server_that_reports_no_branch_does_not_end_a_leadership(bool hasAnswered)
-    {
-        var (original, trial) = Fork("recovered");
-        Start(trial, original, original);
-        Elect(new(3), 2, 3);
-        _ensemble[1].Step(new ReplicaInput.PeersChanged(new(new PeerFeatures.Peer(new(3), PeerFeature.Losses))));
-        var report = hasAnswered ? _ensemble[1].Core.Summary : new(new(1), ReplicaCondition.Unknown);
-        _ensemble[3].Run(new ReplicaInput.Zab(new ZabInput.PeerSurveyed(new(1), report)));
-
-        Elect(new(3), 1);
-
-        Assert.Equal([false, true, true], _ensemble.Servers.Select(s => s.Core.Status.Serving));
     }
 
     [Fact]

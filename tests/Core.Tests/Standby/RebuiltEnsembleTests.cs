@@ -116,13 +116,12 @@ public class RebuiltEnsembleTests
     public void Ensemble_that_may_have_left_its_pair_with_0_3_0_continues_to_serve()
     {
         var server = new TestEnsemble(1, elect: false)[1];
-        foreach (var version in new[] { TestOptions.Version030, TestOptions.Shipped })
-        {
-            server.Options = server.Ensemble.Options with { Zab = version };
-            server.Restart();
-            server.Run(new ReplicaInput.Tick());
-            new TestClient(server).Connect();
-        }
+        server.Run(new ReplicaInput.Tick());
+        new TestClient(server).Connect();
+        server.Image.HistoryId = default;
+        server.Restart();
+        server.Run(new ReplicaInput.Tick());
+        new TestClient(server).Connect();
 
         server.Run(Claim());
 

@@ -76,22 +76,17 @@ public sealed class BranchTests
         Assert.Equal(["loss 0 None"], lost.Writes);
     }
 
-    [Theory]
-    [InlineData(false, false, null)]
-    [InlineData(true, false, "Declared 2 0")]
-    [InlineData(true, true, "Declared 2 1")]
-    public void Record_is_sent_only_as_far_as_the_peer_can_read_it(bool knowsLosses, bool knowsBranches, string? sent)
+    [Fact]
+    public void Leader_and_learner_send_their_whole_record()
     {
         var (learner, leader) = (With("Declared 2 1"), With("Declared 2 1"));
-        (learner.PeersKnowLosses, learner.PeersKnowBranches) = (knowsLosses, knowsBranches);
-        leader.PeersKnowLosses = knowsLosses && !knowsBranches;
 
         leader.Elect(1).Join(2, learner.Follow().Messages[0]);
 
-        LossInfo[] expected = sent is null ? [] : [new(Loss(sent))];
+        LossInfo[] expected = [new(Loss("Declared 2 1"))];
         Assert.Equal(expected, learner.Messages.OfType<LossInfo>());
         Assert.Equal(expected, leader.Messages.OfType<LossInfo>());
-        Assert.Equal(knowsLosses ? default : Loss("Declared 2 1"), learner.Disk.Image.Loss);
+        Assert.Equal(default, learner.Disk.Image.Loss);
     }
 
     [Theory]
@@ -158,7 +153,6 @@ public sealed class BranchTests
     {
         var loss = Loss("Recorded 1 0");
         var hello = With("Recorded 1 0");
-        hello.PeersKnowBranches = true;
         ZabProbe[] servers = [Started().Follow(), Started().Elect(1), Started().Establish(2)];
         Array.ForEach(servers, server => server.Application.RecordedLoss = loss.Epoch);
 
@@ -189,9 +183,8 @@ public sealed class BranchTests
     public void Commits_alone_make_no_loss_final_except_a_tagged_one_on_a_witness(bool isWitness, string own)
     {
         var server = Started(options: new() { IsWitness = isWitness }, disk: d => d.Loss = Loss(own)).Wait(1);
-        server.PeersKnowLosses = false;
 
-        Assert.Equal(Loss(own), server.Follow().FlushAll().Disk.Image.Loss);
+        Assert.Equal(Loss(own), server.Follow(new LossInfo(Loss(own))).FlushAll().Disk.Image.Loss);
     }
 
     [Theory]

@@ -9,7 +9,7 @@ namespace GrainKeeper.Core.Tests.Zab;
 /// <summary>Tests that late, repeated and misplaced messages have no effect on a leadership.</summary>
 public sealed class ChannelTests
 {
-    private static readonly FollowerInfo Hello = new(new(1), false, default);
+    private static readonly FollowerInfo Hello = new(new(1), false, new(Own, true, default));
 
     [Fact]
     public void Leader_drops_only_the_sender_of_a_message_that_is_out_of_place()
@@ -49,7 +49,7 @@ public sealed class ChannelTests
         Assert.Empty(Deliver(leader.Receive(3, new Leaving("")), 3, channel, 0, Hello));
         Assert.Equal(["3: LEADERINFO 2"], Deliver(leader.Disconnect(3), 3, channel, 0, Hello));
         Assert.Empty(leader.Join(1, 1).Join(ServerId.Max + 1, 1).TakeSent());
-        Assert.Equal([false, true], leader.Peer.Learners.Select(l => l.LacksOrigin));
+        Assert.Equal([2, 3], leader.Peer.Learners.Select(l => l.Server.Value));
     }
 
     [Fact]
@@ -95,17 +95,12 @@ public sealed class ChannelTests
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public void Leader_of_an_adopted_list_names_it_and_ignores_an_older_server_with_another(bool adopts)
+    public void Leader_of_an_adopted_list_names_it(bool adopts)
     {
         var leader = Started(options: TestOptions.Shipped with { AdoptsConfigurations = adopts }).Establish(2);
-        var other = Hello with { ConfigurationVersion = Z(1, 1) };
         const string Offer = "3: LEADERINFO 2";
 
-        Assert.Equal([Offer], leader.Join(3, Hello).TakeSent());
-        Assert.Equal(adopts ? [] : [Offer], leader.Join(3, other).TakeSent());
-        Assert.Equal(
-            adopts ? ["3: ConfigurationInfo", Offer] : [Offer],
-            leader.Join(3, other with { Origin = new(Own, true, default) }).TakeSent());
+        Assert.Equal(adopts ? ["3: ConfigurationInfo", Offer] : [Offer], leader.Join(3, Hello).TakeSent());
     }
 
     [Fact]

@@ -161,36 +161,6 @@ public sealed class HistoryOriginTests
     }
 
     [Fact]
-    public void Server_of_an_earlier_version_that_helped_to_form_the_ensemble_joins_after_its_upgrade()
-    {
-        var net = new ZabNetwork(3).OfVersion030();
-        net[3].NewHistoryId = new HistoryId(3).WithOriginal(true);
-        net.StartAll().Lead(3, 1, 3).Propose("kept");
-        net.Settle();
-        net.Crash(1);
-        net[1].NewHistoryId = new HistoryId(1).WithOriginal(true);
-        net[1].Start();
-        net.Lead(3, 1, 3);
-        Assert.Equal([3, 0, 3], Identities(net));
-    }
-
-    [Fact]
-    public void Server_rejoins_the_first_leader_of_an_ensemble_that_an_earlier_version_helped_to_form()
-    {
-        var net = new ZabNetwork(3).OfVersion030();
-        net[2].NewHistoryId = new HistoryId(2).WithOriginal(true);
-        net[3].NewHistoryId = new HistoryId(3).WithOriginal(true);
-        net.StartAll().Lead(3).Propose("kept");
-        net.Settle();
-        net.Crash(2);
-        net[2].Start();
-
-        net.Lead(3, 2);
-
-        Assert.Equal((new Epoch(1), ZabPhase.Broadcast), (net[2].Peer.CurrentEpoch, net[2].Peer.Phase));
-    }
-
-    [Fact]
     public void Crash_during_the_first_write_excludes_no_server()
     {
         var net = Start(3, isOriginal: true);
@@ -213,21 +183,23 @@ public sealed class HistoryOriginTests
     }
 
     [Fact]
-    public void Existing_history_gets_its_identity_when_the_last_voter_is_upgraded()
+    public void Disks_without_an_identity_get_one_when_the_last_voter_has_joined()
     {
-        var net = new ZabNetwork(3).OfVersion030().StartAll();
+        var net = Start(3);
         net.Lead(3).Propose("old");
         net.Settle();
-        foreach (var (upgraded, leader) in new[] { (1, 3), (3, 1), (2, 1) })
+        foreach (var (id, node) in net.Nodes)
         {
-            Assert.Equal([0, 0, 0], Identities(net));
-            net.Crash(upgraded);
-            net[upgraded].NewHistoryId = new HistoryId(upgraded);
-            net[upgraded].Start();
-            net.Lead(leader);
-            net.Advance(1_000);
+            net.Crash(id);
+            node.Disk.Image.HistoryId = HistoryId.None;
         }
 
+        net.StartAll().Lead(1, 1, 2);
+        net.Advance(1_000);
+        Assert.Equal([0, 0, 0], Identities(net));
+
+        net.Lead(1, 3);
+        net.Advance(1_000);
         Assert.Equal([1, 1, 1], Identities(net));
     }
 
@@ -246,9 +218,9 @@ public sealed class HistoryOriginTests
     }
 
     [Fact]
-    public void Origin_replaces_only_the_bytes_that_earlier_versions_ignore()
+    public void Origin_keeps_its_bytes()
     {
-        var plain = new ZabMessage.FollowerInfo(new Epoch(4), Observer: false, Zxid.Zero);
+        var plain = new ZabMessage.FollowerInfo(new Epoch(4), Observer: false, default);
         var info = plain with { Origin = new HistoryOrigin(new HistoryId(-1), true, EmptyReason.JoinedLater) };
         var bytes = Encode(info);
         Assert.Equal(Encode(plain)[..^8], bytes[..^8]);

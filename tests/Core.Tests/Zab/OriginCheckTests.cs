@@ -1,4 +1,3 @@
-using GrainKeeper.Common.Recovery;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Zab;
 using static GrainKeeper.Core.Tests.Zab.TxnText;
@@ -203,19 +202,6 @@ public sealed class OriginCheckTests
         Assert.Equal(["2: CONFIRM 2"], leader.Answer(2, new LeadershipConfirmed(1)));
         Assert.Equal(["4: OtherBranch", "3: OtherBranch"], leader.Answer(2, new LeadershipConfirmed(2)));
         Assert.Equal(["2: OtherBranch"], Started("po").Establish().Join(2, Hello(0, 9)).Wait(1_000).TakeSent());
-    }
-
-    [Theory]
-    [InlineData(ReplicaCondition.Unknown)]
-    [InlineData(ReplicaCondition.Complete)]
-    internal void Epoch_of_a_possible_rival_without_a_branch_ends_no_leadership(ReplicaCondition condition)
-    {
-        ZabProbe Leader() => Started().Establish(2).Survey(Report(3, condition) with { History = Other });
-
-        Assert.Equal(["3: LEADERINFO 2", "3: LEAVING"], Leader().Join(3, 2).Join(3, 9).TakeSent());
-        Assert.Equal(Looking, Leader().Join(3, Hello(0, 2) with { AcceptedEpoch = new(9) }).State);
-        Assert.False(Leader().Peer.Survey.MayBeRival(new(2)));
-        Assert.Equal(condition == ReplicaCondition.Complete, Leader().Disconnect(2).Peer.Survey.MayBeRival(new(3)));
     }
 
     [Fact]

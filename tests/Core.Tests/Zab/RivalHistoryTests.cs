@@ -19,8 +19,6 @@ public sealed class RivalHistoryTests
     {
         static bool Conflicts(ZabProbe server, ReplicaSummary r) => server.Survey(r).Peer.StateDifference is not null;
         static ZabProbe Unwritten() => new ZabProbe(1, 3).Seed(1).Start();
-        var besideOlder = Started();
-        besideOlder.PeersKnowLosses = false;
 
         Assert.True(Conflicts(Started(), Idle));
         Assert.True(Conflicts(Started(), Serving with { LastZxid = default }));
@@ -31,7 +29,6 @@ public sealed class RivalHistoryTests
         Assert.False(Conflicts(Started(), Idle with { Condition = ReplicaCondition.Damaged }));
         Assert.False(Conflicts(Started(), Recovered with { Condition = ReplicaCondition.Damaged }));
         Assert.False(Conflicts(Started(disk: d => d.HistoryId = default), Idle));
-        Assert.False(Conflicts(besideOlder, Recovered));
     }
 
     [Fact]

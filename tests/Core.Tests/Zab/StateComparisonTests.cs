@@ -72,10 +72,9 @@ public sealed class StateComparisonTests
     }
 
     [Fact]
-    public void Witnesses_and_older_servers_are_not_asked()
+    public void Witnesses_are_not_asked()
     {
-        var leader = Started("ppwo").Establish(2, 3).Join(4, new FollowerInfo(new(1), true, default));
-        leader.Promise(4, Z(1, 3)).Receive(4, new AckNewLeader(Z(1, 3)));
+        var leader = Started("ppw").Establish(2, 3);
         Assert.Equal(0, Requests(leader, 250));
 
         leader.Application.StateHash = 7;

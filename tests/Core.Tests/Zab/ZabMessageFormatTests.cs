@@ -15,9 +15,9 @@ public sealed class ZabMessageFormatTests
 
     internal static ZabMessage[] Samples { get; } =
     [
-        new FollowerInfo(new(1), true, Z(1, 2), true), new FollowerInfo(new(1), false, default, true),
-        new FollowerInfo(new(1), true, default) { Origin = new(Own, true, EmptyReason.LossAccepted), Branch = Fork },
-        new FollowerInfo(new(1), false, default) { Origin = new(default, false, default) { Evidence = Other } },
+        new FollowerInfo(new(1), true, new(Own, true, default), true), new FollowerInfo(new(1), false, default, true),
+        new FollowerInfo(new(1), true, new(Own, true, EmptyReason.LossAccepted)) { Branch = Fork },
+        new FollowerInfo(new(1), false, new(default, false, default) { Evidence = Other }),
         new OtherBranch(Fork), new HistoryInfo(Own, true), new HistoryInfo(Own, false, true), new AckHistoryInfo(),
         new ConfigurationInfo(Z(1, 2)), new LossInfo(Loss), new LossInfo(Loss with { Tag = Other }),
         new LeaderInfo(new(2)), new AckEpoch(new(2), Z(1, 3), Z(1, 1), true, new(1)), new HistoryRequest(Z(1, 2)),
@@ -61,6 +61,7 @@ public sealed class ZabMessageFormatTests
     [InlineData("LeaderInfo", 21, 128, "epoch")]
     [InlineData("SnapshotChunk", 21, 128, "index")]
     [InlineData("FollowerInfo", 22, 4, "role")]
+    [InlineData("FollowerInfo", 30, 0, "origin")]
     [InlineData("HistoryInfo", 24, 1, "identity")]
     [InlineData("HistoryInfo", 25, 128, "identity")]
     [InlineData("Proposals", 26, 0, "do not fit")]

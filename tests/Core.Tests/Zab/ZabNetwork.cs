@@ -62,17 +62,6 @@ internal sealed class ZabNetwork
         Enumerable.Range(1, participants).Select(i => new Member(new ServerId(i), MemberRole.Participant))
             .Concat(Enumerable.Range(participants + 1, observers).Select(i => new Member(new ServerId(i), MemberRole.Observer))));
 
-    /// <summary>Makes all servers run 0.3.0, until a test sets their <see cref="ZabNode.NewHistoryId"/>.</summary>
-    public ZabNetwork OfVersion030()
-    {
-        foreach (var node in Nodes.Values)
-        {
-            node.NewHistoryId = HistoryId.None;
-        }
-
-        return this;
-    }
-
     public ZabNetwork StartAll()
     {
         foreach (var node in Nodes.Values)

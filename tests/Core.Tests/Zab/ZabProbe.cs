@@ -60,10 +60,6 @@ internal sealed class ZabProbe : ReplicaHarness
     /// <summary>All messages that the peer has sent.</summary>
     public List<ZabMessage> Messages { get; } = [];
 
-    public bool PeersKnowLosses { get; set; } = true;
-
-    public bool PeersKnowBranches { get; set; }
-
     public bool IsCopy { get; set; }
 
     public int Restarts { get; private set; }
@@ -85,8 +81,6 @@ internal sealed class ZabProbe : ReplicaHarness
         Application.Load(Disk);
         Peer = new ZabPeer(Self, _configuration, _options, history, Application, ++_starts << 20)
         {
-            KnowsLosses = _ => PeersKnowLosses,
-            KnowsBranches = _ => PeersKnowBranches,
             IsCopy = () => IsCopy,
         };
         return this;
@@ -149,8 +143,7 @@ internal sealed class ZabProbe : ReplicaHarness
         int learner, int accepted, bool observer = false, bool witness = false, HistoryOrigin? origin = null)
     {
         origin ??= new HistoryOrigin(Peer.HistoryId, HasTransactions: accepted > 0, EmptyReason.NothingToRecover);
-        var info = new ZabMessage.FollowerInfo(new Epoch(accepted), observer, Zxid.Zero, witness) { Origin = origin };
-        return Join(learner, info);
+        return Join(learner, new ZabMessage.FollowerInfo(new Epoch(accepted), observer, origin.Value, witness));
     }
 
     public ZabProbe Join(int learner, ZabMessage first)

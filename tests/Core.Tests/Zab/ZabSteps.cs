@@ -104,10 +104,10 @@ internal static class ZabSteps
     }
 
     /// <summary>Makes the server follow server 3 in the next epoch, with its own log.</summary>
-    public static ZabProbe Follow(this ZabProbe server)
+    public static ZabProbe Follow(this ZabProbe server, params ZabMessage[] first)
     {
         var (epoch, last) = (server.Peer.AcceptedEpoch.Next(), server.Peer.LastLogged);
-        server.Elect(3).Receive(3, new LeaderInfo(epoch)).FlushAll();
+        server.Elect(3).Receive(3, [.. first, new LeaderInfo(epoch)]).FlushAll();
         server.Receive(3, new SyncDiff(last), new NewLeader(epoch, last)).FlushAll().Receive(3, new UpToDate(last));
         Assert.Equal(ZabPhase.Broadcast, server.Peer.Phase);
         return server.Drain();

@@ -262,9 +262,9 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         CompleteWithoutTxn();
     }
 
-    public void OnSessionAttached(ConnectionId connection, long sessionId, int timeout, bool renews)
+    public void OnSessionAttached(ConnectionId connection, long sessionId, int timeout)
     {
-        if (Leader is not null && _opener.OnAttached(connection, sessionId, timeout, Leader, renews) is { } client)
+        if (Leader is not null && _opener.OnAttached(connection, sessionId, timeout, Leader) is { } client)
         {
             AwaitEarlierWrites(client);
             ProcessEarlyFrames(client);

@@ -171,10 +171,8 @@ internal sealed class SessionOpener(
     /// <param name="sessionId">The session.</param>
     /// <param name="timeout">Its timeout in ms; 0 when the session has expired.</param>
     /// <param name="leader">The leader.</param>
-    /// <param name="renews">Whether it can log a renewal.</param>
     /// <returns>The client when its session is open now; else null.</returns>
-    public ConnectedClient? OnAttached(
-        ConnectionId connection, long sessionId, int timeout, LeaderLink leader, bool renews)
+    public ConnectedClient? OnAttached(ConnectionId connection, long sessionId, int timeout, LeaderLink leader)
     {
         if (connections.Find(connection) is not { Phase: ClientPhase.Establishing } client || client.SessionId != sessionId)
         {
@@ -197,7 +195,7 @@ internal sealed class SessionOpener(
             return null;
         }
 
-        if (renews && (client.Timeout != timeout || !leader.IsAlone))
+        if (client.Timeout != timeout || !leader.IsAlone)
         {
             // The renewal shows all servers that the session's other connections are abandoned (see ConnectionHold).
             // The log must have the new timeout before the client relies on it: the next leader uses the timeout in the log.

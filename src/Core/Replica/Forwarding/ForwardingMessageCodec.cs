@@ -100,7 +100,7 @@ internal static class ForwardingMessageCodec
     /// <param name="sessionId">The session.</param>
     /// <param name="timeout">
     /// The session's timeout in ms; 0 when the session has expired. In the message, it is followed by a byte which states that the leader can change the
-    /// timeout. Versions up to 0.1.0 neither send nor read this byte.
+    /// timeout. Version 0.10.0 needs this byte.
     /// </param>
     public static void WriteAttached(ByteBuffer output, long connection, long sessionId, int timeout)
     {

@@ -185,7 +185,7 @@ internal sealed class LeaderLink
                     throw new FormatException($"session timeout {timeout} exceeds {int.MaxValue} ms");
                 }
 
-                clients.OnSessionAttached(connection, session, (int)timeout, renews: reader.Remaining > 0);
+                clients.OnSessionAttached(connection, session, (int)timeout);
                 break;
             case ForwardingMessageKind.Confirmed:
                 var ticket = reader.Fixed64("ticket");
@@ -306,8 +306,7 @@ internal interface ILeaderResponseHandler
     /// <param name="connection">The connection; it may be closed by now.</param>
     /// <param name="sessionId">The session.</param>
     /// <param name="timeout">Its timeout in ms; 0 when the session has expired.</param>
-    /// <param name="renews">Whether the leader can change the timeout.</param>
-    void OnSessionAttached(ConnectionId connection, long sessionId, int timeout, bool renews);
+    void OnSessionAttached(ConnectionId connection, long sessionId, int timeout);
 
     /// <summary>A quorum has confirmed the leader: the answer to <see cref="LeaderLink.Confirm"/>.</summary>
     /// <param name="ticket">The last read that is confirmed.</param>

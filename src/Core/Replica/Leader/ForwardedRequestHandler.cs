@@ -104,7 +104,7 @@ internal sealed class ForwardedRequestHandler(ServerId self, ZabPeer peer, ILead
     {
         if (server == self)
         {
-            clients.OnSessionAttached(new ConnectionId(connection), sessionId, timeout, renews: true);
+            clients.OnSessionAttached(new ConnectionId(connection), sessionId, timeout);
             return;
         }
 

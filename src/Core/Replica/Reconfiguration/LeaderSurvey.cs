@@ -34,7 +34,7 @@ internal sealed class LeaderSurvey(ZabPeer peer, long number)
         _awaited.Clear();
         _awaited.Add(peer.Self);
         _awaited.UnionWith(peer.Learners
-            .Where(l => l is { IsSynchronized: true, LacksOrigin: false } && peer.Configuration.CanLead(l.Server))
+            .Where(l => l.IsSynchronized && peer.Configuration.CanLead(l.Server))
             .Select(l => l.Server));
     }
 

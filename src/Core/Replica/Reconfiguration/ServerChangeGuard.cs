@@ -105,17 +105,9 @@ internal sealed class ServerChangeGuard(ReplicaState state, ZabPeer peer, PairSe
         return refusal?.Code ?? ErrorCode.Ok;
     }
 
-    private Refusal? FindUnsupported(QuorumConfiguration next)
-    {
-        if (peer.Learners.Where(l => l.LacksOrigin).Select(l => l.Server).ToList() is { Count: > 0 } outdated)
-        {
-            return Refusal.Unsupported(
-                $"server {string.Join(", ", outdated)} runs 0.3.0 or earlier, and cannot follow: upgrade or stop it");
-        }
-
-        return QuorumOverlap.IsCertain(peer.Configuration, next) ? null : Refusal.Unsupported(
+    private Refusal? FindUnsupported(QuorumConfiguration next) =>
+        QuorumOverlap.IsCertain(peer.Configuration, next) ? null : Refusal.Unsupported(
             "a quorum of the new list could lack every server of an old quorum: add or remove one voter at a time");
-    }
 
     private Refusal? FindObstacle(ListedTree tree, QuorumConfiguration next)
     {

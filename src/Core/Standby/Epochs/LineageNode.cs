@@ -61,13 +61,12 @@ internal static class LineageNode
         Lineage lineage,
         IEnumerable<HistoryGap> gaps,
         long time,
-        string? origin = null,
         Epoch? sessionsFrom = null,
         bool? isRestoring = null)
     {
         var list = string.Concat(gaps.OrderBy(g => g.Next).TakeLast(MaxGaps)
             .Select(g => string.Create(CultureInfo.InvariantCulture, $" {g.Last.Value}:{g.Next.Value}")));
-        list += (origin ?? ReadOrigin(tree)) is { } field ? $" {field}" : string.Empty;
+        list += ReadOrigin(tree) is { } field ? $" {field}" : string.Empty;
         list += (sessionsFrom ?? ReadSessionsFrom(tree)) is { Value: > 0 } first ? $" {SessionsPrefix}{first}" : null;
         list += isRestoring ?? IsRestoring(tree) ? $" {Restoring}" : null;
         byte[] data = [.. lineage.Encode(), .. Encoding.ASCII.GetBytes(list)];

@@ -6,14 +6,13 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Standby;
 
 /// <summary>
-/// Keeps <see cref="OriginEvidence"/> in the <see cref="LineageNode"/>, as the field <c>origin=ID,COPY,WITNESS</c>.
+/// Reads <see cref="OriginEvidence"/> from the field <c>origin=ID,COPY,WITNESS</c> of the <see cref="LineageNode"/>.
+/// Versions up to 0.10.0 have stored it for learners of 0.3.0, whose disks have no identity.
 /// </summary>
 internal static class OriginNote
 {
     /// <summary>The start of the field.</summary>
     public const string Prefix = "origin=";
-
-    private const int NoWitness = -1;
 
     /// <summary>Returns the evidence of a state. A detached standby ignores the note that it has copied.</summary>
     public static OriginEvidence Read(ReplicaState state)
@@ -27,20 +26,6 @@ internal static class OriginNote
         return state.Standby is { } record
             ? evidence with { OfPair = HistoryId.From(BitConverter.GetBytes(record.Pair ^ (record.IsSecond ? 2 : 0))) }
             : evidence;
-    }
-
-    /// <summary>On the leader: returns the field that its learners of 0.3.0 need; null if the tree has it.</summary>
-    public static string? FindMissing(ReplicaState state, ZabPeer peer)
-    {
-        if (!peer.HistoryId.IsOriginal || peer.Learners.Where(l => l.LacksOrigin).ToList() is not [_, ..] outdated)
-        {
-            return null;
-        }
-
-        var known = Read(state);
-        var witness = outdated.Where(l => l.IsWitness).Max(l => (ServerId?)l.Server) ?? known.Witness;
-        return known.Noted == peer.HistoryId && known.Witness == witness ? null : string.Create(
-            CultureInfo.InvariantCulture, $"{Prefix}{peer.HistoryId},{CopyOf(state)},{witness?.Value ?? NoWitness}");
     }
 
     private static long CopyOf(ReplicaState state) => LineageNode.Read(state.Tree).With(state.Standby).Copy;

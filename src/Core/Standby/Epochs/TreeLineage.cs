@@ -13,8 +13,8 @@ namespace GrainKeeper.Core.Standby;
 
 /// <summary>
 /// Owns the epochs and the <see cref="Common.Standby.Lineage"/> of one tree. It chooses a leader's epoch, and states when
-/// a leader needs a later one. On the leader it stores what would otherwise be forgotten: a restore, the promotions of
-/// a pair that ends, and the <see cref="OriginNote"/>.
+/// a leader needs a later one. On the leader it stores what would otherwise be forgotten: a restore, and the promotions
+/// of a pair that ends.
 /// </summary>
 /// <remarks>
 /// After a restore, the active ensemble of a pair stores the lineage only after its permission, because a write would
@@ -40,7 +40,6 @@ internal sealed class TreeLineage(
     private (Zxid Last, Epoch Next)? _ofClock;
     private Epoch _aboveRemote;
     private EpochDemand? _demanded;
-    private bool _mustCheckOrigin;
     private bool _isRestoring;
     private bool _mustAdmitClients;
 
@@ -228,11 +227,8 @@ internal sealed class TreeLineage(
         }
     }
 
-    /// <summary>Notes that a learner may need the <see cref="OriginNote"/>.</summary>
-    public void OnLearnerJoined() => _mustCheckOrigin = peer.HistoryId.IsOriginal;
-
-    /// <summary>On a leader that may propose: proposes the origin note, or a loss outside a pair, if needed.</summary>
-    public void Continue(bool isServing, long time)
+    /// <summary>On a leader that may propose: proposes a loss outside a pair, or the end of a restore.</summary>
+    public void Continue(long time)
     {
         if (IsStoring)
         {
@@ -247,16 +243,6 @@ internal sealed class TreeLineage(
         {
             _proposed = peer.NextZxid;
             propose(LineageNode.Write(state.Tree, _stored, _gaps, time, isRestoring: false));
-        }
-        else if (_mustCheckOrigin && isServing)
-        {
-            _mustCheckOrigin = false;
-            if (OriginNote.FindMissing(state, peer) is { } origin)
-            {
-                var tree = state.Tree;
-                _proposed = peer.NextZxid;
-                propose(LineageNode.Write(tree, LineageNode.Read(tree), LineageNode.ReadGaps(tree), time, origin));
-            }
         }
     }
 

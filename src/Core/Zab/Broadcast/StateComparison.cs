@@ -8,8 +8,7 @@ namespace GrainKeeper.Core.Zab;
 /// <remarks>
 /// In each round the leader names its last proposal, which no server has passed yet. Each server reports its hash when
 /// it has applied exactly that transaction. A server is excluded only if a quorum has reported one other hash, so the
-/// remaining servers are a quorum. Witnesses have no state, and servers up to 0.3.0 cannot read the messages, so
-/// neither is asked.
+/// remaining servers are a quorum. Witnesses have no state, so they are not asked.
 /// </remarks>
 internal sealed class StateComparison(ZabPeer peer, LearnerTable learners)
 {
@@ -77,7 +76,7 @@ internal sealed class StateComparison(ZabPeer peer, LearnerTable learners)
     }
 
     private static bool CanReport(LearnerProgress link) =>
-        link is { State: LearnerProgress.Stage.UpToDate, IsWitness: false, Origin: not null };
+        link is { State: LearnerProgress.Stage.UpToDate, IsWitness: false };
 
     private bool IsDue(Now now)
     {

@@ -39,13 +39,6 @@ internal sealed class Discovery(
     public LearnerProgress? Join(ServerId learner, ZabEnvelope first, Now now, List<Effect> effects)
     {
         var info = (ZabMessage.FollowerInfo)first.Message;
-        if (peer.Options.AdoptsConfigurations && info.Origin is null
-            && info.ConfigurationVersion != peer.Configuration.Version)
-        {
-            // Version 0.3.0 keeps its list until it restarts. Without an answer, it tries again only after a timeout.
-            return null;
-        }
-
         if (!origins.TryAdmit(learner, first, effects))
         {
             return null;
@@ -60,7 +53,7 @@ internal sealed class Discovery(
 
         // An observer of this history has its epoch from one of the voters, so it causes at most one election.
         var isOwn = History.Configurations.Contains(learner)
-            || (info.Observer && History.Id != HistoryId.None && info.Origin?.Id == History.Id);
+            || (info.Observer && History.Id != HistoryId.None && info.Origin.Id == History.Id);
         if (choice.Chosen is { } own && info.AcceptedEpoch > own && !isOwn)
         {
             // A server outside the ensemble must not end this leadership. It can follow once a later epoch is chosen.
@@ -73,13 +66,13 @@ internal sealed class Discovery(
         var link = new LearnerProgress(learner, place, new ZabChannel(learner, first.Channel), info, choice.Join(learner, info.AcceptedEpoch), now.Monotonic);
         link.Channel.Receive(first);
         learners.Add(link);
-        if (peer.Options.AdoptsConfigurations && info.Origin is not null)
+        if (peer.Options.AdoptsConfigurations)
         {
             link.Channel.Send(new ZabMessage.ConfigurationInfo(peer.Configuration.Version), effects);
         }
 
         origins.Announce(link, effects);
-        peer.Losses.Announce(learner, link.Channel, effects, canRead: info.Branch is not null);
+        peer.Losses.Announce(link.Channel, effects);
         emptyVoters.NoteOrigin(info.Origin);
         peer.NoteAcceptedEpoch(info.AcceptedEpoch);
         if (choice.Chosen is { } chosen && info.AcceptedEpoch > chosen)
@@ -231,7 +224,7 @@ internal sealed class Discovery(
             History.StoreLoss(_loss, effects);
             for (var i = 0; i < learners.Count; i++)
             {
-                peer.Losses.Announce(learners[i].Id, learners[i].Channel, effects);
+                peer.Losses.Announce(learners[i].Channel, effects);
             }
         }
 

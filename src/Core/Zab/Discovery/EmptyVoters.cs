@@ -79,26 +79,25 @@ internal sealed class EmptyVoters
         _peer.History.Configurations.Voters.Except(_choice.Promised).Where(v => v != _emptyWitness);
 
     /// <summary>Records what a server has reported when it joined.</summary>
-    public void NoteOrigin(HistoryOrigin? origin) => _historyExists |= origin is { } known
-        && (known.Id != HistoryId.None || known.HasTransactions || known.EmptyReason == EmptyReason.JoinedLater);
+    public void NoteOrigin(HistoryOrigin origin) => _historyExists |=
+        origin.Id != HistoryId.None || origin.HasTransactions || origin.EmptyReason == EmptyReason.JoinedLater;
 
     /// <summary>Records the history that a server has reported with its promise.</summary>
     /// <returns>Whether the server is a voter that may have lost its data.</returns>
-    public bool NoteHistory(ServerId server, HistoryOrigin? origin, Epoch current, Zxid last)
+    public bool NoteHistory(ServerId server, HistoryOrigin origin, Epoch current, Zxid last)
     {
         _dataExists |= last != Zxid.Zero;
         _historyExists |= last != Zxid.Zero;
         _epochExists |= last != Zxid.Zero || current != Epoch.None;
         _empty.Remove(server);
-        if (current == Epoch.None && origin?.EmptyReason == EmptyReason.LossAccepted)
+        if (current == Epoch.None && origin.EmptyReason == EmptyReason.LossAccepted)
         {
             _lossAccepted.Add(server);
             return false;
         }
 
-        return _peer.Options.ChecksOrigin
-            && current == Epoch.None
-            && origin?.EmptyReason != EmptyReason.NothingToRecover
+        return current == Epoch.None
+            && origin.EmptyReason != EmptyReason.NothingToRecover
             && _peer.History.Configurations.IsParticipant(server)
             && _empty.Add(server);
     }

@@ -33,11 +33,8 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
     public bool TryAdmit(ServerId learner, ZabEnvelope first, List<Effect> effects)
     {
         _foreign.Remove(learner);
-        if (!peer.Options.ChecksOrigin || first.Message is not ZabMessage.FollowerInfo { Origin: { } origin } info)
-        {
-            return true;
-        }
-
+        var info = (ZabMessage.FollowerInfo)first.Message;
+        var origin = info.Origin;
         var own = _isFirstEpoch && _firstToken is null ? peer.Options.NewHistoryId : _id;
         if ((origin.ConflictsWith(own) && !History.Evidence.Covers(learner, info.Witness, origin))
             || (origin.HasTransactions && History.Origin.ConflictsWith(origin.Id)))
@@ -62,13 +59,6 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
             return false;
         }
 
-        if (info.Branch is null && info.AcceptedEpoch > History.AcceptedEpoch && peer.Survey.MayBeRival(learner))
-        {
-            // Version 0.6.0 reports its branch only to the survey. Its epoch would end this leadership.
-            peer.Refuse(learner, first, effects);
-            return false;
-        }
-
         if (own == HistoryId.None && origin.Id != HistoryId.None)
         {
             // The learner has no transactions if its identity is original, and this leader's are older than that.
@@ -78,11 +68,10 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
         return true;
     }
 
-    /// <summary>Sends the identity to a learner, unless the learner has it or cannot read the message.</summary>
+    /// <summary>Sends the identity to a learner, unless the learner has it.</summary>
     public void Announce(LearnerProgress link, List<Effect> effects)
     {
-        if (peer.Options.ChecksOrigin && _id != HistoryId.None && _creationToken is null
-            && link.Origin is { } origin && origin.Id != _id)
+        if (_id != HistoryId.None && _creationToken is null && link.Origin is var origin && origin.Id != _id)
         {
             var isProven = origin.ConflictsWith(_id) && History.Evidence.Covers(link.Id, link.IsWitness, origin);
             link.Channel.Send(new ZabMessage.HistoryInfo(_id, peer.Phase == ZabPhase.Broadcast, isProven), effects);
@@ -100,7 +89,7 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
     /// <param name="effects">Receives the effects.</param>
     public void OnDiscoveryEnded(bool isFirstEpoch, List<Effect> effects)
     {
-        _isFirstEpoch = isFirstEpoch && _id == HistoryId.None && peer.Options.ChecksOrigin;
+        _isFirstEpoch = isFirstEpoch && _id == HistoryId.None;
         History.Identify(_id, effects);
     }
 
@@ -120,14 +109,12 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
         var links = Enumerable.Range(0, learners.Count).Select(i => learners[i]);
         if (_firstToken is null)
         {
-            // A learner of 0.3.0 receives the transactions without the identity.
-            var id = peer.Options.NewHistoryId;
-            Publish(id.WithOriginal(id.IsOriginal && links.All(l => l.Origin is not null)), effects);
+            Publish(peer.Options.NewHistoryId, effects);
             _firstToken = History.LastToken;
         }
 
         // A learner that joins again reports the identity. It acknowledges the epoch only when that is durable.
-        var stored = links.Where(l => l.HasStoredIdentity || (l.HasAcknowledgedEpoch && l.Origin?.Id == _id));
+        var stored = links.Where(l => l.HasStoredIdentity || (l.HasAcknowledgedEpoch && l.Origin.Id == _id));
         return !_id.IsOriginal || (History.IsDurable(_firstToken.Value)
             && History.Configurations.IsQuorum([peer.Self, .. stored.Select(l => l.Id)]));
     }
@@ -141,7 +128,7 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
             _creationToken = null;
             Publish(_id, effects);
         }
-        else if (_id == HistoryId.None && peer.Options.ChecksOrigin && peer.Phase == ZabPhase.Broadcast
+        else if (_id == HistoryId.None && peer.Phase == ZabPhase.Broadcast
             && History.Configurations.Voters.All(HasReportedOrigin))
         {
             _id = peer.Options.NewHistoryId.WithOriginal(false);
@@ -164,7 +151,7 @@ internal sealed class OriginCheck(ZabPeer peer, LearnerTable learners)
     }
 
     private bool HasReportedOrigin(ServerId voter) => voter == peer.Self
-        || (learners.TryGet(voter, out var link) && link is { Origin: not null, HasAcknowledgedEpoch: true });
+        || (learners.TryGet(voter, out var link) && link.HasAcknowledgedEpoch);
 
     private void Publish(HistoryId id, List<Effect> effects)
     {

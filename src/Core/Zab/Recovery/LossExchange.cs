@@ -16,13 +16,12 @@ internal sealed class LossExchange(ZabPeer peer)
     private LossRecord Recorded =>
         Own with { History = Own.History == default ? peer.HistoryId : Own.History, Stage = LossStage.Recorded };
 
-    /// <summary>Sends the record, if there is one and the peer can read it.</summary>
-    public void Announce(ServerId to, ZabChannel channel, List<Effect> effects, bool canRead = false)
+    /// <summary>Sends the record, if there is one.</summary>
+    public void Announce(ZabChannel channel, List<Effect> effects)
     {
-        if (Own != default && (canRead || peer.KnowsLosses(to)))
+        if (Own != default)
         {
-            var readable = canRead || peer.KnowsBranches(to) ? Own : Own with { Tag = default };
-            channel.Send(new ZabMessage.LossInfo(readable), effects);
+            channel.Send(new ZabMessage.LossInfo(Own), effects);
         }
     }
 
@@ -39,7 +38,7 @@ internal sealed class LossExchange(ZabPeer peer)
         }
     }
 
-    /// <summary>Whether a record proves another branch. A server of 0.6.0 neither reports nor checks one.</summary>
+    /// <summary>Whether a record proves another branch.</summary>
     public bool IsOfOtherBranch(LossRecord loss, List<Effect> effects)
     {
         Recognize(loss.Epoch, effects);
@@ -62,9 +61,9 @@ internal sealed class LossExchange(ZabPeer peer)
     }
 
     /// <summary>On a learner that enters an epoch: its data is now that of the leader's branch.</summary>
-    public void Enter(ServerId leader, LossRecord loss, List<Effect> effects)
+    public void Enter(LossRecord loss, List<Effect> effects)
     {
-        if (Own.Epoch != loss.Epoch && Own.Epoch <= peer.AcceptedEpoch && peer.KnowsLosses(leader))
+        if (Own.Epoch != loss.Epoch && Own.Epoch <= peer.AcceptedEpoch)
         {
             Store(loss, effects);
         }

@@ -41,10 +41,6 @@ internal sealed class PeerSurvey(ZabPeer peer)
 
     private bool Serves => peer.Phase == ZabPhase.Broadcast;
 
-    /// <summary>Whether a server has another history, or has not yet reported its history to this one.</summary>
-    public bool MayBeRival(ServerId server) => Rivals.Exists(r => r.Server == server)
-        || (Serves && _connected.GetValueOrDefault(server)?.Condition == ReplicaCondition.Unknown);
-
     /// <summary>Explains an election that cannot end, because too many voters are damaged; otherwise null.</summary>
     public string? FindLackOfCopies()
     {
@@ -155,7 +151,7 @@ internal sealed class PeerSurvey(ZabPeer peer)
             return before;
         }
 
-        if (other.History == peer.HistoryId && !other.Condition.NeedsCopy() && peer.KnowsLosses(other.Server)
+        if (other.History == peer.HistoryId && !other.Condition.NeedsCopy()
             && peer.Branch.Excludes(Branch.Of(other)))
         {
             return RivalOf(other.Server, Branch.Of(other));
