@@ -144,9 +144,6 @@ public sealed record SimulationProfile
     /// <summary>The number of clients that number their writes and send them again, like GrainKeeper's own client; the others behave like ZooKeeper's.</summary>
     public int NumberingClients { get; init; }
 
-    /// <summary>Whether connections stay open while the leader changes. During an upgrade they do not.</summary>
-    public bool HoldsConnections { get; init; } = true;
-
     /// <summary>The length of the leader's queue above which writes are refused; 0 for no limit.</summary>
     public int ThrottleAbove { get; init; }
 

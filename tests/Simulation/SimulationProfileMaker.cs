@@ -54,7 +54,6 @@ public static class SimulationProfileMaker
             PartyTransactions = random.Chance(0.5),
             NumberingClients = random.Chance(0.5) ? random.Between(1, 4) : 0,
             LinearizableReads = random.Chance(0.45) && !bare,
-            HoldsConnections = seed % 8 != 5,
             FarIds = seed % 16 == 15,
             ChangingTimeouts = seed % 16 == 7,
             Channels = seed % (bare ? 8 : 16) == 0,

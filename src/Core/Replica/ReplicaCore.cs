@@ -142,7 +142,7 @@ internal sealed class ReplicaCore : IZabApplication
         _access = new AccessPolicy(options);
         _changes = new AppliedChangeHandler(
             _connections.Watches, _connections.FirstContender, _listsTrees, _quotas, _audit);
-        _features = new ClickHouseFeatures(state, _host, options.TtlNodes);
+        _features = new ClickHouseFeatures(state, options.TtlNodes);
         _clients = new ClientRequestProcessor(self, options, state, _peer.History.RecentLog, _connections, _features, _audit, firstChannel << SessionBits);
         _reports = new ReplicaReportBuilder(options.Tree, state, _connections, options.SkipAcl);
         Queries = new ReplicaQueries(state, _connections, _lineage, options.SkipAcl);
@@ -631,7 +631,6 @@ internal sealed class ReplicaCore : IZabApplication
                 break;
             case ReplicaInput.PeersChanged(var features):
                 _host.Peers = features;
-                _clients.Hold.IsEnabled = features.Allows(PeerFeature.LoggedAttaches);
                 break;
             case ReplicaInput.ServerListChanged(var list):
                 AdoptServerList(list, effects);
@@ -798,7 +797,7 @@ internal sealed class ReplicaCore : IZabApplication
             _connections.CloseAll(refusal);
         }
 
-        if (service.Mode == ServiceMode.ReadOnlyCopy || !_clients.Hold.IsEnabled)
+        if (service.Mode == ServiceMode.ReadOnlyCopy)
         {
             _clients.Hold.CloseAll("this server has lost its leader");
         }

@@ -97,10 +97,7 @@ internal abstract record ReplicaInput
     /// <param name="Addresses">By server; not changed afterwards.</param>
     public sealed record ServerAddressesChanged(IReadOnlyDictionary<ServerId, IPAddress> Addresses) : ReplicaInput;
 
-    /// <summary>
-    /// The features of the other servers. Before the first such input, no server lacks a feature, but no connection is
-    /// held during an election.
-    /// </summary>
+    /// <summary>The features of the other servers. Before the first such input, none lacks a feature.</summary>
     /// <param name="Features">The features.</param>
     public sealed record PeersChanged(PeerFeatures Features) : ReplicaInput;
 

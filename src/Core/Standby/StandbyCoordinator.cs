@@ -3,7 +3,6 @@ using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Replica.Forwarding;
 using GrainKeeper.Core.Replica.Leader;
@@ -34,7 +33,6 @@ internal sealed class StandbyCoordinator
     private readonly ReplicaState _state;
     private readonly ZabPeer _peer;
     private readonly TreeLineage _lineage;
-    private readonly ReplicaHostInfo _host;
     private readonly PairContext _pair;
     private readonly RemoteCalls _calls;
     private readonly PendingCommands _commands;
@@ -65,7 +63,7 @@ internal sealed class StandbyCoordinator
         Action<ReadOnlyMemory<byte>> propose,
         long firstTicket)
     {
-        (_state, _peer, _lineage, _host, _knownRecord) = (state, peer, lineage, host, state.Standby);
+        (_state, _peer, _lineage, _knownRecord) = (state, peer, lineage, state.Standby);
         _pair = new(options.Tree, state, peer, () => _inputs, () => _member?.Permission.HigherGeneration ?? 0);
         _requiresPair = options.RequiresPair;
         _calls = new RemoteCalls(firstTicket);
@@ -425,12 +423,6 @@ internal sealed class StandbyCoordinator
         if (problem is not null)
         {
             return CommandResult.Refused(problem);
-        }
-
-        if (_host.Peers.Lacking(PeerFeature.Extensions) is [_, ..] lacking)
-        {
-            var outdated = string.Join(", ", lacking);
-            return CommandResult.Refused($"server {outdated} could not read the record of a pair: upgrade it first");
         }
 
         if (!record.SessionKey.IsEmpty && !_state.PairSessionKey.IsEmpty)

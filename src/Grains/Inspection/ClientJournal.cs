@@ -179,7 +179,6 @@ internal sealed class ClientJournal(TreeContext context, ReplicaHost replica, IL
     private void Send(List<byte[]> frames)
     {
         var peers = context.Ensemble.Quorum.Members.Where(m => m.Role != MemberRole.Witness).Select(m => m.Id)
-            .Except(context.Liveness.Features.Lacking(PeerFeature.Inspection))
             .Where(peer => peer != context.Self && context.Liveness.IsUp(peer));
         foreach (var bytes in frames)
         {

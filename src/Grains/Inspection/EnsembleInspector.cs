@@ -65,8 +65,6 @@ internal sealed class EnsembleInspector(
     private IEnumerable<ServerId> Servers =>
         ensemble.Quorum.Members.Where(m => m.Role != MemberRole.Witness).Select(m => m.Id);
 
-    private IReadOnlyList<ServerId> Outdated => liveness.Features.Lacking(PeerFeature.Inspection);
-
     public async Task<InspectionReport> AnswerAsync(string tree, Credentials caller, InspectionQuery query)
     {
         if ((CheckTree(tree) ?? Check(query)) is { } mistake)
@@ -110,9 +108,7 @@ internal sealed class EnsembleInspector(
             return InspectionReport.Failed(ErrorCode.NoAuth, EnsembleAuthorization.AccessDeniedMessage);
         }
 
-        // An earlier version would keep answering the client's pings, and as the leader accept it again.
-        if ((CheckTree(tree) ?? (Outdated is [var old, ..] ? $"upgrade server {old} to end sessions" : null))
-            is { } why)
+        if (CheckTree(tree) is { } why)
         {
             return InspectionReport.Failed(ErrorCode.BadArguments, why);
         }
@@ -334,10 +330,8 @@ internal sealed class EnsembleInspector(
                 return await local.AnswerAsync(call.Tree, call.Caller, query).WaitAsync(timeout);
             }
 
-            // A server of 0.6.0 would log an error for a topic that it does not know.
-            var needed = query.Topic >= InspectionTopic.Settings ? PeerFeature.LockOrder : PeerFeature.Inspection;
             var grain = grains.GetGrain<IServerMonitorGrain>(ServerGrainKey.Format(TreeName.Root, server));
-            return liveness.IsUp(server) && !liveness.Features.Lacking(needed).Contains(server)
+            return liveness.IsUp(server)
                 && await Task.Run(() => grain.Inspect(signer.Create(server, call.Caller), call.Tree, query.Encode()))
                     .WaitAsync(timeout, liveness.DownToken(server)) is { } answer
                 ? InspectionReport.Decode(answer)
@@ -358,8 +352,7 @@ internal sealed class EnsembleInspector(
         }
 
         var warnings = call.Silent.Order().Select(server =>
-            $"server {server} {(Outdated.Contains(server) ? "runs an earlier version" : "did not answer")}, "
-            + "so details of its clients may be missing");
+            $"server {server} did not answer, so details of its clients may be missing");
         return report with
         {
             Silent = [.. call.Silent.Order().Select(s => s.Value)], Warnings = [.. warnings, .. report.Warnings ?? []],

@@ -165,11 +165,6 @@ internal sealed class MigrationManager(
         }
 
         Array.ForEach(request.Source, address => ZooKeeperConnector.Split(address));
-        if (liveness.Features.Lacking(PeerFeature.Extensions) is [var earlier, ..])
-        {
-            return $"server {earlier} cannot follow ZooKeeper: run this version on all servers";
-        }
-
         var before = store.Record;
         var draft = new MigrationRecord
         {

@@ -69,9 +69,6 @@ internal abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
     /// <summary>All servers of the ensemble.</summary>
     protected abstract IEnumerable<VirtualServer> Ensemble { get; }
 
-    /// <summary>Whether its clients stay connected while the leader changes.</summary>
-    protected virtual bool HoldsConnections => true;
-
     /// <summary>Whether it must set files aside before it follows a leader.</summary>
     protected virtual bool HasDamagedFiles => false;
 
@@ -362,10 +359,6 @@ internal abstract class VirtualServer : ReplicaHarness, INetworkEndpoint
         var image = _disk.Image;
         NotifyLater(new QuorumPeerInput.Loaded(image.Last, image.CurrentEpoch, Replica.Status.IsHistoryLost));
         Post(new ReplicaInput.Tick());
-        if (HoldsConnections)
-        {
-            Post(new ReplicaInput.PeersChanged(PeerFeatures.Complete));
-        }
     }
 
     private void Unload()

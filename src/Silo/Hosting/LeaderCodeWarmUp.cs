@@ -52,7 +52,7 @@ internal sealed class LeaderCodeWarmUp
             new RequestHeader(1, OpCode.SetData).Write(w);
             new SetDataRequest("/"u8, "x"u8, false, -1).Write(w);
         });
-        ensemble.StepAll(new ReplicaInput.PeersChanged(PeerFeatures.Complete), Elected(1));
+        ensemble.StepAll(Elected(1));
         ensemble.StepAll(new ReplicaInput.ConnectionOpened(client, IPAddress.Loopback), connect);
         ensemble.StepAll(write, new ReplicaInput.Zab(new ZabInput.StepDown("a warm-up")));
 

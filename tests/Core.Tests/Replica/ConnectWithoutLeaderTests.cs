@@ -60,10 +60,11 @@ public sealed class ConnectWithoutLeaderTests
         young.Send(OpCode.Create, Frames.Create("/young"));
         ensemble.Run();
         ensemble.Kill(ensemble[3]);
-        Assert.Equal(("this server has lost its leader", null, null), (before.CloseReason, old.CloseReason, young.CloseReason));
+        Assert.Equal((null, null, null), (before.CloseReason, old.CloseReason, young.CloseReason));
         Assert.Equal((0, 0), (old.ConnectResponse.Length, young.ConnectResponse.Length));
 
         ensemble.Elect(2);
+        Assert.NotNull(before.CloseReason);
         Assert.Equal((before.SessionId, 20_000), (old.SessionId, old.Timeout));
         Assert.Equal(before.SessionId, old.Exists("/mine").Stat.EphemeralOwner);
         Assert.Equal(ErrorCode.Ok, Assert.Single(young.Received).Error);

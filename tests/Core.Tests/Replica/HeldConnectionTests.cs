@@ -385,23 +385,6 @@ public sealed class HeldConnectionTests
     }
 
     [Theory]
-    [InlineData(false)]
-    [InlineData(true)]
-    public void No_connection_is_held_while_a_server_does_not_log_attaches(bool isHeldAlready)
-    {
-        var client = Connect(1);
-        if (isHeldAlready)
-        {
-            KillLeader();
-        }
-
-        _ensemble[1].Step(new ReplicaInput.PeersChanged(new(new PeerFeatures.Peer(new(2), PeerFeature.Extensions))));
-        KillLeader();
-
-        Assert.Equal("this server has lost its leader", client.CloseReason);
-    }
-
-    [Theory]
     [InlineData(1, 0)]
     [InlineData(3, 1)]
     public void Attach_is_logged_unless_the_ensemble_has_one_server(int servers, int transactions)
@@ -418,8 +401,7 @@ public sealed class HeldConnectionTests
     [Fact]
     public void Unlisted_server_holds_no_connection()
     {
-        var unlisted = _ensemble.AddUnconfiguredServer();
-        unlisted.Step(new ReplicaInput.PeersChanged(PeerFeatures.Complete));
+        _ensemble.AddUnconfiguredServer();
         var client = Connect(4);
 
         KillLeader();
@@ -447,12 +429,7 @@ public sealed class HeldConnectionTests
         Assert.Equal(["accepted", "zookeeper"], Connect(2).Children("/"));
     }
 
-    private static TestEnsemble Start(ReplicaOptions options)
-    {
-        var ensemble = new TestEnsemble(3, options);
-        ensemble.Servers.ForEach(s => s.Step(new ReplicaInput.PeersChanged(PeerFeatures.Complete)));
-        return ensemble;
-    }
+    private static TestEnsemble Start(ReplicaOptions options) => new(3, options);
 
     private TestClient Connect(int server) => new TestClient(_ensemble[server]).Connect(Timeout);
 

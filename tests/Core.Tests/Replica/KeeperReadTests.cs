@@ -1,7 +1,6 @@
 using System.Text;
 using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Replica;
 using GrainKeeper.Core.Tree;
 
@@ -34,18 +33,6 @@ public class KeeperReadTests
     {
         var ensemble = new TestEnsemble(1, new ReplicaOptions { TtlNodes = false });
         Assert.Equal("FFF4", Convert.ToHexString(ReadFlags(new TestClient(ensemble[1]).Connect())!));
-    }
-
-    [Fact]
-    public void Features_are_not_offered_while_a_server_of_an_earlier_version_is_connected()
-    {
-        _ensemble.Follower.Step(new ReplicaInput.PeersChanged(new(new PeerFeatures.Peer(new(3), PeerFeature.None))));
-        Assert.Null(ReadFlags(_client));
-        Assert.Equal(ErrorCode.NoNode, _client.Get("/keeper/api_version").Error);
-        Assert.Equal("not every server supports them; upgrade server 3", _ensemble.Follower.Core.Status.KeeperFeaturesObstacle);
-
-        _ensemble.Follower.Step(new ReplicaInput.PeersChanged(PeerFeatures.Complete));
-        Assert.NotNull(ReadFlags(_client));
     }
 
     [Fact]

@@ -1,6 +1,5 @@
 using System.Runtime.InteropServices;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Quorum;
 using GrainKeeper.Core.Requests;
 using GrainKeeper.Core.Tree;
 
@@ -461,17 +460,6 @@ public class KeeperWriteTests
         }
 
         Assert.False(ensemble[1].State.Tree.HasFreeableNodes);
-    }
-
-    [Fact]
-    public void Leader_refuses_requests_through_a_server_of_an_earlier_version()
-    {
-        var earlier = new PeerFeatures.Peer(_ensemble.Follower.Id, PeerFeature.None);
-        _ensemble.Leader.Step(new Core.Replica.ReplicaInput.PeersChanged(new(earlier)));
-        Assert.Equal(ErrorCode.MarshallingError, _client.Error(OpCode.Multi, Frames.Multi((OpCode.Create, Frames.Create("/a")), (OpCode.TryRemove, Frames.PathVersion("/a")))));
-        Assert.Equal(ErrorCode.Ok, _client.Error(OpCode.Multi, Frames.Multi((OpCode.Create, Frames.Create("/b")))));
-        Assert.Equal(ErrorCode.Ok, new TestClient(_ensemble.Leader).Connect().Error(OpCode.TryRemove, Frames.PathVersion("/b")));
-        Assert.Equal(["zookeeper"], _client.Children("/"));
     }
 
     [Fact]

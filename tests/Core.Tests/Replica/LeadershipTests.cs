@@ -28,7 +28,7 @@ public class LeadershipTests
         ensemble.Kill(ensemble[3]);
         ensemble.Servers.ForEach(s => s.ConfirmsWrites = true);
         ensemble.Run();
-        Assert.Equal("this server has lost its leader", client.CloseReason);
+        Assert.Equal("this server has lost its leader", ensemble.AwaitClose(client));
         Assert.All(ensemble.Servers.Take(2), s => Assert.Equal(0, s.Core.Status.Connections));
 
         ensemble.Elect(2);
@@ -59,7 +59,7 @@ public class LeadershipTests
         ensemble.NextApplicationMessage = garbage;
         client.Send(OpCode.Create, Frames.Create("/garbled"));
         ensemble.Run();
-        Assert.Equal("this server has lost its leader", client.CloseReason);
+        Assert.Equal("this server has lost its leader", ensemble.AwaitClose(client));
         Assert.Equal((ReplicaRole.Looking, ReplicaRole.Following, ReplicaRole.Leading), (ensemble[1].Core.Status.Role, ensemble[2].Core.Status.Role, ensemble[3].Core.Status.Role));
 
         // Then it comes from the leader, in place of the reply to a write.
@@ -71,7 +71,7 @@ public class LeadershipTests
 
         ensemble.NextApplicationMessage = garbage;
         ensemble.Run();
-        Assert.Equal("this server has lost its leader", other.CloseReason);
+        Assert.Equal("this server has lost its leader", ensemble.AwaitClose(other));
         Assert.Equal(ReplicaRole.Looking, ensemble[2].Core.Status.Role);
 
         ensemble.Elect(3);
@@ -88,7 +88,7 @@ public class LeadershipTests
         ensemble.Run();
         ensemble.Cut(ensemble[1], ensemble[3]);
         Assert.Empty(client.TakeReceived());
-        Assert.Equal("this server has lost its leader", client.CloseReason);
+        Assert.Equal("this server has lost its leader", ensemble.AwaitClose(client));
         Assert.True(ensemble[3].Core.Status.Serving);
 
         ensemble.Heal(ensemble[1], ensemble[3]);
@@ -174,7 +174,7 @@ public class LeadershipTests
         client.Create("/a", "x");
         ensemble.Kill(ensemble[3]);
         ensemble.Kill(ensemble[2]);
-        Assert.Equal("this server has lost its leader", client.CloseReason);
+        Assert.Equal("this server has lost its leader", ensemble.AwaitClose(client));
 
         TestClient[] writers = [new TestClient(ensemble[1]).Connect(readOnly: false), new TestClient(ensemble[1]).Connect(readOnly: null)];
         ensemble.Advance(1_000);

@@ -80,7 +80,7 @@ public class LinearizableReadTests
         Assert.DoesNotContain(cut.Received, r => r.Xid == read);
 
         _ensemble.Advance(_ensemble.Options.Zab.SyncTimeout + 1_000);
-        Assert.Equal("this server has lost its leader", cut.CloseReason);
+        Assert.Equal("this server has lost its leader", _ensemble.AwaitClose(cut));
         Assert.DoesNotContain(cut.Received, r => r.Xid == read);
     }
 
@@ -104,7 +104,7 @@ public class LinearizableReadTests
         {
         }
 
-        Assert.Equal("this server has lost its leader", client.CloseReason);
+        Assert.Equal("this server has lost its leader", _ensemble.AwaitClose(client));
         Assert.DoesNotContain(client.Received, r => r.Xid == after);
     }
 
@@ -226,7 +226,7 @@ public class LinearizableReadTests
         var read = client.SendLinearizableGet("/a");
         _ensemble.Run();
         _ensemble.Kill(Leader);
-        Assert.Equal("this server has lost its leader", client.CloseReason);
+        Assert.Equal("this server has lost its leader", _ensemble.AwaitClose(client));
         Assert.DoesNotContain(client.Received, r => r.Xid == read);
 
         _ensemble.Elect(2);

@@ -34,7 +34,8 @@ public class OverloadTests
         }
 
         ensemble.Advance(3_000);
-        Assert.NotNull(late.CloseReason);
+        Assert.False(ensemble[1].Core.Status.Serving);
+        Assert.NotNull(ensemble.AwaitClose(late));
         Assert.Null(client.CloseReason);
     }
 

@@ -89,7 +89,7 @@ public class PeerProtocolViolationTests
         ensemble.Forge(ensemble[3], ensemble[1], buffer.Written.ToArray());
 
         Assert.Contains($"reported transaction {applied}", Assert.Single(ensemble[1].Faults), StringComparison.Ordinal);
-        Assert.Equal("this server has lost its leader", client.CloseReason);
+        Assert.Equal("this server has lost its leader", ensemble.AwaitClose(client));
     }
 
     [Fact]

@@ -389,12 +389,10 @@ public class ReconfigurationTests
     }
 
     [Theory]
-    [InlineData(true, "witness", true, ErrorCode.Ok)]
-    [InlineData(true, "witness", false, ErrorCode.BadArguments)]
-    [InlineData(true, "participant", true, ErrorCode.BadArguments)]
-    [InlineData(false, "witness", true, ErrorCode.BadArguments)]
-    public void Only_a_server_that_runs_as_a_witness_becomes_one_and_only_if_all_support_it(
-        bool isWitness, string role, bool isSupported, ErrorCode expected)
+    [InlineData(true, "witness", ErrorCode.Ok)]
+    [InlineData(true, "participant", ErrorCode.BadArguments)]
+    [InlineData(false, "witness", ErrorCode.BadArguments)]
+    public void Only_a_server_that_runs_as_a_witness_becomes_one(bool isWitness, string role, ErrorCode expected)
     {
         var two = Three[..Three.LastIndexOf('\n')];
         var ensemble = new TestEnsemble(2, Enabled with { Membership = System.Text.Encoding.ASCII.GetBytes(two) });
@@ -402,8 +400,7 @@ public class ReconfigurationTests
         ensemble.Servers.Add(new TestServer(ensemble, new ServerId(3)) { Options = options });
         ensemble[3].Restart();
         ensemble[3].Step(new ReplicaInput.Zab(new ZabInput.Elected(ensemble.Leader.Id)));
-        ensemble.Leader.Run(new ReplicaInput.PeersChanged(
-            isSupported ? PeerFeatures.Complete : new PeerFeatures(new PeerFeatures.Peer(new ServerId(1), 0))));
+        ensemble.Run();
 
         Assert.Equal(expected, Ask(Super(ensemble.Leader), joining: $"server.3=h3:1:2:{role};0.0.0.0:3").Error);
     }

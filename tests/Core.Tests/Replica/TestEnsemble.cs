@@ -209,6 +209,18 @@ internal sealed class TestEnsemble
     }
 
     /// <summary>Stops a server without a shutdown.</summary>
+    /// <summary>Advances the clock until a held connection is closed, but at most 10 s.</summary>
+    /// <returns>The reason; null if it is still open.</returns>
+    public string? AwaitClose(TestClient client)
+    {
+        for (var waited = 0; waited < 10_000 && client.CloseReason is null; waited += 50)
+        {
+            Advance(50);
+        }
+
+        return client.CloseReason;
+    }
+
     public void Kill(TestServer server)
     {
         server.IsDown = true;

@@ -50,14 +50,6 @@ public sealed class PairStateTests
         Assert.NotEqual(OriginNote.Read(_server.State).OfPair, OriginNote.Read(standby.State).OfPair);
     }
 
-    [Fact]
-    public void Pair_needs_servers_that_can_read_its_record()
-    {
-        _server.Step(new ReplicaInput.PeersChanged(new PeerFeatures(new PeerFeatures.Peer(new ServerId(2), 0))));
-
-        Expect.Refusal("server 2 could not read", _server.Try(new StandbyCommand.SetRecord(_server.CreateRecord())));
-    }
-
     [Theory]
     [InlineData(8, true, sizeof(long))]
     [InlineData(0, true, 0)]

@@ -259,7 +259,6 @@ public class RestoreTests
     {
         _ensemble.Servers.ForEach(s => s.Restart());
         _ensemble.Elect(3);
-        _ensemble.Servers.ForEach(s => s.Step(new ReplicaInput.PeersChanged(PeerFeatures.Complete)));
         var (idle, program) = (new TestClient(_ensemble[1]).Connect(), new TestClient(_ensemble[1]).Connect());
         BeginTransaction(program, 2);
 

@@ -1,5 +1,3 @@
-using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Leader;
 using GrainKeeper.Core.Replica.State;
 
 namespace GrainKeeper.Core.Replica.Clients;
@@ -10,7 +8,6 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// never uses an operation that the leader does not support.
 /// </summary>
 /// <param name="state">The tree. If it has a node <c>/keeper</c>, that node is user data, and the features are not offered.</param>
-/// <param name="host">Lists the connected servers that run an earlier version.</param>
 /// <param name="ttlNodes">Whether TTL nodes can be created.</param>
 /// <remarks>
 /// A connection that has read one of these nodes gets ClickHouse's form of a failed read in a multiRead: the operation
@@ -26,7 +23,7 @@ namespace GrainKeeper.Core.Replica.Clients;
 /// 501 to 505 may be in a multi, and the leader gets them only in one. 500, 506, exists and getChildren2 may be in a
 /// multiRead, with watches.
 /// </remarks>
-internal sealed class ClickHouseFeatures(ReplicaState state, ReplicaHostInfo host, bool ttlNodes)
+internal sealed class ClickHouseFeatures(ReplicaState state, bool ttlNodes)
 {
     private static ReadOnlySpan<byte> Top => "/keeper"u8;
 
@@ -35,9 +32,8 @@ internal sealed class ClickHouseFeatures(ReplicaState state, ReplicaHostInfo hos
     private static ReadOnlySpan<byte> VersionPath => "/keeper/api_version"u8;
 
     /// <summary>Why the features are not offered, with the remedy; null if they are.</summary>
-    public string? Obstacle => host.Peers.Lacking(PeerFeature.Extensions) is [_, ..] lacking
-        ? $"not every server supports them; upgrade server {string.Join(", ", lacking)}"
-        : state.Tree.TryFind(Top, out _) ? "the tree has a node /keeper, where ClickHouse looks for the feature flags; delete it if no program uses it"
+    public string? Obstacle => state.Tree.TryFind(Top, out _)
+        ? "the tree has a node /keeper, where ClickHouse looks for the feature flags; delete it if no program uses it"
         : null;
 
     /// <summary>The features as bits; feature 0 is the highest bit of the first byte. Features 0 to 13 are set, but feature 12 only if TTL nodes are enabled.</summary>

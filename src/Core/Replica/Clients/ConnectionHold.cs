@@ -41,9 +41,6 @@ internal sealed class ConnectionHold(ConnectedClients connections)
     private Queue<ConnectedClient> _withoutSync = new();
     private long _nextBatch = long.MinValue;
 
-    /// <summary>Whether all servers log attaches. Otherwise no connection is held.</summary>
-    public bool IsEnabled { get; set; }
-
     /// <summary>Monotonic ms at which <see cref="Tick"/> is due, or null.</summary>
     public long? NextDeadline => _withoutSync.Count > 0 ? _nextBatch
         : _ends.TryPeek(out _, out var end) ? Math.Max(end.Until, _nextBatch)
@@ -65,8 +62,7 @@ internal sealed class ConnectionHold(ConnectedClients connections)
 
         // The sync at the end of a hold counts as activity. It must not keep the session of a dead client alive.
         var isSilent = now - client.LastActive > 2L * client.Timeout / 3;
-        if (!IsEnabled || client.IsReadOnly || client.IsSuperseded || client.AwaitsEarlierWrites || isSilent
-            || !CanMatch(client))
+        if (client.IsReadOnly || client.IsSuperseded || client.AwaitsEarlierWrites || isSilent || !CanMatch(client))
         {
             return false;
         }

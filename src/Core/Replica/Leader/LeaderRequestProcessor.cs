@@ -5,7 +5,6 @@ using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Hosting;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Core.Replica.Clients;
 using GrainKeeper.Core.Replica.Forwarding;
 using GrainKeeper.Core.Replica.Reconfiguration;
 using GrainKeeper.Core.Replica.Reports;
@@ -440,14 +439,6 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
         {
             ForwardedRequests.SendOutcome(held, RequestOutcome.After(_proposals.LastProposed, answer));
             return;
-        }
-
-        if (held.Refusal == ErrorCode.Ok && !_host.Peers.Allows(PeerFeature.Extensions) && held.Origin is { } origin
-            && _host.Peers.Lacking(PeerFeature.Extensions).Contains(origin)
-            && ClickHouseReplies.IsNeeded(request.Type, request.Body.Span))
-        {
-            // The client's server runs an older version, which could not build the reply to a ClickHouse Keeper operation.
-            held = held with { Refusal = ErrorCode.MarshallingError };
         }
 
         if (held.Refusal != ErrorCode.Ok)

@@ -101,8 +101,7 @@ internal sealed class ReconfigurationRules(
     public bool CanTake(ServerId server, MemberRole role)
     {
         var isWitness = role == MemberRole.Witness;
-        return peer.Learners.All(l => l.Server != server || l.IsWitness == isWitness)
-            && !(isWitness && (server == self || !host.Peers.Allows(PeerFeature.Extensions)));
+        return peer.Learners.All(l => l.Server != server || l.IsWitness == isWitness) && !(isWitness && server == self);
     }
 
     public bool IsInUse(ReadOnlySpan<byte> tree) => host.InUse.Contains(tree);
