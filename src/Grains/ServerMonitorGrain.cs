@@ -87,7 +87,7 @@ internal sealed class ServerMonitorGrain(
         Verify(call);
         var statuses = trees.All.Select(
             t => ServerStatusBuilder.Of(t.Context.Tree, local.Id, t.Replica, t.Replica?.Latest?.Status, t.Election));
-        return Task.FromResult<ServerTrees?>(new([.. statuses], machine?.Problem) { Problems = machine?.Problems });
+        return Task.FromResult<ServerTrees?>(new([.. statuses], machine?.Problem));
     }
 
     /// <inheritdoc/>

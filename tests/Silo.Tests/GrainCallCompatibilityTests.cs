@@ -1,6 +1,5 @@
 using System.Text;
 using System.Text.Json;
-using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Servers;
 using Microsoft.Extensions.DependencyInjection;
 using Orleans.Serialization;
@@ -13,22 +12,6 @@ namespace GrainKeeper.Silo.Tests;
 [Trait("Tier", "Full")]
 public sealed class GrainCallCompatibilityTests
 {
-    [Fact]
-    public async Task Problems_arrive_as_values_and_lines_of_earlier_versions_are_translated()
-    {
-        await using var services = new ServiceCollection()
-            .AddSerializer(b => b.AddAssembly(typeof(IServerInfoGrain).Assembly)).BuildServiceProvider();
-        var serializer = services.GetRequiredService<Serializer>();
-        var problem = new Problem(ProblemKind.DiskSpace, "the disk of /vol. 2 is full", "Free some space");
-        var earlier = new ServerTrees([], problem.ToString());
-
-        Assert.Equal([problem], Send(earlier with { Problems = [problem] }));
-        Assert.Equal([problem with { Kind = ProblemKind.Unknown }], Send(earlier));
-
-        IEnumerable<Problem> Send(ServerTrees trees) =>
-            serializer.Deserialize<ServerTrees>(serializer.SerializeToArray(trees))!.ReadProblems();
-    }
-
     [Fact]
     public async Task Grain_call_records_are_compatible_with_version_4f6844a()
     {

@@ -14,7 +14,7 @@ namespace GrainKeeper.Common.Inspection;
 /// <param name="Filter">Selects sessions with this text in their id, name, address or identities.</param>
 /// <param name="Sessions">The sessions; null for all.</param>
 /// <param name="Zxids">For authors: the transaction of each of the sessions.</param>
-/// <param name="ExactPaths">Between servers only: whether the paths of sessions stay whole. Since 0.6.0.</param>
+/// <param name="ExactPaths">Between servers only: whether the paths of sessions stay whole.</param>
 internal sealed record InspectionQuery(
     InspectionTopic Topic,
     string Path = "/",
@@ -65,16 +65,16 @@ internal enum InspectionTopic
     /// <summary>Between servers only: disconnects the client of a session that the leader has revoked.</summary>
     Disconnect,
 
-    /// <summary>Since 0.7.0: the checklist for production, for the settings of all servers.</summary>
+    /// <summary>The checklist for production, for the settings of all servers.</summary>
     Settings,
 
-    /// <summary>Since 0.7.0: the same for the nodes of a tree.</summary>
+    /// <summary>The same for the nodes of a tree.</summary>
     Protection,
 
-    /// <summary>Since 0.7.0: the chroots with records of transactions. The filter names one record.</summary>
+    /// <summary>The chroots with records of transactions. The filter names one record.</summary>
     Chroots,
 
-    /// <summary>Since 0.7.0: the same in all trees.</summary>
+    /// <summary>The same in all trees.</summary>
     AllChroots,
 }
 
@@ -100,10 +100,10 @@ internal sealed record InspectionReport
     /// <summary>With the findings about settings: the trees that any server has.</summary>
     public string[]? Trees { get; init; }
 
-    /// <summary>Between servers only: with the findings about settings, the trust stores. Since 0.9.0.</summary>
+    /// <summary>Between servers only: with the findings about settings, the trust stores.</summary>
     public TrustSummary[]? Trust { get; init; }
 
-    /// <summary>The servers that are too old to report their trust stores. Since 0.9.0.</summary>
+    /// <summary>Empty with the findings about settings. Without it, <c>gk</c> 0.10.0 prints a warning.</summary>
     public int[]? Uncompared { get; init; }
 
     public RecordLocation[]? Chroots { get; init; }
@@ -111,7 +111,7 @@ internal sealed record InspectionReport
     /// <summary>The number of locks or sessions before the limit was applied.</summary>
     public int? Total { get; init; }
 
-    /// <summary>The servers that did not answer, including those of earlier versions.</summary>
+    /// <summary>The servers that did not answer.</summary>
     public int[]? Silent { get; init; }
 
     /// <summary>Why the answer may be incomplete, for people.</summary>

@@ -44,7 +44,7 @@ public readonly record struct HistoryId
 /// <param name="EmptyReason">Valid only while the server has not entered an epoch.</param>
 internal readonly record struct HistoryOrigin(HistoryId Id, bool HasTransactions, EmptyReason EmptyReason)
 {
-    /// <summary>Begins the problem of a foreign replica. Version 0.4.0 recognizes it by these words.</summary>
+    /// <summary>Begins the problem of a foreign replica. The dashboard recognizes it by these words.</summary>
     public const string Conflict = "its data has another origin";
 
     /// <summary>The same for a replica that has diverged.</summary>

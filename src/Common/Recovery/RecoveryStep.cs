@@ -12,9 +12,9 @@ internal enum RecoveryStep
     /// <summary>Load what is readable of the damaged or abandoned files, as a restored copy.</summary>
     Salvage = 2,
 
-    /// <summary>While it serves: store <see cref="LossStage.RolledBack"/>. Since 0.6.0.</summary>
+    /// <summary>While it serves: store <see cref="LossStage.RolledBack"/>.</summary>
     DeclareRollback = 3,
 
-    /// <summary>On the root tree's leader: end <see cref="LossStage.Restoring"/>. Since 0.6.0.</summary>
+    /// <summary>On the root tree's leader: end <see cref="LossStage.Restoring"/>.</summary>
     AdmitClients = 4,
 }

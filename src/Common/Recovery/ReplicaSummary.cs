@@ -46,7 +46,7 @@ internal static class ReplicaConditions
 /// <param name="Condition">The condition of its data.</param>
 internal sealed record ReplicaSummary(ServerId Server, ReplicaCondition Condition)
 {
-    /// <summary>The identity of the history; none if the server has none, or runs 0.4.0 or earlier.</summary>
+    /// <summary>The identity of the history; none if the server has none.</summary>
     public HistoryId History { get; init; }
 
     /// <summary>The last epoch that it has promised.</summary>
@@ -79,7 +79,7 @@ internal sealed record ReplicaSummary(ServerId Server, ReplicaCondition Conditio
     /// <summary>For the root tree: whether the server has not yet started the trees that it lists.</summary>
     public bool StartsTrees { get; init; }
 
-    /// <summary>Its server list; null if it runs 0.4.0 or earlier.</summary>
+    /// <summary>Its server list; null if it has not answered.</summary>
     public QuorumConfiguration? Configuration { get; init; }
 
     /// <summary>A later list in its log that is not known to be committed. A leader needs quorums of both.</summary>
@@ -94,7 +94,7 @@ internal sealed record ReplicaSummary(ServerId Server, ReplicaCondition Conditio
     /// <summary>Whether it has a leader's snapshot, but not all writes that were made while that was sent.</summary>
     public bool IsFuzzy { get; init; }
 
-    /// <summary>The server's wall-clock time in ms. Up to 0.5.0 it is 0, and the members below are missing.</summary>
+    /// <summary>The server's wall-clock time in ms; 0 if it has not answered.</summary>
     public long Clock { get; init; }
 
     /// <summary>The wall-clock time of its last transaction; 0 if that is unknown.</summary>
@@ -121,12 +121,6 @@ internal sealed record ReplicaSummary(ServerId Server, ReplicaCondition Conditio
     /// <summary>For the root tree: the other trees of which the server has files, even if they do not run.</summary>
     public IReadOnlyList<(string Name, Zxid Created)> StoredTrees { get; init; } = [];
 
-    /// <summary>Whether the server runs 0.5.0 or later.</summary>
-    internal bool TakesOrders => Configuration is not null;
-
-    /// <summary>Whether it runs 0.6.0 or later.</summary>
-    internal bool KnowsLosses => Clock != 0;
-
     /// <summary>Decodes a summary. Later versions may append fields.</summary>
     /// <exception cref="FormatException">The bytes are malformed.</exception>
     public static ReplicaSummary Decode(ReadOnlyMemory<byte> bytes)
@@ -151,9 +145,6 @@ internal sealed record ReplicaSummary(ServerId Server, ReplicaCondition Conditio
             HasStandby = reader.Bool("has a standby"),
             IsFuzzy = reader.Bool("is fuzzy"),
             Proposed = DecodeList(reader.Bytes("proposed server list")),
-        };
-        summary = reader.Remaining == 0 ? summary : summary with
-        {
             Clock = reader.Long("clock"),
             LastWrite = reader.Long("last write"),
             Loss = LossRecord.Read(ref reader),
@@ -164,12 +155,8 @@ internal sealed record ReplicaSummary(ServerId Server, ReplicaCondition Conditio
             IsStandby = reader.Bool("is a standby"),
             StoredTrees = ReadTrees(ref reader),
         };
-        if (reader.Remaining > 0)
-        {
-            _ = (reader.Int("abandoned epoch"), reader.Long("abandoned zxid"), reader.Bool("is unreadable"));
-        }
-
-        return summary with { Loss = summary.Loss with { Tag = new(reader.Remaining == 0 ? 0 : reader.Long("tag")) } };
+        _ = (reader.Int("unused epoch"), reader.Long("unused zxid"), reader.Bool("unused flag"));
+        return summary with { Loss = summary.Loss with { Tag = new(reader.Long("tag")) } };
     }
 
     /// <summary>Encodes the summary.</summary>
@@ -216,7 +203,7 @@ internal sealed record ReplicaSummary(ServerId Server, ReplicaCondition Conditio
             writer.Long(created.Value);
         }
 
-        // Version 0.6.0 expects the description of an abandoned copy.
+        // Version 0.10.0 skips these 13 bytes before it reads the tag.
         writer.Int(0);
         writer.Long(0);
         writer.Bool(false);

@@ -14,11 +14,10 @@ internal sealed record ServerProblem(
 {
     private const string AfterExport = "Apply the writes that you need again. The option --remove ends this warning";
 
-    /// <summary>Translates the warnings that <see cref="ServerStatus"/> also has as texts for older programs.</summary>
-    public static IEnumerable<ServerProblem> OfWarnings(string? security, string? serverList, string? setAside) =>
+    /// <summary>Translates the warnings that <see cref="ServerStatus"/> also has as texts.</summary>
+    public static IEnumerable<ServerProblem> OfWarnings(string? serverList, string? setAside) =>
         new[]
         {
-            Split("Security", security, "; "),
             Split("ServerList", serverList, ". "),
             setAside is null ? null : new ServerProblem("SetAside", setAside, AfterExport),
         }.OfType<ServerProblem>();

@@ -1,4 +1,3 @@
-using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Recovery;
 using GrainKeeper.Common.Servers;
 using GrainKeeper.Core.Quorum;
@@ -109,7 +108,7 @@ public sealed record ServerStatus
     /// <summary>The trees that this server must still load or copy, sorted; the same in every tree.</summary>
     public string[] IncompleteTrees { get; init; } = [];
 
-    /// <summary>The server's version; null if it is 0.4.0 or earlier.</summary>
+    /// <summary>The server's version; null in the samples that the dashboard collects.</summary>
     public string? Version { get; init; }
 
     /// <summary>The approximate memory of the nodes of all its trees, in bytes.</summary>
@@ -124,37 +123,24 @@ public sealed record ServerStatus
     /// <summary>The settings that commands check on all servers.</summary>
     internal ReportedSettings Settings { get; init; }
 
-    /// <summary>The encoded <see cref="Problems"/>. Servers of 0.5.0 or earlier send none.</summary>
+    /// <summary>The encoded <see cref="Problems"/>. A sample has none.</summary>
     internal byte[]? EncodedProblems { get; init; }
 
     /// <summary>The problems that the server has found itself; the same in every tree's status.</summary>
-    internal IEnumerable<ServerProblem> Problems => EncodedProblems is { Length: > 0 } bytes
-        ? ServerProblem.Decode(bytes)
-        : ServerProblem.OfWarnings(SecurityWarning, ServerListWarning, SetAsideWarning);
+    internal IEnumerable<ServerProblem> Problems =>
+        EncodedProblems is { Length: > 0 } bytes ? ServerProblem.Decode(bytes) : [];
 
-    /// <summary>The encoded <see cref="Summary"/>. Servers of 0.4.0 or earlier send none.</summary>
+    /// <summary>The encoded <see cref="Summary"/>. A sample has none.</summary>
     internal byte[]? EncodedSummary { get; init; }
 
-    /// <summary>What the server has of the tree. Only this property interprets the texts of earlier versions.</summary>
+    /// <summary>What the server has of the tree. A sample shows only whether the data is foreign.</summary>
     internal ReplicaSummary Summary => EncodedSummary is { Length: > 0 } bytes
         ? ReplicaSummary.Decode(bytes)
-        : new(new ServerId(Server), TranslateCondition())
-        {
-            AcceptedEpoch = new Epoch(AcceptedEpoch),
-            CurrentEpoch = new Epoch(CurrentEpoch),
-            LastZxid = new Zxid(LastZxid),
-            IsLoaded = Role != ServerRole.Stopped,
-            Serves = Phase == ServerPhase.Broadcast,
-        };
-
-    private ReplicaCondition TranslateCondition() => Damage switch
-    {
-        null when Role == ServerRole.Stopped => ReplicaCondition.Unknown,
-        null => CurrentEpoch == 0 ? ReplicaCondition.Empty : ReplicaCondition.Complete,
-        _ when Damage.StartsWith(HistoryOrigin.Conflict, StringComparison.Ordinal) => ReplicaCondition.Foreign,
-        _ when Damage.StartsWith(HistoryOrigin.Mismatch, StringComparison.Ordinal) => ReplicaCondition.Diverged,
-        _ => ReplicaCondition.HistoryLost,
-    };
+        : new(
+            new ServerId(Server),
+            Damage?.StartsWith(HistoryOrigin.Conflict, StringComparison.Ordinal) == true
+                ? ReplicaCondition.Foreign
+                : ReplicaCondition.Unknown);
 }
 
 /// <summary>The settings of a server that commands check.</summary>

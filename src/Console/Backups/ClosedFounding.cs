@@ -25,9 +25,7 @@ internal static class ClosedFounding
         {
             if (RecoveryPlan.For(root.Replicas) is { IsFounding: true, Absent.Count: 0, NextOrders.Count: > 0 })
             {
-                first ??= root.Replicas.FirstOrDefault(r => r.Clock == 0) is { } old
-                    ? throw new IOException($"server {old.Server} runs 0.5.0 or earlier: upgrade it, or run 'gk init'")
-                    : chooseEpoch(root);
+                first ??= chooseEpoch(root);
             }
 
             return procedure.Found(root, first, replaces);

@@ -32,7 +32,6 @@ internal static class EpochCommand
         {
             var options = context.ClientOptions(parsed);
             await using var root = await ConnectAsync(TreeName.Root);
-            Require(await FindObstacleAsync(root, token));
             var (trees, used) = (await new TreeDirectory(root).ListAsync(token), parsed.GetValue(above).Epoch);
             foreach (var tree in trees)
             {
@@ -110,7 +109,7 @@ internal static class EpochCommand
                 + "the servers': if that is wrong, correct it, and run 'gk raise-epoch'"]
             : [];
 
-    /// <summary>Applies <see cref="LossEpoch"/>. Beside servers up to 0.5.0 it uses this machine's clock.</summary>
+    /// <summary>Applies <see cref="LossEpoch"/>. If no server has answered, it uses this machine's clock.</summary>
     /// <exception cref="IOException">A clock is wrong.</exception>
     internal static Epoch Choose(TreeReports root, Epoch used, Zxid above, long lastWrite)
     {
@@ -119,12 +118,6 @@ internal static class EpochCommand
             ? throw new IOException($"nothing was changed, because {problem}")
             : LossEpoch.Choose(clocks.Max(), used, above.Epoch);
     }
-
-    /// <summary>Returns the remedy if an ensemble would ignore a floor; otherwise null.</summary>
-    /// <param name="root">A session of the root tree.</param>
-    /// <param name="token">Cancels the request.</param>
-    internal static async Task<string?> FindObstacleAsync(GrainKeeperClient root, CancellationToken token) =>
-        (await root.ReadSettingsAsync(token)).ContainsKey("paired") ? null : "upgrade all servers";
 
     /// <summary>Raises the epoch of a tree. In a pair, no tree passes the root tree, so that is raised first.</summary>
     /// <returns>The remedy if the epoch stays lower; otherwise null.</returns>

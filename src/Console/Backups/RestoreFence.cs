@@ -134,10 +134,6 @@ internal sealed class RestoreFence(
         }
 
         _ = floor.Value;
-        if (MustRaise && await EpochCommand.FindObstacleAsync(root, token) is { } remedy)
-        {
-            throw Refusal(tree, remedy);
-        }
     }
 
     /// <summary>Raises the epoch of a tree, unless the backup is an earlier state of that same tree.</summary>
@@ -153,8 +149,7 @@ internal sealed class RestoreFence(
             return;
         }
 
-        var remedy = await EpochCommand.FindObstacleAsync(root, token)
-            ?? await EpochCommand.RaiseAsync(root, client, floor.Value, timeout, token);
+        var remedy = await EpochCommand.RaiseAsync(root, client, floor.Value, timeout, token);
         if (remedy is null)
         {
             // All other trees follow the root tree. Their tokens are safe even if this client may not raise it.

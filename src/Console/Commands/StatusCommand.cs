@@ -93,7 +93,7 @@ internal static class StatusCommand
         return report.AllTreesServe && !findings.Any(f => f.IsFailure);
     }
 
-    /// <summary>Returns the voters of the server that has answered. Up to 0.4.0 it reports no weights.</summary>
+    /// <summary>Returns the voters of the server that has answered. Without its status, all weigh 1.</summary>
     private static QuorumConfiguration QuorumOf(EnsembleReport report) =>
         report.Servers.FirstOrDefault(s => s.Server.Id == report.AnsweredBy)?.Status?.Summary.Configuration
         ?? new(Zxid.Zero, report.Servers.Select(s => s.Server).DistinctBy(s => s.Id)

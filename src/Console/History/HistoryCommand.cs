@@ -216,7 +216,8 @@ internal sealed class HistoryPageReader(GrainKeeperClient client, string path, b
         var (position, end, attemptsWithoutProgress) = (after, upTo, 0);
         while (true)
         {
-            var page = await NextAsync(position, end, token);
+            var page = await client.GetHistoryPageAsync(
+                path, recursive, position, end, limit: 10_000, cancellationToken: token);
             if (!_hasBegun)
             {
                 (_hasBegun, Since, end) = (true, page.Since, end == 0 ? page.LastZxid : end);
@@ -249,18 +250,6 @@ internal sealed class HistoryPageReader(GrainKeeperClient client, string path, b
             }
 
             position = attemptsWithoutProgress <= MaxAttemptsWithoutProgress ? page.Position : throw new IOException($"server {client.Server} cannot read its log after 0x{position:x}: check its log file, or connect to another server");
-        }
-    }
-
-    private async Task<HistoryPage> NextAsync(long position, long end, CancellationToken token)
-    {
-        try
-        {
-            return await client.GetHistoryPageAsync(path, recursive, position, end, limit: 10_000, cancellationToken: token);
-        }
-        catch (UnimplementedException)
-        {
-            throw new UnimplementedException("these servers run an earlier version, which does not support the history of nodes: upgrade them, or inspect a server's files with 'gk log show'");
         }
     }
 }

@@ -47,17 +47,9 @@ internal static class ProductionCheckCommand
         await context.SelectActiveAsync(parsed, token);
         var client = InspectionCommands.ClientOf(context, parsed);
         var settings = await client.AskAsync(new(InspectionTopic.Settings), token, TreeName.Root);
-        if (settings.Uncompared is not [])
-        {
-            // This is no gap, because the check must pass during an upgrade.
-            await context.Terminal.Error.WriteLineAsync(settings.Uncompared is { } older
-                ? $"gk: the trust stores of server {string.Join(", ", older)} are not compared before version 0.9.0"
-                : "gk: no trust stores are compared, because the server that answers is older than 0.9.0");
-        }
-
         List<ProductionFinding> findings = [.. settings.Findings!];
         var gaps = settings.Silent!
-            .Select(id => $"server {id} was not checked: start it, or upgrade it if it is older than 0.7.0").ToList();
+            .Select(id => $"server {id} was not checked: start it").ToList();
         foreach (var tree in context.ExplicitTreeOf(parsed) is { } only ? [only] : settings.Trees!)
         {
             try

@@ -122,8 +122,7 @@ internal sealed class RecoveryRunner(RecoveryClient client, Terminal terminal, T
     }
 
     private static string Unanswered(string tree, ServerId? from) =>
-        $"{(from is null ? "no server answers" : $"server {from} does not answer")} with version 0.5.0 or later "
-        + $"for tree {tree}: start or upgrade it";
+        $"{(from is null ? "no server answers" : $"server {from} does not answer")} for tree {tree}: start it";
 
     private TreeRecovery Describe(TreePlan tree) =>
         new(tree.Tree, _answers.First(a => a.Tree == tree.Tree).Servers, tree.Plan);

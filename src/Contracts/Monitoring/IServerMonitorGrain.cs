@@ -173,17 +173,9 @@ internal sealed record ServerTransactions([property: Id(0)] TransactionSummary[]
 /// <summary>The status of a server in all of its trees.</summary>
 /// <param name="Trees">The status of each tree, up to a second old. <see cref="ServerStatus.Trees"/> is omitted.</param>
 /// <param name="Problem">Problems of its machine with their remedies, one a line; null if the machine has none.</param>
+/// <remarks>Version 0.10.0 uses the id 2 for another field: do not use it again.</remarks>
 [GenerateSerializer, Immutable, Alias("gk.ServerTrees")]
-internal sealed record ServerTrees([property: Id(0)] ServerStatus[] Trees, [property: Id(1)] string? Problem)
-{
-    /// <summary>The same problems as values. Servers of 0.4.0 or earlier send none.</summary>
-    [Id(2)]
-    public Problem[]? Problems { get; init; }
-
-    /// <summary>Returns the problems of a server of any version.</summary>
-    public IEnumerable<Problem> ReadProblems() =>
-        Problems ?? Problem?.Split('\n').Select(line => Monitoring.Problem.FromLine(ProblemKind.Unknown, line)) ?? [];
-}
+internal sealed record ServerTrees([property: Id(0)] ServerStatus[] Trees, [property: Id(1)] string? Problem);
 
 /// <summary>A sample of the messages that a server has received recently.</summary>
 /// <param name="Events">The messages, in order.</param>

@@ -10,12 +10,6 @@ internal sealed record Problem(
 {
     private const string Separator = ". ";
 
-    /// <summary>Translates a problem that a peer has sent as one line. Its last sentence is the remedy.</summary>
-    public static Problem FromLine(ProblemKind kind, string line) =>
-        line.LastIndexOf(Separator, StringComparison.Ordinal) is >= 0 and var end
-            ? new(kind, line[..end], line[(end + Separator.Length)..])
-            : new(kind, line, "See its log");
-
     /// <summary>Returns the line for logs, health reports and peers.</summary>
     public override string ToString() => Text + Separator + Remedy;
 }
@@ -23,7 +17,7 @@ internal sealed record Problem(
 /// <summary>The kinds of <see cref="Problem"/>. The values are sent between servers.</summary>
 internal enum ProblemKind
 {
-    /// <summary>A server of 0.4.0 or earlier has sent only the text.</summary>
+    /// <summary>No kind.</summary>
     Unknown = 0,
 
     /// <summary>The disk is nearly full.</summary>

@@ -316,12 +316,8 @@ internal sealed record ObservedServer(ServerId Id, ServerStatus? Status, long Ag
     /// <summary>The age in ms of the last status above which a server counts as not responding. A response usually takes milliseconds.</summary>
     private const long Silent = 3_000;
 
-    /// <summary>The problems of its machine, which the status of a server of 0.5.0 or earlier lacks.</summary>
-    public IEnumerable<ServerProblem> MachineProblems { get; init; } = [];
-
     /// <summary>The problems that the server has found itself.</summary>
-    public IEnumerable<ServerProblem> Problems =>
-        (Current?.Problems ?? []).Concat(Current?.EncodedProblems is [_, ..] ? [] : MachineProblems);
+    public IEnumerable<ServerProblem> Problems => Current?.Problems ?? [];
 
     /// <summary>Whether the server does not respond. Its process may still run.</summary>
     public bool IsSilent => DisconnectedFor is not null || Status is null || Age > Silent;

@@ -8,6 +8,6 @@ internal interface IMachineMonitor
     /// <summary>The problems and their remedies, one per line; null if the machine has none.</summary>
     string? Problem { get; }
 
-    /// <summary>The same problems as values; null if the monitor has only their texts.</summary>
-    Problem[]? Problems => null;
+    /// <summary>The same problems as values.</summary>
+    Problem[] Problems { get; }
 }

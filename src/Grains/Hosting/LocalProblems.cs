@@ -25,9 +25,8 @@ internal static class LocalProblems
     {
         var options = services.GetService<GrainKeeperServerOptions>();
         var machine = services.GetService<IMachineMonitor>();
-        return Of(new ServerTrees([], machine?.Problem) { Problems = machine?.Problems })
+        return (machine?.Problems ?? []).Select(p => new ServerProblem(p.Kind.ToString(), p.Text, p.Remedy))
             .Concat(ServerProblem.OfWarnings(
-                security: null,
                 options?.FindServerListWarning?.Invoke(),
                 services.GetService<TreeHosts>()?.SetAsideWarning))
             .Concat(services.GetService<TreeHosts>() is { } trees
@@ -39,10 +38,6 @@ internal static class LocalProblems
     /// <summary>Encodes them for the status. It names no client, because it needs no authentication.</summary>
     public static byte[] Encode(IServiceProvider services) =>
         ServerProblem.Encode([.. Find(services).Select(p => p.Kind == Overload.Kind ? Overload : p)]);
-
-    /// <summary>Returns the problems of a machine.</summary>
-    public static IEnumerable<ServerProblem> Of(ServerTrees report) =>
-        report.ReadProblems().Select(p => new ServerProblem(p.Kind.ToString(), p.Text, p.Remedy));
 
     /// <summary>Returns the problem of a hung disk, from the milliseconds that each tree's write has taken.</summary>
     public static IEnumerable<ServerProblem> OfDisk(IEnumerable<long> unfinishedWrites) =>

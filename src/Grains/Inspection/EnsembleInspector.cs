@@ -213,11 +213,10 @@ internal sealed class EnsembleInspector(
             group answer.Id by finding into same
             select same.Key with { Where = $"server {string.Join(", ", same)}" };
         var stores = answers.SelectMany(a => (a.Report?.Trust ?? []).Select(store => (a.Id, store))).ToList();
-        var older = answers.Where(a => stores.Count > 0 && a.Report is { Findings: not null, Trust: null });
         return new()
         {
             Findings = [.. findings, .. TrustComparison.Compare(stores)],
-            Uncompared = [.. older.Select(a => a.Id.Value)],
+            Uncompared = [],
             Trees = [.. answers.SelectMany(a => a.Report?.Trees ?? []).Prepend(TreeName.Root).Distinct()],
             Silent = [.. answers.Where(a => a.Report?.Findings is null).Select(a => a.Id.Value)],
         };

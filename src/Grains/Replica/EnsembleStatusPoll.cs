@@ -31,9 +31,8 @@ internal static class EnsembleStatusPoll
     {
         var summary = (await AskAsync(context, server, CancellationToken.None, limit))?.Summary;
 
-        // The server may still run a deleted tree of the same name. Version 0.4.0 does not report the creation.
-        return summary is not null
-            && (context.IsRoot || summary.Configuration is null || summary.Created == context.Created)
+        // The server may still run a deleted tree of the same name.
+        return summary is not null && (context.IsRoot || summary.Created == context.Created)
             ? summary
             : new ReplicaSummary(server, ReplicaCondition.Unknown);
     }

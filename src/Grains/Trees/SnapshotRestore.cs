@@ -99,32 +99,21 @@ internal sealed class SnapshotRestore(ITreeTransfer trees)
             != await RestorePipeline.RaiseEpochAsync(new EpochSession(trees, tree), floor, _electionTimeout, token))
         {
             warnings.Add("fencing tokens may be lower than those of the snapshot's ensemble, because the standby is "
-                + "down or a server runs an earlier version: repair that, and run 'gk raise-epoch'");
+                + "down: repair that, and run 'gk raise-epoch'");
         }
     }
 
-    private async Task RaiseSequencesAsync(InternalSession session, TreeRestorePlan plan, CancellationToken token)
-    {
-        var sequences = await SendAsync(session, plan.Sequences(), token);
-        if (sequences.Error == ErrorCode.BadArguments)
-        {
-            plan.Warnings.Add($"sequence numbers are lower than before, for example below {sequences.First}, because "
-                + "the leader runs an earlier version: upgrade all servers, and restore again");
-        }
-        else
-        {
-            Check(sequences);
-        }
-    }
+    private async Task RaiseSequencesAsync(InternalSession session, TreeRestorePlan plan, CancellationToken token) =>
+        Check(await SendAsync(session, plan.Sequences(), token));
 
     private async Task RaiseVersionsAsync(InternalSession session, TreeRestorePlan plan, CancellationToken token)
     {
         // The servers may have deleted an empty container already.
         var versions = await SendAsync(session, plan.Versions(), MaxVersionsInFlight, ErrorCode.NoNode, token);
-        if (versions.Error is ErrorCode.BadVersion or ErrorCode.InvalidAcl)
+        if (versions.Error == ErrorCode.BadVersion)
         {
             plan.Warnings.Add($"versions may be lower than in the snapshot, for example that of {versions.First}: stop "
-                + "the clients, upgrade all servers to 0.8.0 or later, and restore again");
+                + "the clients, and restore again");
         }
         else
         {

@@ -179,7 +179,7 @@ public sealed class RecoveryCommandTests
     }
 
     [Fact]
-    public void Healthy_tree_is_awaited_only_for_a_final_loss_that_its_servers_know()
+    public void Healthy_tree_is_awaited_only_for_a_final_loss()
     {
         var loss = new LossRecord(Own, new(5), LossStage.Recorded);
         var root = Serving with { CurrentEpoch = new(5), LastZxid = Z(5, 1), Loss = loss };
@@ -187,20 +187,18 @@ public sealed class RecoveryCommandTests
         Recover(Lost);
 
         Assert.Equal("wait for a", Recover(Root(root), Named("a", Healthy)));
-        Assert.Equal("done", Recover(Root(root), Named("a", Root(Serving with { Clock = 0 }))));
         Assert.Equal(
             "done",
             Recover(Root(root with { Loss = loss with { Stage = LossStage.Declared } }), Named("a", Healthy)));
     }
 
     [Fact]
-    public void Rollback_needs_current_servers_of_an_active_ensemble_with_correct_clocks()
+    public void Rollback_needs_an_active_ensemble_with_correct_clocks()
     {
         _procedure = new(new(IsRolledBack: true));
 
         Assert.Equal("wait for root", Recover(Root(Serving, Report(2))));
         Assert.Equal("ask root", Recover(Healthy));
-        Assert.Contains("runs 0.5.0", Recover(Root(Serving with { Clock = 0 })), StringComparison.Ordinal);
         Assert.Contains("is a standby", Recover(Root(Serving with { IsStandby = true })), StringComparison.Ordinal);
         Assert.Contains("set the clocks", Recover(Root(Serving with { Clock = 1 })), StringComparison.Ordinal);
     }

@@ -95,8 +95,8 @@ public sealed class RecoverySourceTests
         Assert.True(plan.IsOfOtherHistory(unwritten with { Condition = ReplicaCondition.Foreign }));
         Assert.False(plan.IsOfOtherHistory(Foreign with { History = default }));
         Assert.False(Plan(Report(1) with { History = default }).IsOfOtherHistory(Foreign));
-        Assert.False(Plan(Recovered).IsOfOtherHistory(Report(1) with { Clock = 0 }));
-        Assert.False(Plan(Report(1) with { Clock = 0 }).IsOfOtherHistory(Recovered));
+        Assert.True(Plan(Recovered).IsOfOtherHistory(Report(1)));
+        Assert.False(Plan(Recovered).IsOfOtherHistory(new(new(1), ReplicaCondition.Unknown)));
     }
 
     [Fact]
@@ -154,15 +154,6 @@ public sealed class RecoverySourceTests
         Assert.Equal(1, Best(Report(1), Damaged with { History = Other, LastZxid = later }));
         Assert.Equal(4, Best(Report(1), Report(4) with { LastZxid = later }));
         Assert.Equal(Serving, Plan(stopped, Foreign with { Server = new(2), Serves = true }, Serving).Source);
-    }
-
-    [Fact]
-    public void Older_server_is_an_obstacle_only_if_it_needs_an_order()
-    {
-        var old = EmptyReport(2) with { Configuration = null };
-
-        Assert.Equal("server 2 runs 0.4.0 or earlier: upgrade it", Plan(Report(1), old).Obstacle);
-        Assert.Null(Plan(Serving, old, Foreign).Obstacle);
     }
 
     [Fact]

@@ -171,7 +171,7 @@ public sealed class RivalHistoryTests
 
         Assert.True(Continues(server, Report(3)));
         Assert.False(Continues(server, Report(2)));
-        Assert.False(Continues(server, unnamed with { Configuration = null }));
+        Assert.True(Continues(server, unnamed));
         Assert.True(Continues(server, Idle with { LastZxid = default }));
         Assert.True(Continues(server, Report(2, ReplicaCondition.Empty)));
         Assert.True(Continues(server, Recovered with { Serves = false }));

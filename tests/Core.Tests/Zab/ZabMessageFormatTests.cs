@@ -90,12 +90,8 @@ public sealed class ZabMessageFormatTests
         Assert.Throws<FormatException>(() => ZabEnvelopeCodec.Decode(Encode(new HistoryInfo(default, true))));
     }
 
-    [Theory]
-    [InlineData(0, true, true)]
-    [InlineData(8, true, false)]
-    [InlineData(21, true, false)]
-    [InlineData(75, false, false)]
-    public void Report_keeps_the_fields_that_its_version_has(int missingBytes, bool hasLoss, bool hasTag)
+    [Fact]
+    public void Report_keeps_its_fields_and_the_unused_bytes_before_the_tag()
     {
         var report = Report(2) with
         {
@@ -104,11 +100,14 @@ public sealed class ZabMessageFormatTests
             StoredTrees = [("a", Z(1, 1))],
         };
 
-        var read = ReplicaSummary.Decode(report.Encode().AsMemory(..^missingBytes));
+        var bytes = report.Encode();
+        var read = ReplicaSummary.Decode(bytes);
 
-        Assert.Equal((hasTag ? report.Loss : hasLoss ? Loss : default, hasLoss), (read.Loss, read.KnowsLosses));
+        Assert.Equal((report.Loss, report.Clock), (read.Loss, read.Clock));
         Assert.Equal(report.EpochEnds, read.EpochEnds);
-        Assert.Equal(hasLoss ? report.StoredTrees : [], read.StoredTrees);
+        Assert.Equal(report.StoredTrees, read.StoredTrees);
+        Assert.Equal([.. BitConverter.GetBytes(Z(1, 1).Value), .. new byte[13]], bytes[^29..^8]);
+        Assert.Throws<FormatException>(() => ReplicaSummary.Decode(bytes.AsMemory(..^8)));
     }
 
     private static object Fields(ZabMessage message) => message switch

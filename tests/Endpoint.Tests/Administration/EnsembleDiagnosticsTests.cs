@@ -180,22 +180,21 @@ public sealed class EnsembleDiagnosticsTests
     }
 
     [Fact]
-    public void Problems_of_servers_of_all_versions_are_reported_once()
+    public void Problem_of_several_servers_is_reported_once()
     {
-        ServerProblem[] problems = [new("Security", "plaintext", "Set TLS"), new("OfLaterVersion", "hot", "Cool it")];
-        var old = Serving(1) with
-        {
-            Status = Serving(1).Status! with { SecurityWarning = "plaintext; set TLS" },
-            MachineProblems = [new("DiskSpace", "full", "Free some")],
-        };
-        var current = Serving(2) with
-        {
-            Status = Serving(2).Status! with { EncodedProblems = ServerProblem.Encode(problems) },
-            MachineProblems = problems,
-        };
+        ServerProblem plaintext = new("Security", "plaintext", "Set TLS");
+        ObservedServer[] servers =
+        [
+            With(1, plaintext, new("DiskSpace", "full", "Free some")),
+            With(2, plaintext, new("OfLaterVersion", "hot", "Cool it")),
+        ];
+
         Assert.Equal(
             ["Server 1, 2: plaintext. Set TLS.", "Server 1: full. Free some.", "Server 2: hot. Cool it."],
-            Evaluate([old, current], Voters(1, 2), 0).Findings.Select(f => $"{f.What} {f.Remedy}"));
+            Evaluate(servers, Voters(1, 2), 0).Findings.Select(f => $"{f.What} {f.Remedy}"));
+
+        static ObservedServer With(int id, params ServerProblem[] problems) =>
+            Serving(id) with { Status = Serving(id).Status! with { EncodedProblems = ServerProblem.Encode(problems) } };
     }
 
     private static (string Summary, IReadOnlyList<Finding> Findings) Evaluate(

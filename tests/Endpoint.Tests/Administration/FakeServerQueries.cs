@@ -1,3 +1,4 @@
+using GrainKeeper.Common.Servers;
 using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Monitoring;
 using GrainKeeper.Contracts.Servers;
@@ -20,8 +21,13 @@ internal sealed class FakeServerQueries : IServerQueries
     /// <summary>The servers that the next transfers elect instead of the named ones.</summary>
     public Queue<int> Winners { get; } = new();
 
+    /// <summary>The disk of server 3 is nearly full.</summary>
     public Task<ServerStatus> StatusAsync(ServerId server, string tree) =>
-        Task.FromResult(StatusOf(server.Value, leader: IsElecting || tree == "shop" ? null : Leader));
+        Task.FromResult(StatusOf(server.Value, leader: IsElecting || tree == "shop" ? null : Leader) with
+        {
+            EncodedProblems = ServerProblem.Encode(
+                server.Value == 3 ? [new("DiskSpace", "the disk is nearly full", "Free some")] : []),
+        });
 
     /// <summary>Server 1 has no client. The client of the first session is connected to server 2.</summary>
     public Task<ConnectedSession[]> FindSessionsAsync(ServerId server, Credentials caller, string tree, long[] sessions) =>

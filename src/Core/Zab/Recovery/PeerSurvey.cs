@@ -58,10 +58,10 @@ internal sealed class PeerSurvey(ZabPeer peer)
             : $"server {string.Join(", ", damaged)} has damaged data, and the others are no majority: run 'gk recover'";
     }
 
-    /// <summary>Whether both servers have the same history, as far as the peer's version can report it.</summary>
+    /// <summary>Whether both servers have the same history.</summary>
     public bool IsSettled(ServerId server) => Serves && !_rivals.ContainsKey(server)
         && _connected.GetValueOrDefault(server) is { Condition: ReplicaCondition.Complete } other
-        && (other.Configuration is null || (other.History == peer.HistoryId && other.History != HistoryId.None));
+        && other.History == peer.HistoryId && other.History != HistoryId.None;
 
     /// <summary>Records a report; null if the server has disconnected.</summary>
     public void Note(ServerId server, ReplicaSummary? other, bool isElsewhere)

@@ -5,13 +5,13 @@ namespace GrainKeeper.Core.Zab;
 /// <summary>Converts between a plan, its orders on the wire, and the input of a core.</summary>
 internal static class RecoveryOrders
 {
-    /// <summary>Converts an order for its receiver. Version 0.5.0 would refuse <see cref="RecoveryOrder.Declares"/>.</summary>
+    /// <summary>Converts an order for its receiver.</summary>
     public static RecoveryOrder ToMessage(this PlannedOrder order) =>
         new(order.Step, order.Replica.Stamp, order.Details.Leader, order.Promised)
         {
             Lost = order.Details.Lost,
             AreEmptyVotersNew = order.Details.AreEmptyVotersNew,
-            Declares = order.Replica.Clock == 0 ? null : order.Details.Declares,
+            Declares = order.Details.Declares,
             Replaces = order.Details.Replaces,
         };
 

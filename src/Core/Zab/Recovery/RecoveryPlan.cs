@@ -128,14 +128,12 @@ internal sealed class RecoveryPlan
         : !IsServed && !IsQuorum([.. Replicas.Select(r => r.Server)])
             ? $"no majority runs: start server {string.Join(", ", Absent)}, with an empty dataDir if its disk is lost"
         : NeedsConsent && IsAbandoned(Source) && Replicas.Any(r => r.LastZxid != Zxid.Zero)
-            ? $"server {Source.Server} has set its copy aside: upgrade it to 0.7.0, and check its log"
+            ? $"server {Source.Server} has set its copy aside: restart it, and check its log"
         : _grows && MayLoseWrites
             ? "a voter does not answer, or has had data: start all servers, or omit --new-servers"
         : SetAside.FirstOrDefault(HasListOfOtherHistory) is { } other
             ? $"server {other.Server} has the server list of its own history: stop it, move its dataDir and "
                 + "dataLogDir away, and start it"
-        : (NeedsConsent ? Replicas : SetAside).FirstOrDefault(r => !r.TakesOrders) is { } old
-            ? $"server {old.Server} runs 0.4.0 or earlier: upgrade it"
         : null;
 
     /// <summary>The next orders. Files are set aside only when the source is loaded, and before any vote.</summary>
@@ -168,7 +166,7 @@ internal sealed class RecoveryPlan
     /// <param name="replicas">The reports of the running servers.</param>
     /// <param name="from">The server whose copy must continue; null for the best one.</param>
     /// <param name="grows">Whether the operator states that the empty servers have never had data.</param>
-    /// <returns>Null if that server has not reported, or if all servers run 0.4.0 or earlier.</returns>
+    /// <returns>Null if that server has not reported, or if no report has a server list.</returns>
     public static RecoveryPlan? For(IReadOnlyList<ReplicaSummary> replicas, ServerId? from = null, bool grows = false)
     {
         if (replicas.Select(r => r.Configuration).MaxBy(c => c?.Version) is not { } newest)
@@ -188,7 +186,7 @@ internal sealed class RecoveryPlan
     /// <summary>Whether a replica has data of another history or branch than <see cref="Source"/>.</summary>
     public bool IsOfOtherHistory(ReplicaSummary replica) =>
         replica.History == Source.History && replica.History != HistoryId.None
-            ? replica.KnowsLosses && Source.KnowsLosses && Branch.Of(Source).Excludes(Branch.Of(replica))
+            ? Branch.Of(Source).Excludes(Branch.Of(replica))
             : (replica.LastZxid != Zxid.Zero || replica.Serves || IsStopped(replica))
                 && ((replica.History != HistoryId.None && Source.History != HistoryId.None)
                     || IsStopped(replica) != IsStopped(Source));

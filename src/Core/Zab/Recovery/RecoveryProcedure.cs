@@ -285,7 +285,7 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
         // The servers move the healthy trees to the epoch of a recovered one.
         var common = trees.SelectMany(t => t.Plan.Replicas).Max(r => r.Loss.IsFinal ? r.Loss.Epoch : default);
         if (acts && trees.Find(t => !IsFinished(t.Plan)
-            || t.Plan.Replicas.All(r => r.KnowsLosses && !r.IsPaired && r.CurrentEpoch < common)) is { } late)
+            || t.Plan.Replicas.All(r => !r.IsPaired && r.CurrentEpoch < common)) is { } late)
         {
             return new RecoveryAction.Wait(late);
         }
@@ -308,9 +308,8 @@ internal sealed class RecoveryProcedure(RecoveryRequest request)
     /// <returns>Null when all trees have recorded the rollback.</returns>
     private RecoveryAction? DeclareRollback(IReadOnlyList<TreeReports> all, List<TreePlan> trees)
     {
-        var obstacle = all[0].Replicas.FirstOrDefault(r => !r.KnowsLosses) is { } old
-            ? $"server {old.Server} runs 0.5.0 or earlier: upgrade it, or use 'grainkeeper accept-loss --restored'"
-            : all[0].Replicas.Any(r => r.IsStandby) ? "this ensemble is a standby, and copies the lost writes again"
+        var obstacle = all[0].Replicas.Any(r => r.IsStandby)
+            ? "this ensemble is a standby, and copies the lost writes again"
             : FindClockProblem(all);
         if (obstacle is not null || !_isRollbackConfirmed)
         {
@@ -399,7 +398,7 @@ internal abstract record RecoveryAction
     public sealed record Refuse(IReadOnlyList<TreePlan> Trees, string? Reason, RecoveryRequest? Advice = null)
         : RecoveryAction;
 
-    /// <summary>The named server has not reported the tree, or no server of 0.5.0 or later has.</summary>
+    /// <summary>The named server has not reported the tree, or no server has.</summary>
     public sealed record Unanswered(string Tree) : RecoveryAction;
 
     /// <summary>The trees serve.</summary>

@@ -7,7 +7,6 @@ using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.Ensembles;
 using GrainKeeper.Grains.EventLoops;
-using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Standby;
 using GrainKeeper.Grains.Trees;
@@ -63,8 +62,7 @@ internal sealed class EnsembleMonitor(ServerConfiguration configuration, Ensembl
         await Task.WhenAny(Task.WhenAll(asked, rest, pair), Task.Delay(_timeout));
         var answers = rest.IsCompletedSuccessfully ? rest.Result.Answers : [];
         var now = Environment.TickCount64;
-        var servers = _replacedLeaders.Apply(
-            [.. entries.Select(e => StateOf(e.Id, answers.GetValueOrDefault(e.Id.Value)))], now);
+        var servers = _replacedLeaders.Apply([.. entries.Select(e => StateOf(e.Id))], now);
         var leader = servers.Where(s => s.Leads).MaxBy(s => s.Current!.CurrentEpoch);
         LedAt = leader is null ? LedAt : now;
         var root = new ObservedTree(HealthProbe.Root, servers, Math.Min(now - LedAt, LeaderlessHereFor()));
@@ -104,13 +102,10 @@ internal sealed class EnsembleMonitor(ServerConfiguration configuration, Ensembl
                 trees.UnsettledFor(tree.Key),
                 IsSampled: true));
 
-    private ObservedServer StateOf(ServerId server, ServerTrees? answer)
+    private ObservedServer StateOf(ServerId server)
     {
         var (status, age) = GetPoller(server).Last;
-        return new ObservedServer(server, status, age, downtime.Of(server))
-        {
-            MachineProblems = answer is null ? [] : LocalProblems.Of(answer),
-        };
+        return new ObservedServer(server, status, age, downtime.Of(server));
     }
 
     private ServerStatusPoller GetPoller(ServerId server) => _pollers.GetOrAdd(server, id => new ServerStatusPoller(id, questions));
