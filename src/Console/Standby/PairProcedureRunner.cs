@@ -65,7 +65,8 @@ internal sealed class PairProcedureRunner(StandbyConnection own, StandbyConnecti
 
     private StandbyConnection Of(PairSide side) => side == PairSide.Own ? own : other;
 
-    private static PairServerView ViewOf(ServerStandbyReport server)
+    /// <exception cref="GrainKeeperException">The server is too old.</exception>
+    internal static PairServerView ViewOf(ServerStandbyReport server)
     {
         var view = new PairServerView(server.Server.Id, server.Server.Host, !server.Server.Observer);
         if (server.Report is not { } report)
@@ -73,16 +74,17 @@ internal sealed class PairProcedureRunner(StandbyConnection own, StandbyConnecti
             return view with { Problem = server.Problem };
         }
 
-        var knowsRoles = report.Role != PairRole.Unknown;
+        if (report.Role == PairRole.Unknown)
+        {
+            throw new GrainKeeperException(
+                ErrorCode.Unimplemented, $"server {view.Id} ({view.Host}) runs version 0.3.0: upgrade it first");
+        }
+
         return view with
         {
             Leads = report.Leads,
             Serves = report.Serves,
-            Role = knowsRoles ? report.Role
-                : report.Pair == 0 ? PairRole.Alone
-                : report.IsActive ? PairRole.Active
-                : PairRole.Standby,
-            KnowsRoles = knowsRoles,
+            Role = report.Role,
             Pair = report.Pair,
             Name = report.Name,
             RemoteName = report.RemoteName,
@@ -91,7 +93,7 @@ internal sealed class PairProcedureRunner(StandbyConnection own, StandbyConnecti
             HighestEpoch = report.HighestEpoch,
             NextGeneration = report.NextGeneration,
             Lease = report.Lease,
-            LeaseWait = knowsRoles ? report.LeaseWait : report.Lease * 5 / 4,
+            LeaseWait = report.LeaseWait,
             IsLossKnown = report is { IsActive: false, CompleteUntil: not 0, LastContact: not 0 },
             Inconsistency = report.Inconsistency,
         };

@@ -29,9 +29,7 @@ internal static class RefusalCodec
     public static RefusalKind Read(StandbyAnswer.Refused answer) =>
         answer is { Generation: 0, Leader: null, Reason: NotInPair } ? RefusalKind.NotInPair
         : answer.Reason.EndsWith(Detached, StringComparison.Ordinal) ? RefusalKind.Detached
-        : answer.Reason.StartsWith(StandbyQuestion.Permission.UnknownEpoch, StringComparison.Ordinal)
-            ? RefusalKind.EpochNotSupported
-            : RefusalKind.Other;
+        : RefusalKind.Other;
 
     /// <summary>Reads the error of a call that the other ensemble has not answered with a signature.</summary>
     public static RefusalKind ReadCallError(string error) =>

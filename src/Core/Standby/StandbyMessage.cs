@@ -42,9 +42,6 @@ internal abstract record StandbyQuestion(long Pair, int Generation)
     public sealed record Permission(long Pair, int Generation, Zxid Last, int Promotion)
         : StandbyQuestion(Pair, Generation)
     {
-        /// <summary>The start of the refusal of a server of 0.3.0 if <see cref="Epoch"/> is set.</summary>
-        internal const string UnknownEpoch = "request type 34 ";
-
         /// <summary>
         /// The sender's epoch, if a failed promotion has moved it into the range of a later generation. The receiver
         /// must reach that range before it permits, so that its own promotion uses later epochs.
@@ -185,9 +182,6 @@ internal enum RefusalKind
 
     /// <summary>Its ensemble is a detached standby.</summary>
     Detached,
-
-    /// <summary>Its version cannot read a request for permission that states an epoch.</summary>
-    EpochNotSupported,
 
     /// <summary>Its version does not know the command.</summary>
     UnknownRequest,

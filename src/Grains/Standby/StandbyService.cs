@@ -202,9 +202,7 @@ internal sealed class StandbyService : ILifecycleParticipant<ISiloLifecycle>, ID
                 TreesStep.Send(var tree, var command) => await SendAsync(tree, command, CallTimeout),
                 TreesStep.SendToLeaders(var trees, var command) => (await AskLeadersAsync(trees, command))
                     .Select(r => r.Refusal).Where(r => r.Length > 0)
-                    .MinBy(r => (
-                        RefusalCodec.ReadReport(r) == RefusalKind.UnknownRequest,
-                        RefusalCodec.ReadReport(r) == RefusalKind.NoLeader)),
+                    .MinBy(r => RefusalCodec.ReadReport(r) == RefusalKind.NoLeader),
                 TreesStep.CheckCopies(var trees) =>
                     (await AskLeadersAsync(trees, null)).All(r => r.IsCaughtUp) ? null : "a tree is behind",
                 _ => throw new UnreachableException($"unknown step {step}"),

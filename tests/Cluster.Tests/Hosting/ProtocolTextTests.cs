@@ -6,13 +6,13 @@ using GrainKeeper.Core.Standby;
 
 namespace GrainKeeper.Cluster.Tests.Hosting;
 
-/// <summary>Tests that the facts which 0.7.0 sends only as text are understood.</summary>
+/// <summary>Tests that the facts which 0.10.0 sends only as text are understood.</summary>
 public sealed class ProtocolTextTests
 {
     [Theory]
     [InlineData("this ensemble does not belong to the pair", "NotInPair")]
     [InlineData("east has left the pair", "Detached")]
-    [InlineData("request type 34 is unknown", "EpochNotSupported")]
+    [InlineData("request type 34 is unknown", "Other")]
     [InlineData("tree 'shop' has no leader", "Other")]
     public void Refusal_of_the_other_ensemble_has_its_kind(string reason, string kind) =>
         Assert.Equal(kind, new StandbyAnswer.Refused(0, null, reason).Kind.ToString());

@@ -109,20 +109,18 @@ public sealed class PairProcedureTests
         [
             (active, standby, true,
                 "us1 login, eu1 login, Confirm, eu1 Standby to Detached, us1 Active to Alone stated", null, "eu stops"),
-            (active, standby with { KnowsRoles = false }, false, Start, null, "Do not promote it"),
-            (active, standby with { Role = Detached, KnowsRoles = false }, false, $"{Start} stated", null, ""),
+            (active, standby with { Role = Detached, Serves = true }, false, $"{Start} stated", null, ""),
             (active with { Lease = 1 }, null, false, $"{Start} stated", null, "no longer obeys the lease"),
-            (active with { KnowsRoles = false }, null, false, "us1 login, Confirm, us1 SetRecord", null, ""),
             (active with { Serves = false }, null, true, "us1 login", "us does not serve, and may lack writes", ""),
             (active with { Inconsistency = Mixed }, null, false, "us1 login", "add --accept-mixed-trees", ""),
             (Us, Eu with { Serves = false }, true, "us1 login", "eu does not serve, and may lack writes", ""),
-            (Us with { KnowsRoles = false }, Eu, true, "us1 login", "does not know --closed", ""),
             (Us, Eu, true,
                 "us1 login, eu1 login, Confirm, us1 Standby to Detached, eu1 Active to Alone stated", null, "us stops"),
             (Us, standby, false, "us1 login, eu1 login, Confirm, us1 Standby to Detached, "
                 + "eu1 Standby to Detached stated, us1 CheckTrees, us1 Detached to Alone", null, "two holders"),
-            (Us with { KnowsRoles = false, Inconsistency = "fuzzy", Lease = 1 }, null, false,
-                "us1 login, Confirm, us1 SetRecord", null, "Warning: fuzzy. Run this command in eu, too: otherwise it "
+            (Us with { Inconsistency = "fuzzy", Lease = 1 }, null, false,
+                "us1 login, Confirm, us1 Standby to Detached, us1 CheckTrees, us1 Detached to Alone", null,
+                "Warning: fuzzy. Run this command in eu, too: otherwise it "
                 + "waits for us after a restart, and when its lease ends"),
             (active with { Serves = false }, Eu with { Pair = 8 }, true,
                 "us1 login, Confirm, us1 Active to Detached", null, "us stops"),
@@ -196,7 +194,7 @@ public sealed class PairProcedureTests
     [InlineData("Confirm", Mixed, ", Confirm", "add --accept-mixed-trees")]
     [InlineData("us2 CheckTrees", "busy", ", Confirm, us2 CheckTrees", "cannot be checked: busy. Repeat the command")]
     [InlineData("us2 CheckTrees", RefusalCodec.UnknownRequest,
-        ", Confirm, us2 CheckTrees, us1 CheckTrees, us2 Promote, us1 Promote", null)]
+        ", Confirm, us2 CheckTrees", "is too old to check its trees. Nothing has changed. Upgrade all servers")]
     public void Promotion_needs_the_tickets_of_a_majority_and_the_trees_that_the_operator_has_seen(
         string step, string problem, string later, string? failure)
     {

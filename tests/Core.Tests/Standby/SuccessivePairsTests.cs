@@ -110,10 +110,8 @@ public class SuccessivePairsTests
         Assert.False(started.Lineage.MayHaveLost(server.Peer.CurrentEpoch.Value));
     }
 
-    [Theory]
-    [InlineData(true)]
-    [InlineData(false)]
-    public void Promotion_exceeds_the_epochs_in_which_the_active_ensemble_serves_after_a_failed_one(bool isUpgraded)
+    [Fact]
+    public void Promotion_exceeds_the_epochs_in_which_the_active_ensemble_serves_after_a_failed_one()
     {
         var (eu, us) = (new TestEnsemble(1).Leader, new TestEnsemble(1).Leader);
         var record = eu.CreateRecord();
@@ -128,12 +126,10 @@ public class SuccessivePairsTests
         {
             var asked = eu.StandbyEffects.OfType<ReplicaEffect.AskRemote>().Last();
             var question = asked.Question.ToArray();
-            var isKnown = isUpgraded || question[0] <= 4;
             us.Run(new ReplicaInput.RemoteAsked(ticket, question));
             var answer = us.StandbyEffects.OfType<ReplicaEffect.AnswerRemote>().Last().Answer;
-            var unknown = new StandbyAnswer.Refused(1, null, $"request type {question[0]} of another ensemble is not");
-            eu.Run(new ReplicaInput.RemoteAnswered(asked.Ticket, isKnown ? answer : unknown.Encode()));
-            eu.Ensemble.Advance(isKnown ? 250 : 0);
+            eu.Run(new ReplicaInput.RemoteAnswered(asked.Ticket, answer));
+            eu.Ensemble.Advance(250);
         }
 
         Assert.Equal((true, 3), (eu.Core.Status.Serving, record.GenerationOf(eu.Peer.CurrentEpoch)));

@@ -158,31 +158,12 @@ internal sealed class PairMaintenance(PairSimulation world, SimRandom random)
     /// <summary>The active ensemble leaves the pair while the operator cannot reach the standby.</summary>
     private void Abandon(PairEnsemble active)
     {
-        if (world.Lease > 0 && random.Chance(0.5))
-        {
-            LeaveAsEarlierVersion(active);
-            active = IsAlone(active) ? active : AwaitPair();
-        }
-
         Run(active, new DetachProcedure(staysClosed: false), reachesOther: false);
         Await("a standby learns that the pair has ended", () => active.Other.Leader?.Status!.Standby!.Problem
             .Contains("does not know this pair", StringComparison.Ordinal) == true);
         PromoteByLease(active.Other);
         Repeat(active.Other, () => new DetachProcedure(staysClosed: true), () => false);
         FollowAgain(active.Other);
-    }
-
-    /// <summary>Sends the request of <c>gk</c> 0.3.0, which states nothing. The line fails soon after it.</summary>
-    private void LeaveAsEarlierVersion(PairEnsemble active)
-    {
-        active.Leader!.Command(new StandbyCommand.SetRecord(null), _ => { });
-        world.RunUntil(world.Loop.Now + random.Between(0, Second / 2));
-
-        // A promotion may lose the leader's last transaction, and so end the sessions that have seen it.
-        (world.Line.IsPartitioned, world.PromotedAt) = (true, long.MaxValue);
-        PromoteByLease(active.Other);
-        (world.Line.IsPartitioned, world.PromotedAt) = (false, world.Loop.Now);
-        Await("an ensemble serves after an interrupted detach", () => Active is not null);
     }
 
     /// <summary>Only one disk of the active ensemble remains. The standby has nothing newer.</summary>
@@ -311,7 +292,6 @@ internal sealed class PairMaintenance(PairSimulation world, SimRandom random)
         var host = new PairProcedureHost(world, own, procedure)
         {
             ReachesOther = reachesOther,
-            ReadsCopyMarks = procedure is DetachProcedure,
             Before = (step, proceed) =>
             {
                 isInterrupted = interrupts?.Invoke(step) == true;

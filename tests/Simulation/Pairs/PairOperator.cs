@@ -250,7 +250,7 @@ internal sealed class PairOperator(PairSimulation world, SimRandom random, int l
         var (isWarned, isCalm, sent, accepted) = (IsWarned(), false, 0, 0);
         new PairProcedureHost(world, standby, procedure)
         {
-            ReachesOther = false, ReadsCopyMarks = true, Before = Before, Accepted = Accepted,
+            ReachesOther = false, Before = Before, Accepted = Accepted,
             MissesMixedTrees = isBlind,
         }.Start();
 

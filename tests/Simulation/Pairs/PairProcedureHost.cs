@@ -17,9 +17,6 @@ internal sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, 
     /// <summary>Whether the operator can reach the other ensemble.</summary>
     public bool ReachesOther { get; init; } = true;
 
-    /// <summary>Whether the servers check their trees, which those of 0.5.0 do not.</summary>
-    public bool ReadsCopyMarks { get; init; }
-
     /// <summary>Whether the command sees no mixed trees, as if they had arisen after each of its requests.</summary>
     public bool MissesMixedTrees { get; init; }
 
@@ -76,13 +73,9 @@ internal sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, 
         {
             server.Command(send.Command!, Answer);
         }
-        else if (ReadsCopyMarks)
-        {
-            server.CheckTrees(send.Command, Answer);
-        }
         else
         {
-            Answer(RefusalCodec.UnknownRequest);
+            server.CheckTrees(send.Command, Answer);
         }
 
         void Answer(string? problem)
@@ -111,7 +104,7 @@ internal sealed class PairProcedureHost(PairSimulation world, PairEnsemble own, 
         }
 
         return MissesMixedTrees ? null : MixedHistories.Find(server.Replicas.Select(r => r.Status?.Standby))
-            ?? (ReadsCopyMarks ? server.UpdateCopyMark() : null);
+            ?? server.UpdateCopyMark();
     }
 
     private PairServerView ViewOf(PairServer server)

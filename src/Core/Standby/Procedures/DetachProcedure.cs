@@ -59,7 +59,7 @@ internal sealed class DetachProcedure(bool staysClosed) : PairProcedure
             yield return new PairStep.End(mixed);
         }
 
-        var detachesOther = Partner is { KnowsRoles: true, Serves: false };
+        var detachesOther = Partner is { Serves: false };
         if (detachesOther)
         {
             // The active ensemble's administrator may end the pair without credentials for the standby.
@@ -90,11 +90,6 @@ internal sealed class DetachProcedure(bool staysClosed) : PairProcedure
 
     private IEnumerable<PairStep> RunInStandby(PairServerView own)
     {
-        if (staysClosed && !own.KnowsRoles)
-        {
-            yield return new PairStep.End($"server {own.Id} ({own.Host}) does not know --closed: upgrade it first");
-        }
-
         if (!staysClosed && FindMixedHistories() is { } mixed)
         {
             yield return new PairStep.End(mixed);
@@ -122,20 +117,16 @@ internal sealed class DetachProcedure(bool staysClosed) : PairProcedure
         }
 
         IsChanging = true;
-        if (own.KnowsRoles)
-        {
-            yield return Leave(PairSide.Own, PairRole.Detached);
-        }
-
+        yield return Leave(PairSide.Own, PairRole.Detached);
         if (Partner is { } partner)
         {
             var to = partner.Role == PairRole.Active ? PairRole.Alone : PairRole.Detached;
-            yield return Leave(PairSide.Other, to, isStated: own.KnowsRoles);
+            yield return Leave(PairSide.Other, to, isStated: true);
         }
 
         if (!staysClosed)
         {
-            foreach (var step in own.KnowsRoles ? CheckTrees(Own.Servers, 0, DescribeClosed(own.Name)) : [])
+            foreach (var step in CheckTrees(Own.Servers, 0, DescribeClosed(own.Name)))
             {
                 yield return step;
             }

@@ -69,12 +69,10 @@ internal abstract class PairProcedure
     private protected PairStep.Send Leave(PairSide side, PairRole to, PairRole? from = null, bool isStated = false)
     {
         var leader = ViewOf(side).Leader!;
-        return ToLeader(side, leader.KnowsRoles
-            ? new StandbyCommand.LeavePair(leader.Pair, from ?? leader.Role, to, isStated)
-            {
-                UnknownPromotions = UnknownPromotions,
-            }
-            : new StandbyCommand.SetRecord(null));
+        return ToLeader(side, new StandbyCommand.LeavePair(leader.Pair, from ?? leader.Role, to, isStated)
+        {
+            UnknownPromotions = UnknownPromotions,
+        });
     }
 
     /// <summary>
@@ -87,7 +85,7 @@ internal abstract class PairProcedure
 
     /// <summary>
     /// Requires the <see cref="TreeCheck"/> of servers of this ensemble, and ends the procedure if their trees must not
-    /// serve. Servers of 0.5.0 and earlier cannot do that, so only <see cref="FindMixedHistories"/> covers them.
+    /// serve.
     /// </summary>
     /// <param name="servers">The servers. Those that do not answer or know no pair are skipped.</param>
     /// <param name="number">The number of the promotion; 0 for none.</param>
@@ -100,6 +98,11 @@ internal abstract class PairProcedure
         {
             var check = new PairStep.Send(PairSide.Own, server.Id, new StandbyCommand.CheckTrees(number), false);
             yield return check;
+            if (_refusal == RefusalKind.UnknownRequest)
+            {
+                yield return new PairStep.End($"server {server.Id} ({server.Host}) is too old to check its trees. "
+                    + $"{change ?? "Nothing has changed"}. Upgrade all servers of both ensembles");
+            }
 
             // A detachment ends a full copy, after which that tree may have to elect a leader.
             for (var i = 1; i < CheckAttempts && number == 0 && Failed() && !IsMixed(); i++)
@@ -120,7 +123,7 @@ internal abstract class PairProcedure
             }
         }
 
-        bool Failed() => _refusal is not (null or RefusalKind.UnknownRequest);
+        bool Failed() => _refusal is not null;
         bool IsMixed() => _refusal is RefusalKind.MixedHistories or RefusalKind.NewerTree;
     }
 

@@ -32,9 +32,6 @@ internal sealed record PairServerView(int Id, string Host, bool IsVoter)
     /// <summary>The role of its ensemble.</summary>
     public PairRole Role { get; init; }
 
-    /// <summary>Whether it knows <see cref="StandbyCommand.LeavePair"/>. Version 0.3.0 does not.</summary>
-    public bool KnowsRoles { get; init; } = true;
-
     /// <summary>The number of the pair; 0 for none.</summary>
     public long Pair { get; init; }
 

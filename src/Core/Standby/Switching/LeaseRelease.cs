@@ -23,7 +23,7 @@ internal sealed class LeaseRelease(PairContext pair, RemoteCalls calls, PendingC
     /// <summary>Monotonic ms at which the departure fails; <see cref="long.MaxValue"/> if none is waiting.</summary>
     public long Deadline { get; private set; } = long.MaxValue;
 
-    /// <summary>Returns the refusal after the deadline. Its commands also exist in version 0.3.0.</summary>
+    /// <summary>Returns the refusal after the deadline.</summary>
     public static string DescribeFailure(StandbyRecord record) =>
         $"{record.Remote.Name} has not confirmed the end of the lease within {MaxTime} ms, and could be promoted "
         + "without a question. Nothing has changed: repair the connection; or stop it, and run 'gk standby promote' "

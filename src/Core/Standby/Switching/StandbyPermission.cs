@@ -233,23 +233,10 @@ internal sealed class StandbyPermission(
         var isAhead = pair.IsRoot && record.GenerationOf(peer.CurrentEpoch) > record.Generation;
         for (var i = 0; i < record.Remote.Servers.Count; i++)
         {
-            Ask(i, isAhead ? ask with { Epoch = peer.CurrentEpoch } : ask, record);
+            var (server, question) = (i, isAhead ? ask with { Epoch = peer.CurrentEpoch } : ask);
+            calls.Ask(server, question, Now, answer => OnAnswered(answer, server, record));
         }
     }
-
-    private void Ask(int server, StandbyQuestion.Permission question, StandbyRecord record) =>
-        calls.Ask(server, question, Now, answer =>
-        {
-            if (question.Epoch != Epoch.None && answer is StandbyAnswer.Refused { Kind: RefusalKind.EpochNotSupported }
-                && Record?.Remote.Servers.SequenceEqual(record.Remote.Servers) == true)
-            {
-                Ask(server, question with { Epoch = Epoch.None }, record);
-            }
-            else
-            {
-                OnAnswered(answer, server, record);
-            }
-        });
 
     private void OnAnswered(StandbyAnswer? answer, int server, StandbyRecord record)
     {
