@@ -47,8 +47,8 @@ public sealed record GrainKeeperClientOptions
 
     /// <summary>
     /// Whether recovery workers can notice that an undeclared rollback of the servers has lost the decision of a
-    /// transaction over this program's connections. It costs one linearizable read for each such transaction. All
-    /// workers need version 0.6.0 for this. Default true.
+    /// transaction over this program's connections. It costs one linearizable read for each such transaction.
+    /// Default true.
     /// </summary>
     public bool DetectRollbacks { get; init; } = true;
 

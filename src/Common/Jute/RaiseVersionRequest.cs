@@ -9,7 +9,7 @@ namespace GrainKeeper.Common.Jute;
 /// </summary>
 /// <remarks>
 /// Versions are compared as unsigned. The answer is BadVersion if the node has reached that version, or if its data is
-/// just being changed. A leader before 0.8.0 refuses the record: with BadVersion, or InvalidAcl for its empty ACL.
+/// just being changed.
 /// </remarks>
 internal static class RaiseVersionRequest
 {

@@ -22,7 +22,7 @@ public readonly record struct ServerId(int Value) : IComparable<ServerId>
     /// <summary>Whether a server can have this number.</summary>
     public bool IsServer => Value is >= 0 and <= Max;
 
-    /// <summary>Whether the id fits the one byte that old formats have for it. Version 0.1.0 and earlier support only such ids.</summary>
+    /// <summary>Whether the id fits the one byte that old formats have for it.</summary>
     public bool IsShort => Value is >= 1 and <= byte.MaxValue;
 
     /// <summary>Parses an id in decimal notation.</summary>

@@ -3,7 +3,7 @@ namespace GrainKeeper.Common.Standby;
 /// <summary>The role of an ensemble in a pair or migration. The numbers are part of the protocol.</summary>
 internal enum PairRole
 {
-    /// <summary>The server runs version 0.3.0, which reports no role.</summary>
+    /// <summary>The server has reported no role.</summary>
     Unknown = 0,
 
     /// <summary>The ensemble belongs to no pair, and serves clients.</summary>

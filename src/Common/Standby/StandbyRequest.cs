@@ -44,7 +44,7 @@ internal enum StandbyAction
 
     /// <summary>
     /// State that the operator has not accepted mixed trees, and refuse if a server has such. Sent to the root tree's
-    /// replica on each server before a promotion, and after a detachment. Version 0.6.0 suspends its full copies then.
+    /// replica on each server before a promotion, and after a detachment.
     /// </summary>
     HoldCopies = 12,
 

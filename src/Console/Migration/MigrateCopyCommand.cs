@@ -117,7 +117,7 @@ internal sealed class TreeCopy(ZooKeeperConnection connection, string version)
         var own = await reader.ReadAsync([Keeper, ServerList, TreeList, SettingsNode.Path], token);
         var begin = _last = own[0].Zxid;
 
-        // Only getData finds the settings, and only in GrainKeeper since 0.4.0.
+        // Only getData finds the settings, and only in GrainKeeper.
         reader.ReadsSequences = own[3] is { Data: not null, Error: ErrorCode.NoNode };
         Identify(own[0], own[1], own[2], reader.ReadsSequences);
         var pending = new Stack<string>(["/"]);

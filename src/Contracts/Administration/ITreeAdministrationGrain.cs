@@ -91,7 +91,6 @@ internal sealed record WritePauseRequest(
 {
     /// <summary>
     /// Prepares the pause: new transactions over grains wait, and the call returns when the running ones have ended.
-    /// Servers up to 0.5.0 ignore it.
     /// </summary>
     [Id(4)]
     public bool DrainsGrains { get; init; }

@@ -24,7 +24,7 @@ internal interface IPeerGrain : IGrainWithStringKey
 /// <param name="TreeCreated">The zxid at which the root tree created this tree (0 for the root tree itself). The root tree may have deleted the tree and created it again. A server that has not learned this yet
 /// must not take part in the new tree with its old data.</param>
 /// <param name="Proof">Proves that the sender knows the ensemble's secret; the same for all batches of a link. Clients of a gateway cannot create it.</param>
-/// <remarks>Version 0.1.0 uses the ids 8 to 10 for other fields: do not use them again.</remarks>
+/// <remarks>The ids 8 to 10 are reserved.</remarks>
 [GenerateSerializer, Immutable, Alias("gk.PeerBatch")]
 internal sealed record PeerBatch(
     [property: Id(0)] int Sender,

@@ -16,7 +16,7 @@ internal static class TransactionRecordCodec
 
     private const byte Format = 1;
 
-    // The stored form of Decided.IsDeferred, in place of the reason. Version 0.6.0 reads an ordinary abort.
+    // The stored form of Decided.IsDeferred, in place of the reason.
     private const string DeferredMark = "the participant was interrupted while it waited for its turn: try again";
 
     private enum Tag

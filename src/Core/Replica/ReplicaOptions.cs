@@ -7,8 +7,8 @@ namespace GrainKeeper.Core.Replica;
 /// <summary>Limits and switches of a replica. All times in milliseconds.</summary>
 public sealed record ReplicaOptions
 {
-    // A transaction is larger than the request that it comes from, so this limit is 64 KiB below 32 MiB. Servers of version 0.1.0 stop when they must log
-    // a transaction above 32 MiB, and a batch between servers has at most 64 MiB.
+    // A transaction is larger than the request that it comes from, so this limit is 64 KiB below 32 MiB. A batch
+    // between servers has at most 64 MiB.
     private const int MaxFrameLimit = (32 * 1024 * 1024) - (64 * 1024);
 
     /// <summary>The smallest <see cref="MaxReplyBytes"/>.</summary>

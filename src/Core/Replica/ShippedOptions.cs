@@ -17,7 +17,7 @@ internal static class ShippedOptions
     /// <param name="random">An identity that no other load has used.</param>
     public static ReplicaOptions For(ReplicaOptions options, string tree, HistoryId random)
     {
-        // Other trees are also created during an upgrade, when servers of 0.3.0 receive them without their identity.
+        // Only root counts as original: servers of 0.3.0 may have stored another tree without its identity.
         var id = random.WithOriginal(tree == "root");
 
         // A batch must fit into one message with the headers of its transactions.

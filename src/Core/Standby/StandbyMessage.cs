@@ -50,8 +50,7 @@ internal abstract record StandbyQuestion(long Pair, int Generation)
     }
 
     /// <summary>
-    /// Reports the voters of the sender's ensemble. Every server since 0.4.0 answers
-    /// <see cref="StandbyAnswer.Permitted"/>, so the request also shows whether the receiver can follow a change.
+    /// Reports the voters of the sender's ensemble. The receiver answers <see cref="StandbyAnswer.Permitted"/>.
     /// </summary>
     /// <param name="Pair">The number that identifies the pair of ensembles.</param>
     /// <param name="Generation">The generation of the sender's record.</param>

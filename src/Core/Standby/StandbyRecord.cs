@@ -229,8 +229,8 @@ internal sealed record StandbyRecord
     };
 
     /// <summary>
-    /// Returns the record of a detached standby. Version 0.3.0 ignores <see cref="IsDetached"/>, and sees a standby
-    /// without a complete copy, which cannot serve or be promoted either.
+    /// Returns the record of a detached standby. Like a standby without a complete copy, it cannot serve or be
+    /// promoted.
     /// </summary>
     public StandbyRecord Detach() =>
         this with { IsDetached = true, IsComplete = false, Generation = IsActive ? Generation + 1 : Generation };

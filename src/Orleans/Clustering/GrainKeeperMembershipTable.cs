@@ -148,7 +148,7 @@ internal sealed class GrainKeeperMembershipTable(MembershipTableReader table, Fu
     }
 
     /// <summary>
-    /// Must precede each change. Silos before 0.6.0 could continue an old version of the table, and an old row would
+    /// Must precede each change. A table that was stored before 0.6.0 can continue an old version, and an old row would
     /// become valid again when its successor is deleted.
     /// </summary>
     private async Task DeleteSupersededAsync(MembershipView view, CancellationToken token)

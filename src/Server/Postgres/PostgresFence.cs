@@ -10,8 +10,8 @@ namespace GrainKeeper.Silo.Postgres;
 /// </summary>
 /// <param name="participant">The key of the row, which identifies the ensemble and the participant.</param>
 /// <param name="former">
-/// The key that this ensemble used before it joined a pair, and that servers of version 0.3.0 still use. The fence then
-/// consists of both rows and both locks.
+/// The key that this ensemble used before it joined a pair, and whose row may still be stored. The fence then consists
+/// of both rows and both locks.
 /// </param>
 internal sealed class PostgresFence(string participant, string? former = null)
 {

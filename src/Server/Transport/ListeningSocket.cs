@@ -186,8 +186,8 @@ internal static class ListenAddress
     }
 
     /// <summary>
-    /// Returns the addresses that are on no wider network (loopback, private, public) than the first. Versions before
-    /// 0.5.0 listen only on the first, and their configurations may rely on that.
+    /// Returns the addresses that are on no wider network (loopback, private, public) than the first. A configuration
+    /// may rely on the first to keep a port private.
     /// </summary>
     public static IEnumerable<IPAddress> Beside(IEnumerable<IPAddress> all, IPAddress first) =>
         all.Except([first, IPAddress.Any, IPAddress.IPv6Any]).Where(a => ScopeOf(a) <= ScopeOf(first));

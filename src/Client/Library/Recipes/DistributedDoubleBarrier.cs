@@ -10,7 +10,7 @@ namespace GrainKeeper.Client.Recipes;
 /// <remarks>
 /// A member that finds the barrier full writes the zxid of that state into the node <c>members</c>. It admits only the
 /// members that existed then, so a round whose members have crashed admits no later one. The node <c>ready</c> exists
-/// during a round, for clients up to 0.4.0.
+/// during a round.
 /// </remarks>
 public sealed class DistributedDoubleBarrier
 {
@@ -132,7 +132,7 @@ public sealed class DistributedDoubleBarrier
             && long.TryParse(members.Data.Span, CultureInfo.InvariantCulture, out var zxid)
             && zxid < members.Stat.Mzxid ? zxid : 0;
 
-        // Clients up to 0.4.0 only create an empty node.
+        // A round that was stored by 0.4.0 or earlier has only an empty node.
         return (members?.Stat, Math.Max(admitted, ready is { DataLength: 0, Czxid: var created } ? created : 0));
     }
 }

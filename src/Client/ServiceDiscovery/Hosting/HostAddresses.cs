@@ -165,7 +165,7 @@ internal sealed partial class HostAddresses(IServiceProvider services, GrainKeep
     private partial void LogOmitted(string service, List<Uri> omitted, List<Uri> urls);
 }
 
-/// <summary>A line of an instance's node: <c>URL</c>, or <c>NAME=URL</c>, which version 0.5.0 ignores.</summary>
+/// <summary>A line of an instance's node: <c>URL</c> or <c>NAME=URL</c>.</summary>
 /// <param name="Name">The name of the port; null for calls that name none.</param>
 /// <param name="Url">The address.</param>
 internal sealed record InstanceAddress(string? Name, Uri Url)

@@ -176,7 +176,7 @@ internal sealed class HostIncarnation
 
     /// <summary>Asks a coordinator of 2PC whether all participants have applied its commit.</summary>
     /// <param name="tree">The role of this tree, which has a commit barrier.</param>
-    /// <remarks>Question and answer are Done, which servers up to 0.5.0 can decode, and ignore in 2PC.</remarks>
+    /// <remarks>Question and answer are Done, which 2PC does not use otherwise.</remarks>
     public void AskWhetherFinished(TransactionRoleKey tree)
     {
         var done = new TransactionMessage.Done(

@@ -30,7 +30,7 @@ internal sealed class CopyAges
     /// <summary>Whether the other ensemble last answered that it has left the pair. It obeys no lease then.</summary>
     public bool IsAbandoned { get; private set; }
 
-    /// <summary>Whether the leader last stated that it has no <see cref="FullCopyMark"/>. Since 0.7.0.</summary>
+    /// <summary>Whether the leader last stated that it has no <see cref="FullCopyMark"/>.</summary>
     public bool IsLeaderUnmarked { get; private set; }
 
     /// <summary>Converts a time to this server's wall clock, in ms; 0 for null.</summary>
@@ -94,7 +94,6 @@ internal sealed class CopyAges
         CopiedAt = IsNews(CopiedAt, copied) ? Latest(CopiedAt, now.Monotonic - copied) : CopiedAt;
         PassedAt = IsNews(PassedAt, passed) ? Latest(PassedAt, now.Monotonic - passed) : PassedAt;
 
-        // Version 0.3.0 does not send the flag.
         IsAbandoned = reader.Remaining > 0 ? reader.Byte("flag") != 0 : IsAbandoned;
         IsLeaderUnmarked = reader.Remaining > 0 && reader.Byte("mark") == 0;
     }

@@ -7,7 +7,7 @@ namespace GrainKeeper.Orleans.Enlistment;
 [Alias("GrainKeeper.EnlistedGrain")]
 internal interface IEnlistedGrain : IGrainExtension
 {
-    /// <summary>The vote of a reader that needs <see cref="Release"/>. Silos up to 0.8.0 lack it, and vote 0.</summary>
+    /// <summary>The vote of a reader that needs <see cref="Release"/>.</summary>
     const long RememberedReader = -1;
 
     /// <summary>Returns the sequence number of the prepared version, or a reader's vote. Throws to vote No.</summary>
@@ -17,7 +17,6 @@ internal interface IEnlistedGrain : IGrainExtension
         string state, Guid id, DateTime time, AccessCounter access, string record, string service, bool isNamed);
 
     /// <summary>Returns null when the commit is durable, or else why it is impossible. Throws if uncertain.</summary>
-    /// <remarks>Version 0.7.0 neither sends nor reads the last argument.</remarks>
     [AlwaysInterleave, Alias("Commit")]
     Task<string?> CommitAsync(string state, Guid id, DateTime time, long sequence, bool isApplied);
 
@@ -30,7 +29,7 @@ internal interface IEnlistedGrain : IGrainExtension
     [AlwaysInterleave, OneWay, Alias("Release")]
     Task Release(string state, Guid id);
 
-    /// <summary>Returns the waiter behind a plain read of a transaction's work. Silos up to 0.9.0 lack it.</summary>
+    /// <summary>Returns the waiter behind a plain read of a transaction's work.</summary>
     [AlwaysInterleave, Alias("FindWaiter")]
     Task<Waiter> FindWaiterAsync(string state, Guid id, string record, string transaction);
 

@@ -5,7 +5,7 @@ namespace GrainKeeper.Orleans.Enlistment;
 
 /// <summary>
 /// Tells the caller of a joined call how it has read a state. It travels as a further participant, because Orleans
-/// returns nothing else through nested calls. Silos up to 0.9.0 pass it on, but send none.
+/// returns nothing else through nested calls.
 /// </summary>
 /// <param name="State">The state.</param>
 /// <param name="IsExclusive">Whether the read has locked it exclusively, or has seen its transaction's update.</param>

@@ -64,7 +64,7 @@ internal sealed partial class ImageScripts(
             }
         }
 
-        // Release 0.6.0 applied every property in a script, so ignoring one of these could open a server.
+        // Ignoring one of these properties could open a server.
         var kept = settings.Select(p => p.NormalizedKey).Concat(used);
         foreach (var property in _mentioned.Where(Protects).ExceptBy(kept, p => p.NormalizedKey).ToList())
         {

@@ -13,7 +13,7 @@ namespace GrainKeeper.Client.Recipes;
 /// <param name="Time">The Unix time of the claim, plus <see cref="TimeOffset"/>.</param>
 internal sealed record LockRow(string Id, string Holder, long Origin, long Time)
 {
-    /// <summary>Hides the row from clients of 0.6.0, which delete rows by their age. Their own rows lack it.</summary>
+    /// <summary>Marks a row that names a session. Rows that 0.6.0 has stored lack it.</summary>
     internal const long TimeOffset = 1_000_000_000_000;
 
     /// <summary>Null for a row of 0.6.0.</summary>
@@ -39,7 +39,7 @@ internal sealed record LockRow(string Id, string Holder, long Origin, long Time)
     internal static long Now(GrainKeeperClientOptions options) =>
         TimeOffset + options.TimeProvider.GetUtcNow().ToUnixTimeSeconds();
 
-    // Different ensembles often have the default ClusterId. Clients of 0.6.0 increment the value, so it stays small.
+    // Different ensembles often have the default ClusterId.
     internal static long OriginOf(GrainKeeperClientOptions options)
     {
         var servers = string.Join(',', options.Servers.Servers.Select(s => $"{s}").Order(StringComparer.Ordinal));

@@ -7,7 +7,7 @@ namespace GrainKeeper.Client.Transactions;
 /// The ids of the transactions of one ensemble, tree and chroot. An id has the form of a UUID: 32 bits of the origin, a
 /// zxid, and 32 random bits. The transaction's record is created at that zxid or later in the same epoch. So a history
 /// without that zxid has lost the record. Without <see cref="GrainKeeperClientOptions.DetectRollbacks"/>, an id has the
-/// 64 bits of the origin and 64 random ones, by which recovery workers up to 0.5.0 recognize it.
+/// 64 bits of the origin and 64 random ones.
 /// </summary>
 /// <param name="Origin">The random number of the records' parent.</param>
 internal readonly record struct EnlistedTransactionIds(ulong Origin)

@@ -351,7 +351,7 @@ internal sealed class RecordStore(IGrainKeeperClient client, EnlistedTransaction
     /// <param name="token">Cancels the read.</param>
     public async Task<bool> IsRolledBackAsync(Zxid earliest, CancellationToken token)
     {
-        // The first node is virtual, and unknown to 0.5.0. The deletion of a record would have changed the parent.
+        // The first node is virtual. The deletion of a record would have changed the parent.
         TreeRead[] nodes = [new TreeRead.Data($"/zookeeper/lost-{earliest.Value:x}"), new TreeRead.Data(Root)];
         var read = await client.ReadManyAsync(nodes, ReadConsistency.Linearizable, token).OnPool();
         return read[0].Node is not null || read[1].Node?.Stat.Pzxid < earliest.Value;
