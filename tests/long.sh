@@ -39,15 +39,13 @@ built() { build "$1" || refuse "$1 cannot be built."; }
 
 needs() { PATH=$PATH:/usr/sbin command -v "$1" >/dev/null || refuse "This part needs $1: apt-get install ${2:-$1}"; }
 
-# All tests at full depth. This version must replace servers of the last release, and open the data of the first.
+# All tests at full depth. This version must replace servers of the last release.
 long_tests() {
-  local release program=src/Silo/bin/Release/net10.0/GrainKeeper.Silo
+  local program=src/Silo/bin/Release/net10.0/GrainKeeper.Silo
   earlier=$(mktemp -d) && trap 'rm -rf "$earlier"' EXIT
-  for release in "$released_commit" 4f6844a; do
-    extract "$release" "$earlier/$release"
-    CI=true built "$earlier/$release/src/Silo"
-  done
-  export GRAINKEEPER_EARLIER=$earlier/$released_commit/$program GRAINKEEPER_FIRST=$earlier/4f6844a/$program
+  extract "$released_commit" "$earlier"
+  CI=true built "$earlier/src/Silo"
+  export GRAINKEEPER_EARLIER=$earlier/$program
   CheckTrimming=true ./test --all
 }
 

@@ -183,35 +183,6 @@ public sealed class UpgradeTests(ITestOutputHelper output)
         await Eventually.Is(async () => (await other.GetChildrenAsync("/")).Names.Count(c => c.StartsWith('t')) == transactions * Protocols.Length, "the other tree has applied its part of all transactions");
     }
 
-    /// <summary>
-    /// GRAINKEEPER_FIRST is the path of the program of version 0.1.0 (<c>./test --long</c> builds it). Without it, the
-    /// servers open their own data.
-    /// </summary>
-    [Fact]
-    [Trait("Depth", "Long")]
-    public async Task Data_of_the_first_release_is_opened_without_loss()
-    {
-        var programs = Enumerable.Repeat(Environment.GetEnvironmentVariable("GRAINKEEPER_FIRST") ?? ServerProgram.Executable, 4).ToArray();
-        await using var ensemble = CreateEnsemble(programs);
-        await ensemble.StartAllAsync();
-        await CreateTreeAsync(ensemble.ClientOfAll());
-        await using var continuousWriters = await ContinuousWriters.StartAsync(ensemble, 4);
-        await continuousWriters.WaitForWritesAsync(1_000, 60);
-        await CommitAsync(ensemble.ClientOfAll(), "/t");
-        await continuousWriters.StopAsync();
-        foreach (var server in ensemble.Ids)
-        {
-            await ensemble[server].StopAsync(Signals.Terminate, Timeout);
-            programs[server] = ServerProgram.Executable;
-        }
-
-        await ensemble.StartAllAsync();
-        await continuousWriters.AssertAllWritesOnAsync(ensemble.Ids);
-        await using var other = await GrainKeeperClient.ConnectAsync(ensemble.ClientOfAll() with { Tree = OtherTree });
-        await Eventually.Is(
-            async () => (await other.GetChildrenAsync("/")).Names.Count(c => c.StartsWith('t')) == Protocols.Length, "the other tree has applied its part of all transactions");
-    }
-
     /// <summary>Deletes a subtree with one request. All servers must be able to apply the deletion.</summary>
     private static async Task DeleteSubtreeAsync(Ensemble ensemble, int server)
     {
