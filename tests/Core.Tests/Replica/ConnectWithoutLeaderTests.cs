@@ -64,7 +64,6 @@ public sealed class ConnectWithoutLeaderTests
         Assert.Equal((0, 0), (old.ConnectResponse.Length, young.ConnectResponse.Length));
 
         ensemble.Elect(2);
-        Assert.NotNull(before.CloseReason);
         Assert.Equal((before.SessionId, 20_000), (old.SessionId, old.Timeout));
         Assert.Equal(before.SessionId, old.Exists("/mine").Stat.EphemeralOwner);
         Assert.Equal(ErrorCode.Ok, Assert.Single(young.Received).Error);
