@@ -405,7 +405,7 @@ internal sealed class LearnerRole : PeerRole
         }
     }
 
-    private void OnOtherBranch(Branch branch, List<Effect> effects)
+    private void OnOtherBranch(HistoryBranch branch, List<Effect> effects)
     {
         Peer.Survey.NoteBranch(_leader, branch);
         Peer.Losses.Recognize(branch.Loss, effects);

@@ -311,16 +311,16 @@ internal static class ZabEnvelopeCodec
         var reason = (EmptyReason)(bits & EmptyReasonMask);
         var origin = new HistoryOrigin(new HistoryId(packed), (bits & TransactionsFlag) != 0, reason);
         origin = (bits & EvidenceFlag) == 0 ? origin : origin with { Id = HistoryId.None, Evidence = origin.Id };
-        Branch? branch = r.Remaining > 0 ? r.Branch() : null;
+        HistoryBranch? branch = r.Remaining > 0 ? r.Branch() : null;
         return Pack(origin) == packed
             ? new(epoch, (flags & ObserverFlag) != 0, origin, (flags & WitnessFlag) != 0) { Branch = branch }
             : throw r.CreateError("origin", $"0x{packed:x} has unknown flags");
     }
 
-    private static Branch Branch(this ref FixedWidthReader r) =>
+    private static HistoryBranch Branch(this ref FixedWidthReader r) =>
         new(r.Epoch(), r.Epoch(), r.Epoch(), r.Bool("serves"), new(r.Long("tag"))) { MayBeVoid = r.Bool("void") };
 
-    private static void Branch(this ref FixedWidthWriter w, Branch branch)
+    private static void Branch(this ref FixedWidthWriter w, HistoryBranch branch)
     {
         w.Int(branch.Loss.Value);
         w.Int(branch.Current.Value);

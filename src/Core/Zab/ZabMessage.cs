@@ -26,11 +26,11 @@ internal abstract record ZabMessage
         Epoch AcceptedEpoch, bool Observer, HistoryOrigin Origin, bool Witness = false) : ZabMessage
     {
         /// <summary>Its branch. A learner of 0.10.0 without a loss omits it until it knows its leader.</summary>
-        internal Branch? Branch { get; init; }
+        internal HistoryBranch? Branch { get; init; }
     }
 
     /// <summary>Phase 1: refuses a learner that has reported another branch than this one.</summary>
-    internal sealed record OtherBranch(Branch Branch) : ZabMessage;
+    internal sealed record OtherBranch(HistoryBranch Branch) : ZabMessage;
 
     /// <summary>
     /// In any phase: the identity of the leader's history. The learner stores the identity, or leaves if it has

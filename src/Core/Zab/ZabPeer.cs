@@ -236,7 +236,7 @@ internal sealed class ZabPeer
 
     internal LossExchange Losses { get; }
 
-    internal Branch Branch => Branch.Of(Summary);
+    internal HistoryBranch Branch => HistoryBranch.Of(Summary);
 
     /// <summary>Whether the operator has ordered that the tree continues with this server's data.</summary>
     internal bool IsOrderedToLead => OwnOrder is not null;

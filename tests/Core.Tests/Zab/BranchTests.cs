@@ -33,7 +33,7 @@ public sealed class BranchTests
     [InlineData("5 2 2 0x", "0 2 2 0", true)]
     public void Replicas_of_different_branches_exclude_each_other(string first, string second, bool exclude)
     {
-        static Branch Parse(string b) =>
+        static HistoryBranch Parse(string b) =>
             new(new(b[0] - '0'), new(b[2] - '0'), new(b[4] - '0'), b[^1] == 's', new(b[6] - '0'))
             {
                 IsStopped = b[^1] == 'x',

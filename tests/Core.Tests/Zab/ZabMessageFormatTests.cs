@@ -10,7 +10,7 @@ namespace GrainKeeper.Core.Tests.Zab;
 /// <summary>Tests that each field of a message or report arrives, and that malformed bytes do not.</summary>
 public sealed class ZabMessageFormatTests
 {
-    private static readonly Branch Fork = new(new(5), new(6), new(7), true, Other) { MayBeVoid = true };
+    private static readonly HistoryBranch Fork = new(new(5), new(6), new(7), true, Other) { MayBeVoid = true };
     private static readonly LossRecord Loss = new(Own, new(5), LossStage.Declared);
 
     internal static ZabMessage[] Samples { get; } =

@@ -100,7 +100,7 @@ internal sealed class PeerSurvey(ZabPeer peer)
         _rivals[server] = new Rival(server, history, HasServed: true, _rivals.GetValueOrDefault(server)?.Summary);
 
     /// <summary>Records the branch of a leader that has refused this server.</summary>
-    public void NoteBranch(ServerId server, Branch branch) => _rivals[server] =
+    public void NoteBranch(ServerId server, HistoryBranch branch) => _rivals[server] =
         peer.Branch.IsAheadOf(branch) && !peer.Branch.Excludes(branch)
             ? new(server, peer.HistoryId, HasServed: true, Summary: null, Succeeds: true) { IsRecalled = true }
             : RivalOf(server, branch);
@@ -131,7 +131,7 @@ internal sealed class PeerSurvey(ZabPeer peer)
         && !(Serves && _elsewhere.Contains(rival.Server))
         && (peer.History.Loss == default || rival.History != peer.History.Loss.History));
 
-    private Rival RivalOf(ServerId server, Branch branch)
+    private Rival RivalOf(ServerId server, HistoryBranch branch)
     {
         var succeeds = branch is { Serves: true, HasBegun: true } && branch.Loss > peer.Branch.Loss
             && peer.Configuration.Contains(server) && !_elsewhere.Contains(server);
@@ -152,9 +152,9 @@ internal sealed class PeerSurvey(ZabPeer peer)
         }
 
         if (other.History == peer.HistoryId && !other.Condition.NeedsCopy()
-            && peer.Branch.Excludes(Branch.Of(other)))
+            && peer.Branch.Excludes(HistoryBranch.Of(other)))
         {
-            return RivalOf(other.Server, Branch.Of(other));
+            return RivalOf(other.Server, HistoryBranch.Of(other));
         }
 
         if (other.Condition.NeedsCopy() || (other.LastZxid == Zxid.Zero && !other.Serves))
@@ -173,7 +173,7 @@ internal sealed class PeerSurvey(ZabPeer peer)
         var hasServed = other.Serves || (before?.HasServed == true && other.Condition != ReplicaCondition.Foreign);
         return other.History == peer.HistoryId || mayAdopt ? null
             : other.Loss.History != peer.HistoryId ? new(other.Server, other.History, hasServed, other)
-            : RivalOf(other.Server, Branch.Of(other)) is { Succeeds: true } restored ? restored
+            : RivalOf(other.Server, HistoryBranch.Of(other)) is { Succeeds: true } restored ? restored
             : new(other.Server, other.History, HasServed: false, other);
     }
 
@@ -196,7 +196,7 @@ internal sealed class PeerSurvey(ZabPeer peer)
         HistoryId History,
         bool HasServed,
         ReplicaSummary? Summary,
-        Branch? Branch = null,
+        HistoryBranch? Branch = null,
         bool Succeeds = false)
     {
         /// <summary>Whether it is known only from before this server's restart, or from a leader's proof.</summary>

@@ -186,7 +186,7 @@ internal sealed class RecoveryPlan
     /// <summary>Whether a replica has data of another history or branch than <see cref="Source"/>.</summary>
     public bool IsOfOtherHistory(ReplicaSummary replica) =>
         replica.History == Source.History && replica.History != HistoryId.None
-            ? Branch.Of(Source).Excludes(Branch.Of(replica))
+            ? HistoryBranch.Of(Source).Excludes(HistoryBranch.Of(replica))
             : (replica.LastZxid != Zxid.Zero || replica.Serves || IsStopped(replica))
                 && ((replica.History != HistoryId.None && Source.History != HistoryId.None)
                     || IsStopped(replica) != IsStopped(Source));

@@ -12,7 +12,8 @@ namespace GrainKeeper.Core.Zab;
 /// <param name="Accepted">Its accepted epoch.</param>
 /// <param name="Serves">Whether it belongs to a quorum.</param>
 /// <param name="Tag">The <see cref="LossRecord.Tag"/>, if it is known.</param>
-internal readonly record struct Branch(Epoch Loss, Epoch Current, Epoch Accepted, bool Serves, HistoryId Tag = default)
+internal readonly record struct HistoryBranch(
+    Epoch Loss, Epoch Current, Epoch Accepted, bool Serves, HistoryId Tag = default)
 {
     /// <summary>Whether the replica is <see cref="ReplicaCondition.Foreign"/>.</summary>
     public bool IsStopped { get; init; }
@@ -23,7 +24,7 @@ internal readonly record struct Branch(Epoch Loss, Epoch Current, Epoch Accepted
     /// <summary>Whether the replica has entered the branch. Otherwise its loss is only declared.</summary>
     public bool HasBegun => Current >= Loss;
 
-    public static Branch Of(ReplicaSummary r) => new(
+    public static HistoryBranch Of(ReplicaSummary r) => new(
         r.Loss.Epoch, r.CurrentEpoch, r.AcceptedEpoch, r.Serves, r.Loss.Tag)
     {
         IsStopped = r.Condition == ReplicaCondition.Foreign,
@@ -31,10 +32,10 @@ internal readonly record struct Branch(Epoch Loss, Epoch Current, Epoch Accepted
     };
 
     /// <summary>Whether it is in a later epoch than a quorum. If that still exists, it has run elsewhere.</summary>
-    public bool IsAheadOf(Branch other) => other.Serves && Current > other.Current;
+    public bool IsAheadOf(HistoryBranch other) => other.Serves && Current > other.Current;
 
     /// <summary>Whether two replicas with one <see cref="HistoryId"/> must not follow each other.</summary>
-    public bool Excludes(Branch other) => Current != Epoch.None && other.Current != Epoch.None
+    public bool Excludes(HistoryBranch other) => Current != Epoch.None && other.Current != Epoch.None
         && (HasBegun, other.HasBegun) switch
         {
             _ when (IsStopped && IsAheadOf(other)) || (other.IsStopped && other.IsAheadOf(this)) => true,
