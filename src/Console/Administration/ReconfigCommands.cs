@@ -178,10 +178,9 @@ internal static class ReconfigCommands
             {
                 throw new UnimplementedException(
                     "reconfig: this change is not possible; the log of root's leader names the obstacle. With trees "
-                    + "other than root or with a standby, add or remove one voter at a time, and first upgrade all "
-                    + "running servers to 0.4.0. With other trees, also keep three voters: add the new server before "
-                    + "you remove the old one. A pair has no groups, weights or witness. The list of a standalone "
-                    + "server cannot be changed");
+                    + "other than root or with a standby, add or remove one voter at a time. With other trees, also "
+                    + "keep three voters: add the new server before you remove the old one. A pair has no groups, "
+                    + "weights or witness. The list of a standalone server cannot be changed");
             }
             catch (BadVersionException)
             {
@@ -189,7 +188,7 @@ internal static class ReconfigCommands
             }
             catch (BadArgumentsException)
             {
-                throw new BadArgumentsException("reconfig: the new list is invalid: it needs at least two participants, remaining servers must keep their hosts and ports, and no port of a host may be used twice. A witness must have been started as one, and needs two participants beside it and no server of version 0.2.0 or earlier");
+                throw new BadArgumentsException("reconfig: the new list is invalid: it needs at least two participants, remaining servers must keep their hosts and ports, and no port of a host may be used twice. A witness must have been started as one, and needs two participants beside it");
             }
         }
     }

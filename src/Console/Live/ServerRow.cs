@@ -180,7 +180,7 @@ internal static class StatusText
         .Add("nodes", 3, true, r => ServerRow.Text(r.Nodes))
         .Add("clients", 2, true, r => ServerRow.Text(r.Connections))
         .Add("gateway", 1, false, r => TerminalText.Cell(r.Gateway))
-        .Add("version", 0, false, r => TerminalText.Cell(r.Version ?? (r.Zxid is null ? "-" : "<=0.4.0")))
+        .Add("version", 0, false, r => TerminalText.Cell(r.Version ?? "-"))
         .Add("data", 0, true, Data);
 
     /// <summary>Returns a line with the leader of a tree, and how many servers serve it.</summary>

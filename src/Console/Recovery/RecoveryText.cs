@@ -75,7 +75,7 @@ internal static class RecoveryText
             ReplicaCondition.Complete when replica.IsFuzzy => $"an unfinished copy {data}",
             ReplicaCondition.Complete or ReplicaCondition.Foreign => $"complete {data}",
             _ when replica.Loss.Stage == LossStage.Abandoned =>
-                "has missed a recovery or restore, and has set its copy aside (a start with 0.7.0 tries to load it)",
+                "has missed a recovery or restore, and has set its copy aside",
             ReplicaCondition.Empty or ReplicaCondition.HistoryLost => "needs a copy (empty)",
             ReplicaCondition.Diverged => $"needs a copy (differs from the majority; up to {replica.LastZxid})",
             ReplicaCondition.Damaged => $"needs a copy (damaged; readable up to {replica.LastZxid}"

@@ -50,7 +50,7 @@ internal sealed class NodeVersions
         {
             ErrorCode.NoAuth => "give the administrator's credentials in the variable GK_AUTH",
             ErrorCode.BadArguments => "raise jute.maxbuffer",
-            _ => "upgrade all servers to 0.8.0 or later",
+            _ => $"remove the cause of {error}",
         };
         return $"{failed.Count} versions, for example of {first}, are lower than in the backup, so programs that count "
             + $"with them can repeat numbers: stop the clients, {remedy}, and repeat the command";
