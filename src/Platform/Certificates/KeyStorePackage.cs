@@ -1,5 +1,3 @@
-using System.Diagnostics.CodeAnalysis;
-
 namespace GrainKeeper.Platform.Certificates;
 
 /// <summary>Reads key files that .NET does not support. Implemented by the package GrainKeeper.KeyStores.</summary>
@@ -27,9 +25,7 @@ internal static class KeyStorePackage
     /// <summary>The remedy to mention in errors when the package is missing.</summary>
     public const string Remedy = "add the package GrainKeeper.KeyStores to the program";
 
-    [DynamicallyAccessedMembers(DynamicallyAccessedMemberTypes.PublicParameterlessConstructor)]
-    private static readonly Type? _type = Type.GetType("GrainKeeper.KeyStores.KeyStoreReader, GrainKeeper.KeyStores");
-
     /// <summary>The reader; null when the program does not include the package.</summary>
-    public static IKeyStoreReader? Reader { get; } = _type is null ? null : (IKeyStoreReader)Activator.CreateInstance(_type)!;
+    public static IKeyStoreReader? Reader =>
+        PackageLoader.Find<IKeyStoreReader>("GrainKeeper.KeyStores.KeyStoreReader, GrainKeeper.KeyStores");
 }

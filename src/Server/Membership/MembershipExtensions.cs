@@ -5,6 +5,7 @@ using GrainKeeper.Grains.Inspection;
 using GrainKeeper.Grains.Migration;
 using GrainKeeper.Grains.Peers;
 using GrainKeeper.Grains.Placement;
+using GrainKeeper.Platform;
 using GrainKeeper.Silo.Configuration;
 using GrainKeeper.Silo.Hosting;
 using GrainKeeper.Silo.Transport;
@@ -176,7 +177,10 @@ internal interface IMembershipStore
     static string PackageOf(ClusteringKind kind) => kind == ClusteringKind.Postgres ? OptionalPackage.Postgres : OptionalPackage.Redis;
 
     /// <summary>Returns the store; null when the program does not include its package.</summary>
-    static IMembershipStore? Find(ClusteringKind kind) => OptionalPackage.Find<IMembershipStore>(PackageOf(kind), $"GrainKeeper.Silo.{kind}.{kind}Membership");
+    static IMembershipStore? Find(ClusteringKind kind) => PackageLoader.Find<IMembershipStore>(
+        kind == ClusteringKind.Postgres
+            ? $"GrainKeeper.Silo.Postgres.PostgresMembership, {OptionalPackage.Postgres}"
+            : $"GrainKeeper.Silo.Redis.RedisMembership, {OptionalPackage.Redis}");
 }
 
 /// <summary>

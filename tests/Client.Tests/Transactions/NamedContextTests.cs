@@ -288,7 +288,6 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
     public void All_hooks_exist_and_a_missing_one_is_named()
     {
         Assert.Equal(Enumerable.Repeat(true, 6), ContextHooks.All.Select(hook => hook.Exists));
-        Assert.Equal(ContextHooks.Require, Client.Hosting.TransactionRecoveryService.RequireHooks);
 
         var error = Assert.Throws<NotSupportedException>(
             () => ContextHooks.RequireAll([("a", true), ("b.c", false)]));

@@ -34,7 +34,7 @@ internal static class ContextHooks
         ("RelationalDatabaseFacadeDependencies", Compiles(() => typeof(JoiningFacade))),
     ];
 
-    /// <summary>Found by its name, when a host starts.</summary>
+    /// <summary>Throws unless all hooks exist.</summary>
     /// <exception cref="NotSupportedException">A hook is missing.</exception>
     public static void Require() => RequireAll(All);
 

@@ -34,7 +34,7 @@ internal sealed class NamedContext(DbContext context) : INamedContext
     }
 
     /// <summary>Whether an endpoint has named it, whose code also runs without a transaction.</summary>
-    public bool IsOfEndpoint { get; private init; }
+    public bool IsOfEndpoint { get; init; }
 
     private string Name => context.GetType().Name;
 
@@ -196,10 +196,6 @@ internal sealed class NamedContext(DbContext context) : INamedContext
         _last = (text, lent);
         return lent;
     }
-
-    /// <summary>Returns null unless the service is a context. Found by its name.</summary>
-    internal static INamedContext? Of(object service) =>
-        service is DbContext own ? new NamedContext(own) { IsOfEndpoint = true } : null;
 
     private InvalidOperationException DisposedEarly() => new(
         $"{Name} was disposed of before the commit, so its interceptors of TransactionCommitted cannot use it: "

@@ -1,5 +1,6 @@
 using GrainKeeper.Grains.Hosting;
 using GrainKeeper.Grains.Transactions.Participants;
+using GrainKeeper.Platform;
 using GrainKeeper.Platform.Native;
 
 namespace GrainKeeper.Grains.Transactions.Postgres;
@@ -48,5 +49,6 @@ internal interface IPostgresPackage
     /// <summary>Returns the package; null if the program does not include it.</summary>
     static IPostgresPackage? Find() => Package.Value;
 
-    private static readonly Lazy<IPostgresPackage?> Package = new(() => OptionalPackage.Find<IPostgresPackage>(OptionalPackage.Postgres, "GrainKeeper.Silo.Postgres.PostgresPackage"));
+    private static readonly Lazy<IPostgresPackage?> Package = new(() => PackageLoader.Find<IPostgresPackage>(
+        $"GrainKeeper.Silo.Postgres.PostgresPackage, {OptionalPackage.Postgres}"));
 }

@@ -1,6 +1,5 @@
 using System.Data;
 using System.Data.Common;
-using System.Reflection;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -12,14 +11,6 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed record DriverEnlistment(
     TransactionBuilder Transaction, DbConnection Connection, IsolationLevel Isolation, bool NeedsLocal)
 {
-    private const string Namespace = "GrainKeeper.Client.Transactions";
-    private const string Method = "EnlistForRunAsync";
-    private const string Describe = "SettingsForRun";
-    private const string Listen = "ListenForRun";
-    private const BindingFlags Internal = BindingFlags.Static | BindingFlags.NonPublic;
-
-    internal delegate Task<DbTransaction?> Enlist(DriverEnlistment request, CancellationToken token);
-
     /// <summary>Whether the program has passed a closed connection, so that its session may be ended.</summary>
     public bool OwnsSession { get; init; }
 
@@ -38,12 +29,6 @@ internal sealed record DriverEnlistment(
     /// <summary>Whether a branch has the default of <see cref="BranchOptions.IsolationLevel"/>.</summary>
     public bool HasDefaultLevel => Isolation == IsolationLevel.Unspecified && IsOfRequest;
 
-    private static Driver? Postgres => field ??=
-        Driver.Of(Type.GetType($"{Namespace}.NpgsqlTransactionExtensions, GrainKeeper.Client.Npgsql"));
-
-    private static Driver? MySql => field ??=
-        Driver.Of(Type.GetType($"{Namespace}.MySqlTransactionExtensions, GrainKeeper.Client.MySqlConnector"));
-
     /// <summary>
     /// Returns the settings of a connection, without its password. Unlike its connection string, they do not depend on
     /// whether it has been open, as that of a pooled context may have been.
@@ -54,8 +39,8 @@ internal sealed record DriverEnlistment(
     /// <summary>Makes the drivers that the program references report to <see cref="WorkStatements"/>.</summary>
     public static bool ListenToStatements()
     {
-        Postgres?.Listen();
-        MySql?.Listen();
+        IDatabaseDriver.Postgres?.Listen();
+        IDatabaseDriver.MySql?.Listen();
         return true;
     }
 
@@ -66,18 +51,12 @@ internal sealed record DriverEnlistment(
         : null;
 
     public Task<DbTransaction?> RunAsync(CancellationToken token) =>
-        DriverOf(Connection)?.Enlist(this, token) ?? throw new NotSupportedException(FindObstacle(Connection));
+        DriverOf(Connection)?.EnlistAsync(this, token) ?? throw new NotSupportedException(FindObstacle(Connection));
 
-    private static Driver? DriverOf(DbConnection connection) =>
-        connection.GetType().Namespace switch { "Npgsql" => Postgres, "MySqlConnector" => MySql, _ => null };
-
-    private sealed record Driver(Enlist Enlist, Func<DbConnection, string> SettingsOf, Action Listen)
+    private static IDatabaseDriver? DriverOf(DbConnection connection) => connection.GetType().Namespace switch
     {
-        public static Driver? Of(Type? type) => type?.GetMethod(Method, Internal) is { } enlist
-            ? new(
-                enlist.CreateDelegate<Enlist>(),
-                type.GetMethod(Describe, Internal)!.CreateDelegate<Func<DbConnection, string>>(),
-                type.GetMethod(DriverEnlistment.Listen, Internal)!.CreateDelegate<Action>())
-            : null;
-    }
+        "Npgsql" => IDatabaseDriver.Postgres,
+        "MySqlConnector" => IDatabaseDriver.MySql,
+        _ => null,
+    };
 }

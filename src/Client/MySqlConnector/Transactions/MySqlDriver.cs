@@ -1,0 +1,27 @@
+using System.Data.Common;
+using MySqlConnector;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary><see cref="IDatabaseDriver"/> finds this class by its name.</summary>
+internal sealed class MySqlDriver : IDatabaseDriver
+{
+    public async Task<DbTransaction?> EnlistAsync(DriverEnlistment request, CancellationToken token)
+    {
+        if (request.NeedsLocal)
+        {
+            RollbackObserver.RequireSupport();
+        }
+
+        return await MySqlTransactionExtensions.BeginAsync(request, token).ConfigureAwait(false);
+    }
+
+    public string SettingsOf(DbConnection connection)
+    {
+        var settings = new MySqlConnectionStringBuilder(connection.ConnectionString);
+        settings.Remove(nameof(settings.Password));
+        return settings.ConnectionString;
+    }
+
+    public void Listen() => MySqlStatements.Listen();
+}
