@@ -129,9 +129,13 @@ internal sealed class OrderingParticipant(string name, ConcurrentQueue<string> c
 }
 
 internal sealed class PooledParticipant(string name, ConcurrentQueue<string> calls)
-    : Participant(name, calls), IPoolerResource
+    : Participant(name, calls), IDatabaseResource
 {
     public bool HoldsPlace { get; set; } = true;
+
+    public bool MayHaveCommitted => false;
+
+    public Task<bool> HasClaimAsync(string lockId, CancellationToken token) => Task.FromResult(false);
 
     public Task YieldAsync() => RunAsync("yield", null, _ => Task.CompletedTask, default);
 }

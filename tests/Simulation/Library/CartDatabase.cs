@@ -227,6 +227,8 @@ internal sealed class CartConnection : DbConnection
         public string? Reset => null;
 
         public bool MayHaveCommitted => false;
+
+        public Task<bool> HasClaimAsync(string lockId, CancellationToken token) => Task.FromResult(false);
     }
 
     private sealed class Run(CartConnection connection) : EnlistedRun(connection, new())

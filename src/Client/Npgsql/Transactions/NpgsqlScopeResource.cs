@@ -16,7 +16,7 @@ namespace GrainKeeper.Client.Transactions;
 /// Otherwise the rest is on other servers, and the record is "unlisted". A database that was not passed aborts the
 /// scope if it is on the same server as a passed one.
 /// </remarks>
-internal sealed class NpgsqlScopeResource : IClaimableResource, IEndableResource, IObservingResource
+internal sealed class NpgsqlScopeResource : IDatabaseResource
 {
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(50);
 

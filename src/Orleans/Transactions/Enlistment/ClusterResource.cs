@@ -23,7 +23,7 @@ namespace GrainKeeper.Orleans.Enlistment;
 /// does not wait for methods with [ReadOnly], and releases its states.</para>
 /// </remarks>
 internal sealed class ClusterResource(TransactionBuilder transaction, GrainTransactions grains)
-    : IConflictingResource, IOrderingResource, INamingResource
+    : IOrderingResource, INamingResource
 {
     // A deactivating grain receives no calls. After this time the coordinator ends the record, which the grain reads.
     private static readonly TimeSpan RollbackTimeout = TimeSpan.FromSeconds(2);

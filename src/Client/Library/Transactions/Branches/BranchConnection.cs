@@ -64,7 +64,7 @@ internal class BranchConnection(IAsyncDisposable context, EnlistedRun run)
 
         // A connection that was open may belong to the program.
         if (unused is not null && enlistment.OwnsSession
-            && Resource is IDetachableResource resource && resource.FindSource() is { } source)
+            && Resource is { } resource && resource.FindSource() is { } source)
         {
             var pools = branch.Session!.Branches.Finishers;
             _lease = new(resource, source, pools, pools.Rent(source));
@@ -176,5 +176,5 @@ internal class BranchConnection(IAsyncDisposable context, EnlistedRun run)
     }
 
     private sealed record Lease(
-        IDetachableResource Resource, IFinishingSource Source, FinishingPools Pools, FinishingPool Pool);
+        IConnectionResource Resource, IFinishingSource Source, FinishingPools Pools, FinishingPool Pool);
 }

@@ -149,7 +149,7 @@ internal sealed class EnlistedResources(ProgramCommitHost commit)
         {
             ['2', '3', ..] or "P0001" => NoVoteCause.Refusal,
             "40001" or "40P01" or "55P03" => NoVoteCause.Conflict,
-            _ => resource is IConflictingResource own && own.IsConflict(e) ? NoVoteCause.Conflict : NoVoteCause.Other,
+            _ => resource is IOrderingResource own && own.IsConflict(e) ? NoVoteCause.Conflict : NoVoteCause.Other,
         };
 
     private void Warn(ILogger? logger, string what, ITransactionResource resource, Exception e) => logger?.LogWarning(
@@ -166,7 +166,7 @@ internal sealed class EnlistedResources(ProgramCommitHost commit)
         {
             await commit.Client.Workers.RequireAsync(resource, token).OnPool();
             var xid = await commit.Required.PrepareAsync(resource, name, token).OnPool();
-            return ((resource as IObservingResource)?.Xids ?? (xid is null ? [] : [xid]), null, null);
+            return ((resource as IDatabaseResource)?.Xids ?? (xid is null ? [] : [xid]), null, null);
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {

@@ -64,7 +64,7 @@ internal sealed class HostFinisher(ProgramCommitHost commit, string id) : IFinis
         finally
         {
             await Gate.CloseAsync().OnPool();
-            if (commit.Resources.Any(r => r is IPoolerResource { HoldsPlace: true }))
+            if (commit.Resources.Any(r => r is IDatabaseResource { HoldsPlace: true }))
             {
                 await LeavePoolersAsync(committing).OnPool();
             }
@@ -138,7 +138,7 @@ internal sealed class HostFinisher(ProgramCommitHost commit, string id) : IFinis
         await Gate.CloseAsync().OnPool();
         if (Gate.IsClosed || committing.IsCompleted)
         {
-            await Task.WhenAll(commit.Resources.OfType<IPoolerResource>().Select(r => r.YieldAsync())).OnPool();
+            await Task.WhenAll(commit.Resources.OfType<IDatabaseResource>().Select(r => r.YieldAsync())).OnPool();
         }
     }
 

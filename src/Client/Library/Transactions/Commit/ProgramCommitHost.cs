@@ -98,8 +98,8 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
     /// <summary>The exception that has caused an abort, preferably that of a database; null without one.</summary>
     public Exception? Cause { get; private set; }
 
-    /// <inheritdoc cref="IEndableResource.MayHaveCommitted"/>
-    public bool MayHaveCommittedPart => Resources.Any(r => r is IEndableResource { MayHaveCommitted: true });
+    /// <inheritdoc cref="IDatabaseResource.MayHaveCommitted"/>
+    public bool MayHaveCommittedPart => Resources.Any(r => r is IDatabaseResource { MayHaveCommitted: true });
 
     /// <summary>Runs when all connections are prepared. Returns the reason for an abort, or null.</summary>
     public Func<CancellationToken, Task<string?>>? CheckPrepared { get; set; }

@@ -54,7 +54,7 @@ internal sealed class RequiredHoldings
     /// holder's commit has no barrier, so it could arrive after this one's reads.
     /// </summary>
     public Task<string?> PrepareAsync(ITransactionResource resource, string branch, CancellationToken token) =>
-        _held.Count > 0 && resource is IClaimableResource claimable
+        _held.Count > 0 && resource is IDatabaseResource claimable
             ? PrepareUnclaimedAsync(claimable, branch, token)
             : resource.PrepareAsync(branch, token);
 
@@ -115,7 +115,7 @@ internal sealed class RequiredHoldings
         NoVoteCodec.HasFailedCheck(aborted, held.Path, All.TakeWhile(h => h != held).Count());
 
     private async Task<string?> PrepareUnclaimedAsync(
-        IClaimableResource resource, string branch, CancellationToken token)
+        IDatabaseResource resource, string branch, CancellationToken token)
     {
         var unknown = All
             .Where(h => h is { IsExclusive: true, Claim: null } && !h.UnclaimedDatabases.Contains(resource.DatabaseId))
@@ -136,11 +136,4 @@ internal sealed class RequiredHoldings
         unknown.ForEach(held => held.UnclaimedDatabases = [.. held.UnclaimedDatabases, resource.DatabaseId]);
         return xid;
     }
-}
-
-/// <summary>A connection to a database that a <see cref="DatabaseGuard"/> may use too.</summary>
-internal interface IClaimableResource : ITransactionResource
-{
-    /// <summary>Whether a lock has a row. False without a readable table, or if the preparation will fail.</summary>
-    Task<bool> HasClaimAsync(string lockId, CancellationToken token);
 }

@@ -10,6 +10,9 @@ internal interface IOrderingResource : ITransactionResource
     /// <param name="isApplied">Whether the other participants show the commit. If not, the record reports when.</param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
     Task CommitAsync(string branch, bool isApplied, CancellationToken cancellationToken);
+
+    /// <summary>Whether another transaction has caused a failure to prepare that has no SQLSTATE.</summary>
+    bool IsConflict(Exception failure) => false;
 }
 
 /// <summary>
@@ -22,18 +25,33 @@ internal interface INamingResource : ITransactionResource
     Task<string?> NameStatesAsync(CancellationToken cancellationToken);
 }
 
-/// <summary>A connection whose transaction the program can end by mistake.</summary>
-internal interface IEndableResource : ITransactionResource
+/// <summary>A resource of our drivers' packages: one connection, or all of a scope to one database.</summary>
+internal interface IDatabaseResource : ITransactionResource
 {
     /// <summary>After an abort: whether statements may have committed, because a transaction had ended early.</summary>
     bool MayHaveCommitted { get; }
 
     /// <summary>Whether the driver has lost the connection, and the program has not closed it.</summary>
     bool IsBroken => false;
+
+    /// <summary>After the prepare of a scope: the ids that the database has assigned to its transactions.</summary>
+    IReadOnlyList<string>? Xids => null;
+
+    /// <summary>
+    /// Whether the prepared connection holds its place in a pooler, such as PgBouncer, so that the program cannot use
+    /// it. Otherwise requests that wait for its locks could take all places, and leave none for the commit.
+    /// </summary>
+    bool HoldsPlace => false;
+
+    /// <summary>Frees that place, because the program stops waiting before the outcome. Never throws.</summary>
+    Task YieldAsync() => Task.CompletedTask;
+
+    /// <summary>Whether a lock has a row. False without a readable table, or if the preparation will fail.</summary>
+    Task<bool> HasClaimAsync(string lockId, CancellationToken token);
 }
 
 /// <summary>A resource that is one connection of Npgsql or MySqlConnector.</summary>
-internal interface IConnectionResource : IEndableResource
+internal interface IConnectionResource : IDatabaseResource
 {
     DbConnection Connection { get; }
 
@@ -58,6 +76,16 @@ internal interface IConnectionResource : IEndableResource
     /// <summary>Whether statements wait in the driver for the next command.</summary>
     bool HasUnsent => false;
 
+    /// <summary>Whether <see cref="TryDetachAsync"/> sends a statement, so that the connection must be idle.</summary>
+    bool UsesSessionToDetach => false;
+
+    /// <summary>Returns how to open sessions that can finish its transaction, or null. Precedes the work.</summary>
+    IFinishingSource? FindSource() => null;
+
+    /// <summary>Follows the prepare. From then on the resource no longer uses its connection.</summary>
+    /// <returns>False if the session must stay.</returns>
+    Task<bool> TryDetachAsync(FinishingPool pool) => Task.FromResult(false);
+
     /// <summary>
     /// Lets the driver send statements before its next command. They must return no rows, and fail only together with
     /// the connection, because an error breaks it.
@@ -70,18 +98,4 @@ internal interface IConnectionResource : IEndableResource
     void NoteUnused()
     {
     }
-}
-
-/// <summary>A resource that stands for all connections of a scope to its database.</summary>
-internal interface IObservingResource : ITransactionResource
-{
-    /// <summary>After the prepare: the ids that the database has assigned to their transactions.</summary>
-    IReadOnlyList<string> Xids { get; }
-}
-
-/// <summary>A resource whose conflicts have no SQLSTATE.</summary>
-internal interface IConflictingResource : ITransactionResource
-{
-    /// <summary>Whether another transaction has caused a failure to prepare.</summary>
-    bool IsConflict(Exception failure);
 }

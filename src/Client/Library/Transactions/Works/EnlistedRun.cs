@@ -79,7 +79,7 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
     internal static void NoteBrokenConnection(TransactionBuilder? transaction, Exception failure)
     {
         if (failure.GetBaseException() is InvalidOperationException refusal
-            && transaction?.Enlisted?.Resources.Any(r => r is IEndableResource { IsBroken: true }) == true)
+            && transaction?.Enlisted?.Resources.Any(r => r is IDatabaseResource { IsBroken: true }) == true)
         {
             DatabaseOutages.Note(refusal);
         }
