@@ -1,13 +1,14 @@
 using System.Buffers;
+using System.Buffers.Binary;
 
 namespace GrainKeeper.Common.Wire;
 
 /// <summary>A growing, reusable buffer. The written bytes can be copied out or truncated.</summary>
-internal sealed class ByteBuffer : IBufferWriter<byte>
+internal sealed class ByteBuffer(int capacity = ByteBuffer.InitialCapacity) : IBufferWriter<byte>
 {
     private const int MaxRetainedCapacity = 256 * 1024;
     private const int InitialCapacity = 256;
-    private byte[] _bytes = new byte[InitialCapacity];
+    private byte[] _bytes = new byte[capacity];
 
     public int Length { get; private set; }
 
@@ -39,6 +40,25 @@ internal sealed class ByteBuffer : IBufferWriter<byte>
 
     /// <summary>Written bytes, for modification.</summary>
     public Span<byte> At(int offset, int length) => _bytes.AsSpan(0, Length).Slice(offset, length);
+
+    /// <summary>Appends bytes.</summary>
+    public void Append(ReadOnlySpan<byte> bytes)
+    {
+        bytes.CopyTo(GetSpan(bytes.Length));
+        Length += bytes.Length;
+    }
+
+    /// <summary>Reserves 4 bytes for the length of a frame. Returns their position.</summary>
+    public int BeginLength()
+    {
+        Reserve(sizeof(int));
+        Length += sizeof(int);
+        return Length - sizeof(int);
+    }
+
+    /// <summary>Fills in a reserved length: the number of bytes that were written after it.</summary>
+    public void EndLength(int position) =>
+        BinaryPrimitives.WriteInt32BigEndian(At(position, sizeof(int)), Length - position - sizeof(int));
 
     /// <summary>Discards everything after this length.</summary>
     public void TruncateTo(int length)

@@ -1,7 +1,7 @@
 using System.Buffers.Binary;
 using GrainKeeper.Common.Jute;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Contracts.Trees;
-using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Limits;
 
 namespace GrainKeeper.Grains.Clients;
@@ -22,7 +22,7 @@ internal sealed class VirtualConnection : IConnectionSink, IMemoryConsumer
     private readonly ClientMemoryLimiter _memory;
     private readonly ClientMemoryLimiter.Client _use;
     private readonly Queue<byte[]> _ready = new();
-    private FrameBuffer _filling = new(256);
+    private ByteBuffer _filling = new();
     private long _queuedBytes;
     private ReceivedBatch? _unconfirmed;
     private TaskCompletionSource? _receiver;
@@ -112,7 +112,7 @@ internal sealed class VirtualConnection : IConnectionSink, IMemoryConsumer
         {
             _closedReason ??= reason;
             _ready.Clear();
-            _filling = new FrameBuffer(0);
+            _filling = new ByteBuffer(0);
             _unconfirmed = null;
             _queuedBytes = 0;
         }
@@ -332,11 +332,11 @@ internal sealed class VirtualConnection : IConnectionSink, IMemoryConsumer
         _ready.Enqueue(_filling.Written.ToArray());
         if (_filling.Capacity > 2 * TargetBatchBytes)
         {
-            _filling = new FrameBuffer(256);
+            _filling = new ByteBuffer();
         }
         else
         {
-            _filling.CutTo(0);
+            _filling.TruncateTo(0);
         }
     }
 

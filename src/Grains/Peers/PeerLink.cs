@@ -1,4 +1,5 @@
 using System.Buffers;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Core.Quorum;
 using GrainKeeper.Grains.EventLoops;
@@ -465,7 +466,7 @@ internal interface IPeerLinkListener
 /// <summary>Messages to one peer that are sent in one batch.</summary>
 internal sealed class OutgoingBatch
 {
-    private readonly FrameBuffer _bytes = new(1024);
+    private readonly ByteBuffer _bytes = new(1024);
 
     /// <summary>The number of messages.</summary>
     public int Count { get; private set; }
@@ -487,7 +488,7 @@ internal sealed class OutgoingBatch
         }
         catch
         {
-            _bytes.CutTo(at);
+            _bytes.TruncateTo(at);
             throw;
         }
 
@@ -500,7 +501,7 @@ internal sealed class OutgoingBatch
     /// <param name="before">The batch's length before it was added.</param>
     public void RemoveLast(int before)
     {
-        _bytes.CutTo(before);
+        _bytes.TruncateTo(before);
         Count--;
     }
 
@@ -510,7 +511,7 @@ internal sealed class OutgoingBatch
     /// <summary>Removes all messages.</summary>
     public void Clear()
     {
-        _bytes.CutTo(0);
+        _bytes.TruncateTo(0);
         Count = 0;
     }
 }

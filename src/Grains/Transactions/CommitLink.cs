@@ -1,8 +1,8 @@
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Quorum;
-using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Peers;
 using Microsoft.Extensions.Logging;
@@ -169,7 +169,7 @@ internal sealed class CommitLink(
 
     private sealed class Batch
     {
-        public FrameBuffer Bytes { get; } = new(512);
+        public ByteBuffer Bytes { get; } = new(512);
 
         public int Count { get; private set; }
 

@@ -3,10 +3,10 @@ using System.Collections.Concurrent;
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Common.Transactions;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Hosting;
-using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Limits;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Participants;
@@ -175,7 +175,7 @@ internal sealed class MemoryHarness
         var (id, from, to, _) = delivery.Envelope;
         if (NameOf(id, from) != Down && NameOf(id, to) != Down)
         {
-            var bytes = new FrameBuffer(256);
+            var bytes = new ByteBuffer();
             CommitBatchCodec.Append(bytes, delivery);
             var batch = new CommitBatch(1, 1, 1, bytes.Written.ToArray(), []);
             this[NameOf(id, to)].TryDeliver(CommitBatchCodec.Read(batch), bytes.Length);

@@ -3,9 +3,9 @@ using System.Globalization;
 using System.Text;
 using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Common.Transactions;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
-using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Grains.Transactions;
 using GrainKeeper.Grains.Transactions.Participants;
 using GrainKeeper.Grains.Transactions.Postgres;
@@ -233,7 +233,7 @@ internal sealed class TransactionHostHarness : ITransactionMessageRouter, IParti
     {
         if (NameOf(delivery.Envelope, terms) is { } name && _hosts.TryGetValue(name, out var host) && DropsMessage?.Invoke(delivery) != true)
         {
-            var bytes = new FrameBuffer(256);
+            var bytes = new ByteBuffer();
             CommitBatchCodec.Append(bytes, delivery);
             var batch = new CommitBatch(1, 1, 1, bytes.Written.ToArray(), []);
             batch = batch with { Awaited = delivery.IsAwaited ? [0] : null };

@@ -1,4 +1,3 @@
-using System.Buffers.Binary;
 using GrainKeeper.Common;
 using GrainKeeper.Common.Jute;
 using GrainKeeper.Common.Quorum;
@@ -221,15 +220,12 @@ internal sealed class ConnectedClients : IWatchSink
             _withOutput.Add(client);
         }
 
-        start = client.Output.Length;
-        client.Output.GetSpan(sizeof(int));
-        client.Output.Advance(sizeof(int));
+        start = client.Output.BeginLength();
         return client.Output;
     }
 
     /// <summary>Ends a frame: writes its length in front of it.</summary>
-    public static void EndFrame(ByteBuffer output, int start) =>
-        BinaryPrimitives.WriteInt32BigEndian(output.At(start, sizeof(int)), output.Length - start - sizeof(int));
+    public static void EndFrame(ByteBuffer output, int start) => output.EndLength(start);
 
     /// <summary>Sends a reply that consists of its header.</summary>
     public void Send(ConnectedClient client, ReplyHeader header)

@@ -2,9 +2,9 @@ using System.Buffers.Binary;
 using System.Globalization;
 using System.Text;
 using GrainKeeper.Common.Quorum;
+using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.AtomicCommit.Hosting;
-using GrainKeeper.Grains.EventLoops;
 using GrainKeeper.Storage;
 using GrainKeeper.Storage.Files;
 
@@ -25,7 +25,7 @@ internal sealed class AcceptorLogFile : IDisposable
     private const string Remedy = "This acceptor's promises are lost: check the disk";
 
     private readonly IStorageFile _file;
-    private readonly FrameBuffer _frame = new(4096);
+    private readonly ByteBuffer _frame = new(4096);
     private readonly long _generation;
     private long _next;
 
@@ -173,7 +173,7 @@ internal sealed class AcceptorLogFile : IDisposable
         try
         {
             var created = new AcceptorLogFile(file, generation);
-            created._frame.CutTo(0);
+            created._frame.TruncateTo(0);
             created._frame.GetSpan(HeaderSize);
             created._frame.Advance(HeaderSize);
             created._frame.Append(Encoding.UTF8.GetBytes(identity));
@@ -242,7 +242,7 @@ internal sealed class AcceptorLogFile : IDisposable
 
     private void WriteFrame(IReadOnlyList<AcceptorLogOperation> operations)
     {
-        _frame.CutTo(0);
+        _frame.TruncateTo(0);
         _frame.GetSpan(HeaderSize);
         _frame.Advance(HeaderSize);
         foreach (var operation in operations)
@@ -406,7 +406,7 @@ internal readonly record struct AcceptorLogOperation(TransactionRoleKey Key, byt
 {
     public static AcceptorLogOperation Write(KeyedTransactionRecord entry)
     {
-        var bytes = new FrameBuffer(256);
+        var bytes = new ByteBuffer();
         TransactionRecordCodec.Encode(bytes, entry);
         return new AcceptorLogOperation(new TransactionRoleKey(entry.Id, entry.Role), bytes.Written.ToArray());
     }
