@@ -36,15 +36,6 @@ internal sealed class DelegatedCredentialsSigner(GrainKeeperServerOptions option
             : null;
     }
 
-    private byte[] Sign(ServerId to, ReadOnlySpan<byte> caller, string purpose = Purpose)
-    {
-        using var text = new MemoryStream();
-        using var writer = new BinaryWriter(text);
-        writer.Write(purpose);
-        writer.Write(options.ClusterId);
-        writer.Write(to.Value);
-        writer.Write(caller);
-        writer.Flush();
-        return HMACSHA256.HashData(options.Replica.Secret.Span, text.GetBuffer().AsSpan(0, (int)text.Length));
-    }
+    private byte[] Sign(ServerId to, ReadOnlySpan<byte> caller, string purpose = Purpose) => HMACSHA256.HashData(
+        options.Replica.Secret.Span, Signer.Text([purpose, options.ClusterId], server: to.Value, rest: caller));
 }

@@ -2,6 +2,7 @@ using System.Security.Cryptography;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Contracts.Peers;
 using GrainKeeper.Core.Quorum;
+using GrainKeeper.Grains.Hosting;
 
 namespace GrainKeeper.Grains.Peers;
 
@@ -26,23 +27,9 @@ internal sealed class PeerLinkSigner(ReadOnlyMemory<byte> secret, string cluster
     /// <param name="to">The receiver.</param>
     /// <param name="incarnation">The sender's incarnation.</param>
     /// <param name="treeCreated">The zxid at which the sender's tree was created.</param>
-    public byte[] Sign(ServerId from, ServerId to, long incarnation, Zxid treeCreated)
-    {
-        using var text = new MemoryStream();
-        using var writer = new BinaryWriter(text);
-        foreach (var part in (ReadOnlySpan<string>)[Purpose, clusterId, tree, kind])
-        {
-            writer.Write(part);
-        }
-
-        foreach (var part in (ReadOnlySpan<long>)[from.Value, to.Value, incarnation, treeCreated.Value])
-        {
-            writer.Write(part);
-        }
-
-        writer.Flush();
-        return HMACSHA256.HashData(secret.Span, text.GetBuffer().AsSpan(0, (int)text.Length));
-    }
+    public byte[] Sign(ServerId from, ServerId to, long incarnation, Zxid treeCreated) => HMACSHA256.HashData(
+        secret.Span,
+        Signer.Text([Purpose, clusterId, tree, kind], [from.Value, to.Value, incarnation, treeCreated.Value]));
 }
 
 /// <summary>Identifies the sender of a link's batches.</summary>

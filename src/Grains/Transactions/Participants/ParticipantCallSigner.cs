@@ -1,5 +1,6 @@
 using System.Security.Cryptography;
 using GrainKeeper.Contracts.Transactions;
+using GrainKeeper.Grains.Hosting;
 
 namespace GrainKeeper.Grains.Transactions.Participants;
 
@@ -15,7 +16,7 @@ internal sealed class ParticipantCallSigner(ReadOnlyMemory<byte> secret, string 
     private const string Purpose = "GrainKeeper participant 1";
     private const string Keeping = "GrainKeeper keeping 1";
 
-    private readonly PooledHmac _hmac = new(secret);
+    private readonly Signer _hmac = new(secret);
 
     /// <summary>
     /// Creates the signed header of a call about one transaction. If <paramref name="transaction"/> is empty, the call
@@ -30,16 +31,6 @@ internal sealed class ParticipantCallSigner(ReadOnlyMemory<byte> secret, string 
     /// <summary>Returns an id of 20 letters and digits that distinguishes a participant of this ensemble from one of another ensemble with the same name, if both use the same database.</summary>
     public string Identify(string participant) => Convert.ToHexStringLower(Sign(participant, string.Empty, Keeping).AsSpan(0, 10));
 
-    private byte[] Sign(string participant, string transaction, string purpose = Purpose)
-    {
-        using var text = new MemoryStream();
-        using var writer = new BinaryWriter(text);
-        foreach (var part in (ReadOnlySpan<string>)[purpose, clusterId, participant, transaction])
-        {
-            writer.Write(part);
-        }
-
-        writer.Flush();
-        return _hmac.Sign(text.GetBuffer().AsSpan(0, (int)text.Length));
-    }
+    private byte[] Sign(string participant, string transaction, string purpose = Purpose) =>
+        _hmac.Sign(Signer.Text([purpose, clusterId, participant, transaction]));
 }
