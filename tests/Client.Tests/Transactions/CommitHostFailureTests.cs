@@ -61,6 +61,22 @@ public sealed class CommitHostFailureTests : ScriptedCommitTest
     }
 
     [Fact]
+    public async Task Writes_still_form_groups_after_the_exception_of_a_vote()
+    {
+        await using var commit = await BeginAsync();
+        Enlist("a");
+        await commit.CommitAsync(new CallerDecider(_ => throw new IOException("it failed")), default);
+        await TreeBecomesAsync("missing");
+
+        for (var i = 0; i < RecordWriteGroups.MinCommits; i++)
+        {
+            Client.WriteGroups.BeginCommit();
+        }
+
+        Assert.NotSame(Task.CompletedTask, Client.WriteGroups.Join());
+    }
+
+    [Fact]
     public async Task Logger_that_throws_does_not_interrupt_a_commit()
     {
         var options = new FakeLogCollectorOptions { OutputSink = _ => throw new ObjectDisposedException("provider") };

@@ -116,8 +116,16 @@ internal sealed class CallerDecider(Func<IReadOnlyList<BranchVote>, Task<bool>> 
     {
         // A waiting branch sends no write, so groups must not wait for it.
         commit.Groups?.EndCommit();
-        var mayBeLocked = await vote([.. request.Write.Parts.Select(p => new BranchVote(p.Id, p.Data))]).OnPool();
-        commit.Groups?.BeginCommit();
+        bool mayBeLocked;
+        try
+        {
+            mayBeLocked = await vote([.. request.Write.Parts.Select(p => new BranchVote(p.Id, p.Data))]).OnPool();
+        }
+        finally
+        {
+            commit.Groups?.BeginCommit();
+        }
+
         return !mayBeLocked && await IsCommittedAsync(commit.Client, request.Write.Id).OnPool()
             ? new(new CommitInput.Decided())
             : new(new CommitInput.Unanswered(mayBeLocked), "the caller has not committed this branch");
