@@ -196,10 +196,13 @@ internal sealed class NpgsqlRecoverableDatabase : IRenamableDatabase
                 await CloseAsync().ConfigureAwait(false);
             }
 
-            throw e is OperationCanceledException && !cancellationToken.IsCancellationRequested
-                ? new TimeoutException(
-                    $"no answer within {Limit.TotalSeconds:0} s (behind a pooler, give the worker its own pool)", e)
-                : e;
+            if (e is OperationCanceledException && !cancellationToken.IsCancellationRequested)
+            {
+                throw new TimeoutException(
+                    $"no answer within {Limit.TotalSeconds:0} s (behind a pooler, give the worker its own pool)", e);
+            }
+
+            throw;
         }
     }
 
