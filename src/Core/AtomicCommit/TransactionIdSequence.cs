@@ -1,5 +1,3 @@
-using System.Globalization;
-
 namespace GrainKeeper.Core.AtomicCommit;
 
 /// <summary>Allocates the ids for one incarnation of a coordinator.</summary>

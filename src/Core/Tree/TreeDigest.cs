@@ -1,4 +1,3 @@
-using System.Numerics;
 using System.Runtime.CompilerServices;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Tree;

@@ -1,6 +1,5 @@
 using System.Text;
 using GrainKeeper.Common.Jute;
-using GrainKeeper.Common.Tree;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Core.Tree;
 

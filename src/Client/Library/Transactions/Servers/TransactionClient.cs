@@ -5,7 +5,6 @@ using GrainKeeper.Client.Json;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Client.Telemetry;
-using GrainKeeper.Common.AtomicCommit;
 using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
