@@ -6,7 +6,7 @@ namespace GrainKeeper.Architecture.Tests;
 /// <summary>Tests that the types of the protocols stay out of users' programs.</summary>
 public sealed partial class PublicSurfaceTests
 {
-    /// <summary>The analyzer compares each package with its lists. Aspire's two types need other dependencies.</summary>
+    /// <summary>The analyzer compares each package with its lists. Aspire's two types cannot be loaded.</summary>
     [Fact]
     public void Each_package_lists_its_API_and_all_together_export_at_most_330_types()
     {

@@ -18,7 +18,8 @@ public sealed partial class PresentVersionTests
 
         Assert.NotEmpty(mentions[true]);
         var misplaced = string.Join('\n', mentions[false]);
-        Assert.True(misplaced.Length == 0, $"Move these to upgrade.md or docs/inside/formats.md#data-of-earlier-versions:\n{misplaced}");
+        Assert.True(misplaced.Length == 0,
+            $"Move these to upgrade.md or docs/inside/formats.md#data-of-earlier-versions:\n{misplaced}");
     }
 
     [Theory]

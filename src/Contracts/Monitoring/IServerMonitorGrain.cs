@@ -144,7 +144,8 @@ internal sealed record ServerLoad([property: Id(0)] long Now, [property: Id(1)] 
 /// <param name="EncodedCredentials">The user's encoded credentials.</param>
 /// <param name="Proof">An HMAC under the ensemble's secret over the called server and <paramref name="EncodedCredentials"/>.</param>
 [GenerateSerializer, Immutable, Alias("gk.MonitorCall")]
-internal sealed record DelegatedCredentials([property: Id(0)] byte[] EncodedCredentials, [property: Id(1)] byte[] Proof);
+internal sealed record DelegatedCredentials(
+    [property: Id(0)] byte[] EncodedCredentials, [property: Id(1)] byte[] Proof);
 
 /// <summary>A message between servers, or another protocol event, as recorded by a server.</summary>
 /// <param name="At">The time by the server's clock, in microseconds since the Unix epoch.</param>

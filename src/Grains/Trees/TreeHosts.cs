@@ -297,7 +297,8 @@ internal sealed record NodeChangeResult(ErrorCode? Error, bool IsSent)
 /// <param name="OldestInDoubt">
 /// The start of the oldest transaction about which a participant is in doubt, in milliseconds since the Unix epoch; null if no participant is in doubt.
 /// </param>
-internal sealed record TreeSample(ReplicaStatus Status, ReplicaReport Report, StorageMetrics Storage, long? OldestInDoubt)
+internal sealed record TreeSample(
+    ReplicaStatus Status, ReplicaReport Report, StorageMetrics Storage, long? OldestInDoubt)
 {
     /// <summary>The number of bytes by which the tree's data may still grow while this server leads it, before the servers run out of memory; negative if new data is already rejected.</summary>
     public long DataCapacity { get; init; } = long.MaxValue;

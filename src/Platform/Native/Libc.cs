@@ -3,7 +3,9 @@ using Microsoft.Win32.SafeHandles;
 
 namespace GrainKeeper.Platform.Native;
 
-/// <summary>The functions of the C library that .NET does not offer. Check <see cref="CurrentPlatform"/> first.</summary>
+/// <summary>
+/// The functions of the C library that .NET does not offer. Check <see cref="CurrentPlatform"/> first.
+/// </summary>
 internal static unsafe partial class Libc
 {
     private const string Name = "libc";

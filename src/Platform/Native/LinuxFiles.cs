@@ -1,6 +1,8 @@
 namespace GrainKeeper.Platform.Native;
 
-/// <summary>The paths of Linux' special files. Each property throws unless <see cref="CurrentPlatform.IsLinux"/>.</summary>
+/// <summary>
+/// The paths of Linux' special files. Each property throws unless <see cref="CurrentPlatform.IsLinux"/>.
+/// </summary>
 internal static class LinuxFiles
 {
     public static string Null => Require("/dev/null");

@@ -13,7 +13,9 @@ internal static partial class StandardHandles
     /// input is the controlling terminal of a Unix process.
     /// </summary>
     public static bool? IsInBackground =>
-        CurrentPlatform.IsUnix && Libc.GetForegroundGroup(0) is >= 0 and var group ? group != Libc.GetProcessGroup() : null;
+        CurrentPlatform.IsUnix && Libc.GetForegroundGroup(0) is >= 0 and var group
+            ? group != Libc.GetProcessGroup()
+            : null;
 
     /// <summary>Waits until a read from the standard input would not block. Only for Unix.</summary>
     public static bool WaitForInput(int milliseconds)

@@ -89,7 +89,9 @@ internal sealed class AdminPortFallback : IAsyncDisposable
     private static UnixDomainSocketEndPoint? NameOf(int port)
     {
         const int MaxBytes = 100;
-        var prefix = CurrentPlatform.IsLinux ? "\0grainkeeper/lent/" : Path.Combine(Path.GetTempPath(), "grainkeeper-lent-");
+        var prefix = CurrentPlatform.IsLinux
+            ? "\0grainkeeper/lent/"
+            : Path.Combine(Path.GetTempPath(), "grainkeeper-lent-");
         var name = prefix + port.ToString(CultureInfo.InvariantCulture);
         return Socket.OSSupportsUnixDomainSockets && Encoding.UTF8.GetByteCount(name) <= MaxBytes ? new(name) : null;
     }

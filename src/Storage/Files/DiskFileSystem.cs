@@ -148,7 +148,8 @@ internal sealed class DiskFileSystem : IFileSystem
     public void DropFromCache(string path)
     {
         const int DontNeed = 4;
-        if (CurrentPlatform.IsLinux && Environment.Is64BitProcess && NativeMethods.OpenToRead(path) is >= 0 and var file)
+        if (CurrentPlatform.IsLinux && Environment.Is64BitProcess
+            && NativeMethods.OpenToRead(path) is >= 0 and var file)
         {
             _ = Libc.Advise(file, 0, 0, DontNeed);
             _ = Libc.Close(file);

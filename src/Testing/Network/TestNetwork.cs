@@ -246,7 +246,8 @@ internal sealed class ReservedPorts : IDisposable
 
     public ReservedPorts(int count)
     {
-        _sockets = [.. Enumerable.Range(0, count).Select(_ => CurrentPlatform.IsLinux ? Bind(ProtocolType.Tcp, 0) : Claim())];
+        _sockets = [.. Enumerable.Range(0, count)
+            .Select(_ => CurrentPlatform.IsLinux ? Bind(ProtocolType.Tcp, 0) : Claim())];
         Ports = [.. _sockets.Select(s => ((IPEndPoint)s.LocalEndPoint!).Port)];
     }
 

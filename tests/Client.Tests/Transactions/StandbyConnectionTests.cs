@@ -28,7 +28,8 @@ public sealed class StandbyConnectionTests(ShopDatabases shop) : RecipeTest
         await ShopDatabases.RunAsync(copy, "SELECT pg_promote()");
         var (first, second) = (await BeginAsync(stock), await BeginAsync(copy));
         Assert.Equal(first.DatabaseId, second.DatabaseId);
-        await using (var transaction = new ProgramCommitHost(await ConnectAsync(), "root:7:1", TimeSpan.FromSeconds(20)))
+        await using (var transaction =
+            new ProgramCommitHost(await ConnectAsync(), "root:7:1", TimeSpan.FromSeconds(20)))
         {
             transaction.Enlist(first);
             transaction.Enlist(second);

@@ -119,7 +119,8 @@ public sealed class RestorePermissionTests
         _leader.Expect(Ok, Create(EpochFloor.Path, "1073741824"));
 
         Assert.Equal(AclList.ReadOnly, _leader.Tree.Get(EpochFloor.Path).Acl);
-        Assert.Equal((1 << 30, false), (StoredEpochFloor.Read(_leader.Tree).Value, StoredEpochFloor.IsLocal(_leader.Tree)));
+        Assert.Equal((1 << 30, false),
+            (StoredEpochFloor.Read(_leader.Tree).Value, StoredEpochFloor.IsLocal(_leader.Tree)));
     }
 
     [Theory]
@@ -156,7 +157,8 @@ public sealed class RestorePermissionTests
     {
         _leader.Given(data is null ? [] : [Create(EpochFloor.Path, data)]);
 
-        Assert.Equal((floor, false), (StoredEpochFloor.Read(_leader.Tree).Value, StoredEpochFloor.IsLocal(_leader.Tree)));
+        Assert.Equal((floor, false),
+            (StoredEpochFloor.Read(_leader.Tree).Value, StoredEpochFloor.IsLocal(_leader.Tree)));
     }
 
     [Fact]

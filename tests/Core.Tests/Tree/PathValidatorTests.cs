@@ -22,7 +22,8 @@ public class PathValidatorTests
     [InlineData("/\ue000", PathRule.InvalidCharacter, 1)]
     [InlineData("/\ufff0", PathRule.InvalidCharacter, 1)]
     [InlineData("/a😀", PathRule.InvalidCharacter, 2)]
-    internal void Invalid_path_is_reported_with_the_broken_rule_and_its_position(string path, PathRule rule, int position)
+    internal void Invalid_path_is_reported_with_the_broken_rule_and_its_position(
+        string path, PathRule rule, int position)
     {
         var problem = PathValidator.Check(Encoding.UTF8.GetBytes(path));
 

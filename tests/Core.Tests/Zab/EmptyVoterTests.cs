@@ -15,7 +15,8 @@ public sealed class EmptyVoterTests
     [InlineData(EmptyReason.Unknown, true, Synchronizing, 2)]
     [InlineData(EmptyReason.LossAccepted, false, Synchronizing, 2)]
     [InlineData(EmptyReason.NothingToRecover, false, Synchronizing, 0)]
-    internal void Quorum_that_may_lack_commits_records_a_loss(EmptyReason reason, bool isOrdered, string state, int loss)
+    internal void Quorum_that_may_lack_commits_records_a_loss(
+        EmptyReason reason, bool isOrdered, string state, int loss)
     {
         var leader = Losing(Started()).Step(isOrdered ? Order() : new ZabInput.Tick());
 

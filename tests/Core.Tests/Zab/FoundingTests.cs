@@ -74,7 +74,8 @@ public sealed class FoundingTests
     [InlineData(ReplicaCondition.HistoryLost, 3, 2)]
     [InlineData(ReplicaCondition.Unknown, 3, 2)]
     [InlineData(ReplicaCondition.Damaged, 3, 1)]
-    internal void Empty_majority_founds_nothing_beside_a_peer_with_data(ReplicaCondition condition, int peer, int seenBy)
+    internal void Empty_majority_founds_nothing_beside_a_peer_with_data(
+        ReplicaCondition condition, int peer, int seenBy)
     {
         var net = Start(3);
         var last = condition == ReplicaCondition.Complete ? Z(1, 1) : Zxid.Zero;

@@ -126,7 +126,9 @@ internal sealed class SocketSelector
         try
         {
             // An abstract address needs neither a file nor a loopback interface.
-            return CurrentPlatform.IsLinux ? Open(new UnixDomainSocketEndPoint($"\0grainkeeper-{Guid.NewGuid():N}")) : Udp();
+            return CurrentPlatform.IsLinux
+                ? Open(new UnixDomainSocketEndPoint($"\0grainkeeper-{Guid.NewGuid():N}"))
+                : Udp();
         }
         catch (SocketException) when (CurrentPlatform.IsLinux)
         {

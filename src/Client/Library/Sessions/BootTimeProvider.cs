@@ -23,7 +23,9 @@ internal sealed class BootTimeProvider : TimeProvider
     /// Returns any other provider unchanged.
     /// </summary>
     internal static TimeProvider For(TimeProvider time) =>
-        time == System && CurrentPlatform.ClockWithSleep is { } clock && IsThere(clock) ? new BootTimeProvider(clock) : time;
+        time == System && CurrentPlatform.ClockWithSleep is { } clock && IsThere(clock)
+            ? new BootTimeProvider(clock)
+            : time;
 
     /// <inheritdoc/>
     public override long GetTimestamp()

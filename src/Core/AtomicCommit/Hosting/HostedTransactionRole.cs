@@ -16,7 +16,8 @@ namespace GrainKeeper.Core.AtomicCommit.Hosting;
 /// <param name="incarnation">The incarnation of the host to which the role belongs.</param>
 /// <param name="key">The transaction and the role.</param>
 /// <param name="protocol">The protocol; 0 while neither the records nor a message have named it.</param>
-internal sealed class HostedTransactionRole(HostIncarnation incarnation, TransactionRoleKey key, CommitProtocol protocol)
+internal sealed class HostedTransactionRole(
+    HostIncarnation incarnation, TransactionRoleKey key, CommitProtocol protocol)
 {
     /// <summary>The estimated memory of a role with its state machine and its pending calls.</summary>
     public const int MinBytes = 2_048;

@@ -686,7 +686,8 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         if (pending.HasKeeperWrites && error == ErrorCode.Ok)
         {
             _keeperReply.Clear();
-            if (!ClickHouseReplies.TryWrite(pending.Type, pending.Body.Span, body, new JuteWriter(_keeperReply), out error))
+            if (!ClickHouseReplies.TryWrite(
+                pending.Type, pending.Body.Span, body, new JuteWriter(_keeperReply), out error))
             {
                 return false;
             }

@@ -359,7 +359,8 @@ internal sealed record NodeReport(Zxid AppliedTo)
 /// <param name="Waiting">Its pending requests.</param>
 /// <param name="Watches">The number of paths that it watches.</param>
 /// <param name="Paths">The first of the watched paths that the ACLs allow the user to see.</param>
-internal sealed record ClientReport(long Session, string Address, int Waiting, int Watches, IReadOnlyList<string> Paths);
+internal sealed record ClientReport(
+    long Session, string Address, int Waiting, int Watches, IReadOnlyList<string> Paths);
 
 /// <summary>Sessions of the ensemble, by id.</summary>
 /// <param name="Total">The number of all sessions.</param>

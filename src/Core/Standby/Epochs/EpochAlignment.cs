@@ -35,7 +35,8 @@ internal sealed class EpochAlignment
     internal WriteRequest? Continue(Epoch lowest, Epoch led, DataTree tree, long now)
     {
         _wait = _wait?.Led == led ? _wait : (led, now + Delay);
-        if (now < _wait.Value.Due || lowest <= Epoch.Max(led, StoredEpochFloor.Read(tree)) || lowest.Value > EpochFloor.Max)
+        if (now < _wait.Value.Due || lowest <= Epoch.Max(led, StoredEpochFloor.Read(tree))
+            || lowest.Value > EpochFloor.Max)
         {
             return null;
         }

@@ -12,9 +12,9 @@ using GrainKeeper.Core.Zab;
 namespace GrainKeeper.Core.Standby;
 
 /// <summary>
-/// Owns the epochs and the <see cref="Common.Standby.Lineage"/> of one tree. It chooses a leader's epoch, and states when
-/// a leader needs a later one. On the leader it stores what would otherwise be forgotten: a restore, and the promotions
-/// of a pair that ends.
+/// Owns the epochs and the <see cref="Common.Standby.Lineage"/> of one tree. It chooses a leader's epoch, and states
+/// when a leader needs a later one. On the leader it stores what would otherwise be forgotten: a restore, and the
+/// promotions of a pair that ends.
 /// </summary>
 /// <remarks>
 /// After a restore, the active ensemble of a pair stores the lineage only after its permission, because a write would
@@ -109,7 +109,8 @@ internal sealed class TreeLineage(
         || peer.CurrentEpoch.Value - ExpectedEpoch.Value >= EpochsOfOldRestore);
 
     private Epoch ExpectedEpoch => Epoch.Max(
-        Epoch.Max(state.LastApplied.Epoch, StoredEpochFloor.Read(state.Tree)), Epoch.Max(Lineage.FirstEpoch, DueLoss.Epoch));
+        Epoch.Max(state.LastApplied.Epoch, StoredEpochFloor.Read(state.Tree)),
+        Epoch.Max(Lineage.FirstEpoch, DueLoss.Epoch));
 
     /// <summary>A new tree has lost nothing, although it begins in a late epoch.</summary>
     private bool HasNewGap => IsDeclared

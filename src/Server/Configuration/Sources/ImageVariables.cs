@@ -216,7 +216,8 @@ internal sealed class ImageVariables(ConfigurationSources sources, List<Configur
         }
         else if (Directory.Exists(Path.Combine(volume, "version-2")))
         {
-            Warn(volume, $"contains ZooKeeper's data, but this server uses {directory}", "see docs/use/from-zookeeper.md#import-a-stopped-ensemble");
+            Warn(volume, $"contains ZooKeeper's data, but this server uses {directory}",
+                "see docs/use/from-zookeeper.md#import-a-stopped-ensemble");
         }
         else if (directory == DefaultDataDirectory && Directory.Exists(volume))
         {

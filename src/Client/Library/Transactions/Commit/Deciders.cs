@@ -5,7 +5,7 @@ using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Client.Transactions;
 
-/// <summary>A way in which the deciding write of an <see cref="ProgramCommitHost"/> reaches the tree.</summary>
+/// <summary>A way in which the deciding write of a <see cref="ProgramCommitHost"/> reaches the tree.</summary>
 internal interface IDecider
 {
     Decider Kind { get; }

@@ -6,7 +6,7 @@ using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;
 
-/// <summary>The participants of an <see cref="ProgramCommitHost"/>. It sends each request to all in parallel.</summary>
+/// <summary>The participants of a <see cref="ProgramCommitHost"/>. It sends each request to all in parallel.</summary>
 /// <param name="commit">The transaction.</param>
 internal sealed class EnlistedResources(ProgramCommitHost commit)
 {

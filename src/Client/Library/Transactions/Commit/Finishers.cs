@@ -3,7 +3,7 @@ using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;
 
-/// <summary>A way in which the participants of an <see cref="ProgramCommitHost"/> carry out its outcome.</summary>
+/// <summary>A way in which the participants of a <see cref="ProgramCommitHost"/> carry out its outcome.</summary>
 internal interface IFinisher
 {
     /// <summary>Whether the connections may be prepared before the commit begins.</summary>

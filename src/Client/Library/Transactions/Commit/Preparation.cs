@@ -6,7 +6,7 @@ using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Client.Transactions;
 
-/// <summary>Collects the votes of an <see cref="ProgramCommitHost"/>: those of its resources and open branches.</summary>
+/// <summary>Collects the votes of a <see cref="ProgramCommitHost"/>: of its resources and open branches.</summary>
 internal static class Preparation
 {
     /// <summary>Answers <see cref="CommitEffect.Prepare"/>.</summary>

@@ -7,7 +7,7 @@ using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Client.Transactions;
 
-/// <summary>The parent of the records in an <see cref="RecordStore"/>.</summary>
+/// <summary>The parent of the records in a <see cref="RecordStore"/>.</summary>
 /// <param name="Ids">The ids of its records.</param>
 /// <param name="Acl">The ACL of new records.</param>
 /// <param name="Stat">Its stat.</param>

@@ -8,7 +8,7 @@ using GrainKeeper.Contracts.Transactions;
 
 namespace GrainKeeper.Client.Transactions;
 
-/// <summary>Writes the record of an <see cref="ProgramCommitHost"/> while its program continues.</summary>
+/// <summary>Writes the record of a <see cref="ProgramCommitHost"/> while its program continues.</summary>
 /// <param name="commit">The transaction.</param>
 /// <param name="transaction">See <see cref="EnlistedTransactionRecord.Transaction"/>.</param>
 internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction)
