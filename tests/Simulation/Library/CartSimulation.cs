@@ -70,6 +70,7 @@ public sealed class CartSimulation
 
         _isFaulty = false;
         _root.Network.Heal();
+        _runner.CompleteRevocations();
         _runner.Run(10 * Second);
         AwaitEnd();
 

@@ -10,6 +10,8 @@ internal sealed class ProgramRunner(
     private const long Millisecond = EventLoop.Millisecond;
     private const long Second = EventLoop.Second;
 
+    private readonly List<(SimEnsemble World, long Session)> _revoked = [];
+
     /// <summary>Disturbs a program, or a server of a tree. Without outages, only the program's threads stall.</summary>
     public void Inject(LibraryProgram program, SimEnsemble world, bool hasOutages)
     {
@@ -42,9 +44,17 @@ internal sealed class ProgramRunner(
         apply();
     }
 
+    /// <summary>
+    /// Repeats each revocation at all servers. A server that has missed one keeps the session alive, and the leader
+    /// then ends it at its next write, which would be a fault after the faults.
+    /// </summary>
+    public void CompleteRevocations() => _revoked.ForEach(revoked =>
+        revoked.World.Servers.ForEach(server => server.Post(new ReplicaInput.RevokeSession(revoked.Session))));
+
     /// <summary>Ends a session as the administrator does. Some servers learn of it late, or never.</summary>
     private void Revoke(SimEnsemble world, long session)
     {
+        _revoked.Add((world, session));
         foreach (var server in world.Servers.Where(_ => random.Chance(0.7)))
         {
             loop.After(random.Pick([0, 0, 2]) * Second, () => server.Post(new ReplicaInput.RevokeSession(session)));
