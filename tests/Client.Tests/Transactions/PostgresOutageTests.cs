@@ -45,9 +45,9 @@ public sealed class PostgresOutageTests(PostgresOutageTests.Servers servers, Gra
     [InlineData("down,primary", Primary + ";Database=missing")]
     [InlineData("primary,down", Primary + ";Username=guarded;Password=wrong")]
     [InlineData("down,primary", Primary + ";Username=guarded")]
-    [InlineData("pooler", ";Username=pooled;Password=wrong")]
-    [InlineData("down,pooler", Primary + ";Username=pooled;Password=wrong")]
-    [InlineData("pooler", ";Username=pooled;Password=right;Database=unlisted")]
+    [InlineData("patient", ";Username=pooled;Password=wrong")]
+    [InlineData("down,patient", Primary + ";Username=pooled;Password=wrong")]
+    [InlineData("patient", ";Username=pooled;Password=right;Database=unlisted")]
     public async Task Refused_login_is_permanent_for_every_use(string hosts, string settings)
     {
         await using var source = NpgsqlDataSource.Create(servers.TextOf(hosts, settings));
@@ -249,6 +249,9 @@ public sealed class PostgresOutageTests(PostgresOutageTests.Servers servers, Gra
         private ExternalStoreProcess _standby = null!;
         private ExternalStoreProcess _pooler = null!;
 
+        /// <summary>Has no short limit for logins, which on a busy machine would precede a refusal.</summary>
+        private ExternalStoreProcess _patient = null!;
+
         internal static string[] Settings { get; } = ["max_prepared_transactions=50", "shared_buffers=2MB"];
 
         internal ExternalStoreProcess Primary { get; private set; } = null!;
@@ -268,11 +271,14 @@ public sealed class PostgresOutageTests(PostgresOutageTests.Servers servers, Gra
                 $"postgres = host=127.0.0.1 port={Primary.Port} user=gk\ndown = host=127.0.0.1 port={_down} user=gk",
                 "right",
                 "client_login_timeout = 0.2");
+            _patient = await ExternalStoreProcess.StartPgBouncerAsync(
+                $"postgres = host=127.0.0.1 port={Primary.Port} user=gk", "right", "client_login_timeout = 60");
         }
 
         public Task DisposeAsync()
         {
             _pooler.Dispose();
+            _patient.Dispose();
             _standby.Dispose();
             Primary.Dispose();
             return Task.CompletedTask;
@@ -307,6 +313,7 @@ public sealed class PostgresOutageTests(PostgresOutageTests.Servers servers, Gra
             "primary" => $"127.0.0.1:{Primary.Port}",
             "standby" => $"127.0.0.1:{_standby.Port}",
             "pooler" => $"127.0.0.1:{_pooler.Port}",
+            "patient" => $"127.0.0.1:{_patient.Port}",
             "down" => $"127.0.0.1:{_down}",
 
             // The label is too long for DNS, so the resolver fails without a query.
