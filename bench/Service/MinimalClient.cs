@@ -6,9 +6,7 @@ using System.Net;
 using System.Net.Sockets;
 using System.Runtime.InteropServices;
 using System.Text;
-using GrainKeeper.Common.Jute;
 using GrainKeeper.Core.Jute;
-using GrainKeeper.Core.Tree;
 using ErrorCode = GrainKeeper.Core.Jute.ErrorCode;
 
 namespace GrainKeeper.Benchmarks.Service;
@@ -20,11 +18,16 @@ namespace GrainKeeper.Benchmarks.Service;
 internal sealed class MinimalClient(Socket socket) : IStore
 {
     private const int SessionTimeout = 30_000;
+    private const int NotificationXid = -1;
+    private const int ReplyHeaderSize = 16;
 
     private readonly ArrayBufferWriter<byte> _output = new();
     private readonly ConcurrentQueue<TaskCompletionSource<byte[]?>> _replies = new();
     private TaskCompletionSource? _watch;
     private int _xid;
+
+    /// <summary>One entry with all permissions for <c>world:anyone</c>.</summary>
+    private static ReadOnlySpan<byte> OpenAcl => "\0\0\0\u0001\0\0\0\u001f\0\0\0\u0005world\0\0\0\u0006anyone"u8;
 
     public static async Task<IStore> ConnectAsync(string server)
     {
@@ -73,10 +76,11 @@ internal sealed class MinimalClient(Socket socket) : IStore
 
     private static string? FindPredecessor(byte[] listing, byte[] own)
     {
-        var reader = new JuteReader(listing);
-        scoped ReadOnlySpan<byte> best = [];
-        foreach (var name in StringVector.Read(ref reader))
+        ReadOnlySpan<byte> best = [];
+        for (var rest = listing.AsSpan(sizeof(int)); !rest.IsEmpty;)
         {
+            ReadOnlySpan<byte> name = rest.Slice(sizeof(int), BinaryPrimitives.ReadInt32BigEndian(rest));
+            rest = rest[(sizeof(int) + name.Length)..];
             best = name.SequenceCompareTo(own) < 0 && name.SequenceCompareTo(best) > 0 ? name : best;
         }
 
@@ -90,26 +94,28 @@ internal sealed class MinimalClient(Socket socket) : IStore
         var reply = new TaskCompletionSource<byte[]?>(TaskCreationOptions.RunContinuationsAsynchronously);
         lock (_output)
         {
-            var (start, writer) = (_output.WrittenCount, new JuteWriter(_output));
-            writer.WriteInt(0);
-            new RequestHeader(++_xid, type).Write(writer);
-            writer.WriteString(path);
+            var start = _output.WrittenCount;
+            WriteInt(0);
+            WriteInt(++_xid);
+            WriteInt((int)type);
+            WriteInt(Encoding.UTF8.GetByteCount(path));
+            Encoding.UTF8.GetBytes(path, _output);
             switch (type)
             {
                 case OpCode.Create:
-                    writer.WriteBuffer(data);
-                    AclJuteConverter.Write(writer, AclList.Open);
-                    writer.WriteInt((int)mode);
+                    WriteBuffer(data);
+                    _output.Write(OpenAcl);
+                    WriteInt((int)mode);
                     break;
                 case OpCode.SetData:
-                    writer.WriteBuffer(data);
-                    writer.WriteInt(-1);
+                    WriteBuffer(data);
+                    WriteInt(-1);
                     break;
                 case OpCode.Delete:
-                    writer.WriteInt(-1);
+                    WriteInt(-1);
                     break;
                 default:
-                    writer.WriteBool(watch);
+                    _output.Write([watch ? (byte)1 : (byte)0]);
                     break;
             }
 
@@ -120,6 +126,18 @@ internal sealed class MinimalClient(Socket socket) : IStore
         }
 
         return reply.Task;
+    }
+
+    private void WriteInt(int value)
+    {
+        BinaryPrimitives.WriteInt32BigEndian(_output.GetSpan(sizeof(int)), value);
+        _output.Advance(sizeof(int));
+    }
+
+    private void WriteBuffer(ReadOnlySpan<byte> data)
+    {
+        WriteInt(data.Length);
+        _output.Write(data);
     }
 
     private void Flush()
@@ -160,20 +178,19 @@ internal sealed class MinimalClient(Socket socket) : IStore
 
     private void Complete(ReadOnlySpan<byte> frame)
     {
-        var reader = new JuteReader(frame);
-        var header = ReplyHeader.Read(ref reader);
-        if (header.Error is not (ErrorCode.Ok or ErrorCode.NoNode or ErrorCode.NodeExists))
+        var error = (ErrorCode)BinaryPrimitives.ReadInt32BigEndian(frame[(ReplyHeaderSize - sizeof(int))..]);
+        if (error is not (ErrorCode.Ok or ErrorCode.NoNode or ErrorCode.NodeExists))
         {
-            throw new IOException($"a request has failed with {header.Error}");
+            throw new IOException($"a request has failed with {error}");
         }
 
-        if (header.Xid == ReservedXid.Notification)
+        if (BinaryPrimitives.ReadInt32BigEndian(frame) == NotificationXid)
         {
             _watch!.SetResult();
         }
         else if (_replies.TryDequeue(out var reply))
         {
-            reply.SetResult(header.Error == ErrorCode.Ok ? frame[ReplyHeader.Size..].ToArray() : null);
+            reply.SetResult(error == ErrorCode.Ok ? frame[ReplyHeaderSize..].ToArray() : null);
         }
     }
 }
