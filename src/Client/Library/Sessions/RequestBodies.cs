@@ -114,7 +114,7 @@ internal static class RequestBodies
         var body = new ArrayBufferWriter<byte>(32 + path.Length);
         new HistoryRequest(path, recursive, after, upTo, max).Write(new JuteWriter(body));
 
-        // Tells a server of 0.10.0 that this client reads the gaps at the end of the reply.
+        // A server of 0.10.0 needs this flag, which means that the client reads the gaps at the end of the reply.
         new JuteWriter(body).WriteBool(true);
         return body.WrittenMemory;
     }
