@@ -93,7 +93,7 @@ public sealed class DemoTests(ITestOutputHelper output) : IDisposable
     public async Task Servers_of_a_killed_demo_stop_by_themselves()
     {
         using var demo = Start();
-        await demo.WaitForLineAsync(l => l.Contains("Server 1 starts", StringComparison.Ordinal), Limit);
+        await demo.WaitForLineAsync(l => l.Contains("Servers 1 and 2 start", StringComparison.Ordinal), Limit);
         Assert.NotEmpty(Servers());
         await demo.KillAsync();
         await Eventually.Is(() => Servers().Count == 0, "the servers stop", 90_000, () => demo.Tail);

@@ -31,7 +31,7 @@ internal static class DemoCommand
         var hasPassed = false;
         try
         {
-            await new DemoStory(ensemble, writes, commits).RunAsync();
+            await new DemoStory(ensemble, writes, commits).RunAsync(keepsServers: !exits);
             hasPassed = true;
             if (!exits)
             {

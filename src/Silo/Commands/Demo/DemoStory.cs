@@ -10,18 +10,14 @@ namespace GrainKeeper.Silo.Commands.Demo;
 /// <summary>The steps of the demo. Each throws a <see cref="DemoException"/> if its result is wrong.</summary>
 internal sealed class DemoStory(DemoEnsemble ensemble, DemoWrites writes, DemoCommits commits)
 {
-    public async Task RunAsync()
+    /// <param name="keepsServers">Whether all servers must run after the last step, which kills two.</param>
+    public async Task RunAsync(bool keepsServers)
     {
         var watch = Stopwatch.StartNew();
         Console.WriteLine("Five servers: Orleans silos, one per process. Each ✓ is checked against them.");
 
         Heading("1. Leader election", "FastLeaderElectionGrain");
-        for (var number = 1; number <= DemoEnsemble.Size; number++)
-        {
-            await ensemble.StartAsync(number);
-            var result = await (number < DemoEnsemble.Majority ? ReadVotesAsync(number) : ReadLeaderAsync(number));
-            Result($"Server {number} starts. {result}");
-        }
+        await ElectAsync();
 
         Heading("2. Atomic broadcast", "ZNodeTreeGrain");
         var written = await writes.WriteAsync();
@@ -46,18 +42,39 @@ internal sealed class DemoStory(DemoEnsemble ensemble, DemoWrites writes, DemoCo
         await RestartAsync();
         await commits.RunAsync(CommitProtocol.ThreePhase, DemoFault.Crash);
         await commits.RunAsync(CommitProtocol.PaxosCommit, DemoFault.Crash);
-        await RestartAsync();
+        if (keepsServers)
+        {
+            await RestartAsync();
+        }
+
         Console.WriteLine();
         Console.WriteLine($"All checks passed in {watch.Elapsed.TotalSeconds:0} s.");
     }
 
-    private async Task<string> ReadVotesAsync(int newest)
+    /// <summary>A start keeps one processor busy for seconds, so servers with the same part start together.</summary>
+    private async Task ElectAsync()
     {
-        await ensemble.UntilAsync($"the votes for server {newest}", async () =>
+        await ensemble.StartAsync(1, 2);
+        await CheckVotesAsync();
+        Result("Servers 1 and 2 start. Each votes for itself, and looks for a leader.");
+        Result("Then both vote for 2, the higher id, but 2 of 5 are no majority.");
+
+        await ensemble.StartAsync(3);
+        Result($"Server 3 starts. With 3 of 5 votes, it is leading in epoch {await CheckLeaderAsync()}.");
+
+        await ensemble.StartAsync(4, 5);
+        await CheckLeaderAsync();
+        Result("Servers 4 and 5 start. They follow server 3, although their ids are higher.");
+    }
+
+    private async Task CheckVotesAsync()
+    {
+        (int Voter, int Candidate)[] votes = [(1, 1), (2, 2), (1, 2)];
+        await ensemble.UntilAsync("the votes of servers 1 and 2", async () =>
         {
             var events = (await ensemble.GetAsync("elections", DashboardJson.Default.TraceView)).Events;
-            return ensemble.Running.All(n => events.Any(
-                e => e.Server == n && e.What.Contains($"votes ({newest},", StringComparison.Ordinal)));
+            return votes.All(v => events.Any(
+                e => e.Server == v.Voter && e.What.Contains($"votes ({v.Candidate},", StringComparison.Ordinal)));
         });
         foreach (var number in ensemble.Running)
         {
@@ -67,19 +84,14 @@ internal sealed class DemoStory(DemoEnsemble ensemble, DemoWrites writes, DemoCo
                 async () => (role = (await ensemble.StatusAsync(number)).Role) != ServerRole.Stopped);
             ThrowUnless(role == ServerRole.Looking, $"server {number} is {role} without a majority");
         }
-
-        return newest == 1
-            ? "It votes for itself, and keeps looking for a leader."
-            : $"Both vote for {newest}, the higher id, but {newest} of 5 are no majority.";
     }
 
-    private async Task<string> ReadLeaderAsync(int newest)
+    /// <returns>The epoch in which server 3 leads.</returns>
+    private async Task<int> CheckLeaderAsync()
     {
         var (leader, epoch) = await ensemble.AwaitLeaderAsync();
         ThrowUnless(leader == DemoEnsemble.Majority, $"server {leader} was elected instead of server 3");
-        return newest == leader
-            ? $"With 3 of 5 votes, it is leading in epoch {epoch}."
-            : $"It is following server {leader}, although its own id is higher.";
+        return epoch;
     }
 
     private async Task RestartAsync()
