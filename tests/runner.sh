@@ -1,7 +1,7 @@
 # Sourced by ./test. Runs test projects in parallel, and prints a summary with their times.
 export DOTNET_CLI_TELEMETRY_OPTOUT=1 DOTNET_NOLOGO=1 DOTNET_CLI_UI_LANGUAGE=en
 
-# Profile-guided optimization pays off only after minutes. Without it, a newly started compiler builds everything in two thirds of the time.
+# Profile-guided optimization pays off only after minutes.
 export DOTNET_TieredPGO=0
 
 # By default the runtime maps all code that it generates twice, which takes a tenth of a server's start.
@@ -25,8 +25,7 @@ command -v flock >/dev/null || refuse "The tests run on Linux, and need flock fr
 # build WHAT OPTION...: builds with one shared compiler process for all projects. By default, an environment with UseSharedCompilation=false starts a new compiler for each project, which takes more than twice as long. There, the shared process is stopped after the build.
 build() {
   local status=0
-  # The compiler and MSBuild recompile only their methods with 1,024 (0x400) calls. Others do not repay it.
-  DOTNET_TC_CallCountThreshold=400 dotnet build "$1" -c Release -v q -p:UseSharedCompilation=true "${@:2}" || status=$?
+  packaging/build-quickly "$@" || status=$?
   [ "${UseSharedCompilation:-}" != false ] || dotnet build-server shutdown --vbcscompiler >/dev/null 2>&1
   return $status
 }
