@@ -72,8 +72,16 @@ public sealed class VersionTests : IDisposable
         Commit();
         Assert.Equal("0.11.0-dev.1", Run(
             "env", "-u", "ReleaseVersion", "dotnet", "msbuild", Targets, "-t:DecideVersion",
-            "-p:OS=Windows_NT;DecideVersion=true", "-getProperty:PackageVersion"));
+            "-p:OS=Windows_NT", "-getProperty:PackageVersion"));
     }
+
+    // Servers would refuse the client as too old.
+    [Fact]
+    [Trait("Tier", "Full")]
+    public void Version_of_a_program_that_references_the_client_project_does_not_replace_ours() =>
+        Assert.Equal("1.2.3", Run(
+            "dotnet", "msbuild", Path.Combine(Repository.Root, "src/Client/Library"), "-t:GetAssemblyVersion",
+            "-p:Version=0.3.1;ReleaseVersion=1.2.3", "-getProperty:Version"));
 
     [Theory]
     [Trait("Tier", "Full")]
