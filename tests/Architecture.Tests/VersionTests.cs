@@ -81,7 +81,7 @@ public sealed class VersionTests : IDisposable
     public void Version_of_a_program_that_references_the_client_project_does_not_replace_ours() =>
         Assert.Equal("1.2.3", Run(
             "dotnet", "msbuild", Path.Combine(Repository.Root, "src/Client/Library"), "-t:GetAssemblyVersion",
-            "-p:Version=0.3.1;ReleaseVersion=1.2.3", "-getProperty:Version"));
+            "-p:Version=0.3.1;InformationalVersion=0.3.2;ReleaseVersion=1.2.3", "-getProperty:InformationalVersion"));
 
     [Theory]
     [Trait("Tier", "Full")]
