@@ -26,10 +26,10 @@ public static class DefaultSeeds
     public const int Client = 160;
 
     /// <summary>Applications with locks and transactions.</summary>
-    public const int Applications = 620;
+    public const int Applications = 700;
 
     /// <summary>Orders in databases that are restored.</summary>
-    public const int Restores = 500;
+    public const int Restores = 610;
 
     /// <summary>Carts of several calls to a service.</summary>
     public const int Carts = 100;
@@ -38,7 +38,7 @@ public static class DefaultSeeds
     public const int Reads = 200;
 
     /// <summary>A bank of participant grains.</summary>
-    public const int Grains = 150;
+    public const int Grains = 190;
 
     /// <summary>Migrations from ZooKeeper.</summary>
     public const int Migration = 80;
