@@ -13,9 +13,13 @@ public sealed class ServerStartTests(StandaloneServerFixture other) : IClassFixt
     private const int CannotStart = 3;
 
     [Fact]
-    public void Server_starts_with_one_worker_thread_per_two_processors()
+    public async Task Server_starts_with_one_worker_thread_per_two_processors()
     {
-        Assert.Matches($"Server 1 of 1 .* worker threads from {Math.Max(1, Environment.ProcessorCount / 2)}\\.", other.Ensemble[1].Output);
+        // A server can answer before it has logged its start.
+        var (line, _) = await other.Ensemble[1].WaitForLineAsync(
+            l => l.Contains("Server 1 of 1 ", StringComparison.Ordinal), TimeSpan.FromSeconds(90));
+        Assert.EndsWith(
+            $" worker threads from {Math.Max(1, Environment.ProcessorCount / 2)}.", line, StringComparison.Ordinal);
     }
 
     [Fact]

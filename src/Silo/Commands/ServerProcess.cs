@@ -67,6 +67,8 @@ internal static partial class ServerProcess
     private static async Task<IPEndPoint?> RunAsync(
         ServerConfiguration configuration, LogLevel? level, bool supervised, Action<ISiloBuilder>? configure)
     {
+        // A slow disk can enlarge the pool during the start.
+        ThreadPool.GetMinThreads(out var threads, out _);
         var watch = Stopwatch.StartNew();
         using var held = ServerLock.Take(configuration);
         StartupDiagnostics.CheckPorts(configuration);
@@ -128,7 +130,6 @@ internal static partial class ServerProcess
         }
 
         var own = configuration.SelfEntry;
-        ThreadPool.GetMinThreads(out var threads, out _);
         LogRunning(
             logger, own.Id, configuration.Servers.Count, configuration.ClusterId, own.Host, own.SiloPort, own.GatewayPort,
             configuration.Clients.ClientPort?.ToString(System.Globalization.CultureInfo.InvariantCulture) ?? "none", configuration.LogDirectory, watch.ElapsedMilliseconds, threads);
