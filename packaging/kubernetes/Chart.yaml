@@ -1,5 +1,5 @@
 apiVersion: v2
 name: grainkeeper
 description: An ensemble of GrainKeeper servers with TLS
-version: 0.11.0
-appVersion: 0.11.0
+version: 0.12.0
+appVersion: 0.12.0

@@ -128,7 +128,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: "grainkeeper", grainkeeper/ensemble: "grainkeeper" }
       containers:
         - name: grainkeeper
-          image: grainkeeper:0.11.0
+          image: grainkeeper:0.12.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -17,10 +17,10 @@ public sealed class VersionTests : IDisposable
     [Fact]
     public void Version_is_derived_from_git_tags_and_kept_in_archives()
     {
-        Assert.Equal("0.11.0-dev", Run("sh", "packaging/version"));
+        Assert.Equal("0.12.0-dev", Run("sh", "packaging/version"));
         Run("git", "init", "-q");
         Run("git", "add", "-A");
-        Assert.Equal("0.11.0-dev.1", Commit());
+        Assert.Equal("0.12.0-dev.1", Commit());
 
         // Release candidates are ordered numerically and precede their release. Other tags are ignored.
         string[] tags = ["v1.2.3-rc.9", "v1.2.3-rc.10", "v1.2", "vnext"];
@@ -44,12 +44,12 @@ public sealed class VersionTests : IDisposable
         Commit();
         var release = Run("git", "rev-parse", "HEAD");
         Run("sed", "-i", $"s/^released_commit=.*/released_commit={release}/", "packaging/version");
-        Assert.Equal("0.10.0", Run("sh", "packaging/version"));
+        Assert.Equal("0.11.0", Run("sh", "packaging/version"));
 
-        Assert.Equal("0.11.0-dev.1", Commit());
-        Assert.Equal("0.11.0-dev.1 0.11.0-dev", Tag());
+        Assert.Equal("0.12.0-dev.1", Commit());
+        Assert.Equal("0.12.0-dev.1 0.12.0-dev", Tag());
         Run("git", "tag", "-d", "v0.2.0");
-        Assert.Equal("0.11.0-dev.1 0.11.0-dev", Tag());
+        Assert.Equal("0.12.0-dev.1 0.12.0-dev", Tag());
     }
 
     [Fact]
@@ -59,7 +59,7 @@ public sealed class VersionTests : IDisposable
         Run("git", "add", "-A");
         Commit();
         Run("git", "clone", "-q", "-c", "core.autocrlf=true", ".", "windows");
-        Assert.Equal("0.11.0-dev.1", Run("sh", "windows/packaging/version"));
+        Assert.Equal("0.12.0-dev.1", Run("sh", "windows/packaging/version"));
     }
 
     [Fact]
@@ -70,7 +70,7 @@ public sealed class VersionTests : IDisposable
         File.Copy(Path.Combine(Repository.Root, Targets), Path.Combine(_clone, Targets));
         Run("git", "init", "-q");
         Commit();
-        Assert.Equal("0.11.0-dev.1", Run(
+        Assert.Equal("0.12.0-dev.1", Run(
             "env", "-u", "ReleaseVersion", "dotnet", "msbuild", Targets, "-t:DecideVersion",
             "-p:OS=Windows_NT", "-getProperty:PackageVersion"));
     }

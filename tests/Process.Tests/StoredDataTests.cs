@@ -50,7 +50,7 @@ public sealed partial class StoredDataTests
     public void Each_release_has_a_fixture()
     {
         Assert.Superset(
-            Enumerable.Range(1, 10).Select(minor => $"0.{minor}.0").ToHashSet(), Fixtures.Releases.ToHashSet());
+            Enumerable.Range(1, 11).Select(minor => $"0.{minor}.0").ToHashSet(), Fixtures.Releases.ToHashSet());
         Assert.All(Fixtures.Releases, release => Assert.True(
             File.Exists(Fixtures.PathOf(release, "data.tar.gz")),
             $"{release} has no fixture: run tests/Fixtures/freeze.py {release} COMMIT"));

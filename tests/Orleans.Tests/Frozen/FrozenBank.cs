@@ -38,7 +38,7 @@ internal sealed class FrozenBank(IHost host) : IAsyncDisposable
             var values = FrozenValues.SerializerOf(format, bank.Services).Serialize(FrozenValues.Of(format));
             await File.WriteAllBytesAsync(Path.Combine(folder, "values"), values.ToArray());
             bank.Services.GetRequiredService<FileGrainStorage>().KeepsPrepared = true;
-            await using var transaction = await bank.EnlistAsync("prepared", 7);
+            await using var transaction = await bank.EnlistAsync("prepared", 7, new() { WaitForParticipants = false });
             await transaction.CommitOrThrowAsync();
         }
     }
@@ -86,9 +86,9 @@ internal sealed class FrozenBank(IHost host) : IAsyncDisposable
         await ((IAsyncDisposable)host).DisposeAsync();
     }
 
-    private async Task<TransactionBuilder> EnlistAsync(string key, int amount)
+    private async Task<TransactionBuilder> EnlistAsync(string key, int amount, TransactionSettings? settings = null)
     {
-        var transaction = await Client.Transactions.BeginAsync();
+        var transaction = await Client.Transactions.BeginAsync(settings);
         await transaction.EnlistAsync(
             Services.GetRequiredService<GrainTransactions>(),
             () => Grains.GetGrain<IFrozenEnlistedGrain>(key).Add(amount));
