@@ -65,8 +65,7 @@ internal sealed class GrainKeeperStore(GrainKeeperClient client, string server) 
             await update.ExecuteNonQueryAsync();
         }
 
-        var outcome = await transaction.CommitAsync();
-        _ = outcome as TransactionOutcome.Committed ?? throw new InvalidOperationException($"no commit: {outcome}");
+        await transaction.CommitOrThrowAsync();
     }
 }
 

@@ -29,7 +29,7 @@ bank.MapPost("/pay", async (IGrainKeeperClient keeper, string? from, string to, 
         transaction.Grain(from, new Payment(-amount));
     }
 
-    return await transaction.CommitAsync() switch
+    return await transaction.TryCommitAsync() switch
     {
         TransactionOutcome.Committed => "committed",
         TransactionOutcome.Aborted aborted => $"aborted: {aborted.Reason}",

@@ -22,7 +22,7 @@ internal sealed class OrderNumbers(IDistributedLockProvider locks, IGrainKeeperC
         // A suspended process may have lost the lock. Another store would compare Holding.FencingToken instead.
         var isHeld = new TreeOperation.Check(((GrainKeeperLockHandle)handle).Holding.Path, -1);
         var write = new TreeOperation.SetData(Path, Encoding.UTF8.GetBytes($"{next}"));
-        var result = await client.MultiAsync([isHeld, write], lost);
+        var result = await client.TryMultiAsync([isHeld, write], lost);
         return result.Succeeded ? next : throw new LockLostException("the lock was lost before the order was stored");
     }
 }

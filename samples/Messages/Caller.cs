@@ -49,7 +49,7 @@ internal sealed class Caller(IServiceProvider services, NpgsqlDataSource databas
 
             // The service has prepared. Its action is lost with its process, and its recovery worker commits the rows.
             await (order % 300 == 299 ? service.KillAndStartAsync() : Task.CompletedTask);
-            await (order % 10 == 0 ? Task.CompletedTask : transaction.CommitOrThrowAsync(token));
+            await (order % 10 == 0 ? Task.CompletedTask : transaction.CommitAsync(token));
         }
         catch (Exception e) when (e is HttpRequestException or GrainKeeperException)
         {

@@ -51,6 +51,6 @@ internal sealed class OrderService(IGrainKeeperClient client, Shop shop, ILogger
         await stock.Items.Where(i => i.Id == item).ExecuteUpdateAsync(i => i.SetProperty(p => p.Pieces, p => p.Pieces - 1), cancellationToken);
         orders.Add(new Order { Item = item, Paid = price });
         await orders.SaveChangesAsync(cancellationToken);
-        return await transaction.CommitAsync(cancellationToken);
+        return await transaction.TryCommitAsync(cancellationToken);
     }
 }

@@ -50,11 +50,11 @@ internal sealed class Bank(ConnectString servers, string? credentials) : IAsyncD
             transaction
                 .Tree(from.Tree, new TreeOperation.SetData(from.Path, Bytes(source.Balance - amount), source.Version))
                 .Tree(to.Tree, new TreeOperation.SetData(to.Path, Bytes(target.Balance + amount), target.Version));
-            var outcome = await transaction.CommitAsync();
+            var outcome = await transaction.TryCommitAsync();
             if (outcome is TransactionOutcome.InDoubt)
             {
                 // There was no outcome within the timeout. A transaction runs at most once under its id, so it is safe to submit it again.
-                outcome = await transaction.CommitAsync();
+                outcome = await transaction.TryCommitAsync();
             }
 
             switch (outcome)

@@ -35,7 +35,7 @@ public sealed class CacheCostTests : RecipeTest
         }
 
         Assert.InRange(_reads, 0, 6);
-        await client.MultiAsync([.. Enumerable.Range(0, 170).Select(i => new TreeOperation.Delete($"/a/g/{i}"))]);
+        await client.TryMultiAsync([.. Enumerable.Range(0, 170).Select(i => new TreeOperation.Delete($"/a/g/{i}"))]);
         await AfterPauseAsync(() => !cache.Current.IsStale);
         Assert.Equal(Enumerable.Range(170, 130).Select(i => $"{i}"), cache.Current.ChildrenOf("/a/g").Select(NameOf));
     }
@@ -85,7 +85,7 @@ public sealed class CacheCostTests : RecipeTest
 
         await client.SetAclAsync("/a/old", SubtreeCacheTests.Unreadable);
         var hidden = new TreeOperation.Create("/a/old", default, Acl: SubtreeCacheTests.Unreadable);
-        await client.MultiAsync([new TreeOperation.Delete("/a/old"), hidden]);
+        await client.TryMultiAsync([new TreeOperation.Delete("/a/old"), hidden]);
 
         var snapshot = await cache.GetAsync();
         Assert.Equal((null, "/a/old"), (snapshot.Find("/a/old"), Assert.Single(snapshot.Unreadable)));
@@ -103,7 +103,7 @@ public sealed class CacheCostTests : RecipeTest
         await client.CreateAsync("/a/secret", acl: SubtreeCacheTests.Unreadable);
         Assert.Equal(["/a/secret"], (await cache.GetAsync()).Unreadable);
         await client.SetAclAsync("/a/withdrawn", SubtreeCacheTests.Unreadable);
-        await client.MultiAsync([new TreeOperation.Delete("/a/secret"), new TreeOperation.Delete("/a/withdrawn")]);
+        await client.TryMultiAsync([new TreeOperation.Delete("/a/secret"), new TreeOperation.Delete("/a/withdrawn")]);
 
         var snapshot = await cache.GetAsync();
         Assert.Equal((Keys + 2, 0), (snapshot.Nodes.Count, snapshot.Unreadable.Count));
@@ -169,12 +169,12 @@ public sealed class CacheCostTests : RecipeTest
         if (isReplaced)
         {
             var create = new TreeOperation.Create("/a/g/2", default, Acl: SubtreeCacheTests.Unreadable);
-            await client.MultiAsync([new TreeOperation.Delete("/a/g/2"), create, change]);
+            await client.TryMultiAsync([new TreeOperation.Delete("/a/g/2"), create, change]);
         }
         else
         {
             await client.SetAclAsync("/a/g/2", SubtreeCacheTests.Unreadable);
-            await client.MultiAsync([change]);
+            await client.TryMultiAsync([change]);
         }
 
         await Eventually.Is(() => provider.Problem?.Contains("stale because of /a/g/2") == true, "the report");
@@ -236,7 +236,7 @@ public sealed class CacheCostTests : RecipeTest
     private async Task<GrainKeeperClient> CreateTreeAsync()
     {
         var client = await ConnectAsync(LoopbackReplica.Options() with { SessionTimeout = TimeSpan.FromSeconds(60) });
-        await client.MultiAsync([
+        await client.TryMultiAsync([
             new TreeOperation.Create("/a", default),
             new TreeOperation.Create("/a/g", default),
             .. Enumerable.Range(0, Keys).Select(i => new TreeOperation.Create($"/a/g/{i}", new byte[100]))]);

@@ -145,7 +145,7 @@ public sealed class OperationTests : IAsyncLifetime
     [Fact]
     public async Task Multi_applies_all_operations_or_none()
     {
-        var done = await _client.MultiAsync(
+        var done = await _client.TryMultiAsync(
         [
             new TreeOperation.Create("/m", "1"u8.ToArray()),
             new TreeOperation.SetData("/m", "22"u8.ToArray(), 0),
@@ -158,7 +158,7 @@ public sealed class OperationTests : IAsyncLifetime
         Assert.Equal(["/m", null, "/m/s-0000000000", null, null], done.Results.Select(r => r.Path));
         Assert.Equal(2, done.Results[1].Stat!.Value.DataLength);
 
-        var failed = await _client.MultiAsync(
+        var failed = await _client.TryMultiAsync(
             [new TreeOperation.Create("/n", default), new TreeOperation.Check("/m", 7), new TreeOperation.Delete("/m")]);
         Assert.Equal((false, 1), (failed.Succeeded, failed.FailedAt));
         Assert.Equal([ErrorCode.Ok, ErrorCode.BadVersion, ErrorCode.RuntimeInconsistency], failed.Results.Select(r => r.Error));
@@ -262,7 +262,7 @@ public sealed class OperationTests : IAsyncLifetime
         Assert.Equal("/x", (await inside.CreateAsync("/x", mode: CreateMode.Ephemeral)).Path);
         Assert.Equal(["x"], (await inside.GetChildrenAsync("/")).Names);
         Assert.Equal(["/x"], await inside.GetEphemeralsAsync());
-        Assert.Equal("/y", (await inside.MultiAsync([new TreeOperation.Create("/y", default)])).Results[0].Path);
+        Assert.Equal("/y", (await inside.TryMultiAsync([new TreeOperation.Create("/y", default)])).Results[0].Path);
         Assert.Equal(["x", "y"], Children("/app").Order());
         Assert.Equal("/x", (await happened.Task.WaitAsync(TimeSpan.FromSeconds(30))).Path);
     }

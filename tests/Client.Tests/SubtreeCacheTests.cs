@@ -37,7 +37,7 @@ public sealed class SubtreeCacheTests : RecipeTest
     {
         var client = await ConnectAsync();
         string[] paths = ["/a", "/a/b", "/a/b/c"];
-        await client.MultiAsync([.. paths.Select(path => new TreeOperation.Create(path, new byte[1]))]);
+        await client.TryMultiAsync([.. paths.Select(path => new TreeOperation.Create(path, new byte[1]))]);
         var copy = new SubtreeCopy("/a", new());
 
         copy.OnEvent(new WatchEvent(Core.Watches.WatchEventType.NodeDataChanged, "/a/b", client.LastZxid));
@@ -93,12 +93,12 @@ public sealed class SubtreeCacheTests : RecipeTest
     {
         var client = await ConnectAsync();
         string[] paths = ["/a", "/a/secret", "/a/secret/below"];
-        await client.MultiAsync([.. paths.Select(path => new TreeOperation.Create(path, default))]);
+        await client.TryMultiAsync([.. paths.Select(path => new TreeOperation.Create(path, default))]);
         await using var cache = new SubtreeCache(client, "/a", new() { CheckInterval = TimeSpan.FromSeconds(1) });
         await cache.GetAsync();
 
         await client.SetAclAsync("/a/secret", Unreadable);
-        await client.MultiAsync([.. paths.Select(path => new TreeOperation.SetData(path, "new"u8.ToArray()))]);
+        await client.TryMultiAsync([.. paths.Select(path => new TreeOperation.SetData(path, "new"u8.ToArray()))]);
 
         var snapshot = await cache.GetAsync();
         Assert.Equal(("new", paths[1]), (Assert.Single(snapshot.Nodes).GetText(), Assert.Single(snapshot.Unreadable)));

@@ -45,7 +45,8 @@ public sealed class WatchResumptionTests : IAsyncLifetime
             // events may occur: the client receives them later.
             await Eventually.Is(() => _replica.Status.Watches == 0 || expected.Count + 3 - streamed.Count <= 20 || reading.IsCompleted, "space in the stream");
             var path = $"/w/{i}";
-            var created = await writer.MultiAsync([new TreeOperation.Create(path, new byte[1]), new TreeOperation.SetData(path, new byte[2])]);
+            var created = await writer.TryMultiAsync(
+                [new TreeOperation.Create(path, new byte[1]), new TreeOperation.SetData(path, new byte[2])]);
             var zxid = created.Results[0].Stat!.Value.Czxid;
             expected.Add((WatchEventType.NodeCreated, path, zxid));
             expected.Add((WatchEventType.NodeDataChanged, path, zxid));

@@ -33,7 +33,8 @@ public sealed class WriteResendTests : IAsyncLifetime
         var set = client.SetDataAsync("/n", new byte[1]);
         var conditional = client.SetDataAsync("/n", new byte[2], version: 1);
         var failed = client.DeleteAsync("/n", version: 1);
-        var multi = client.MultiAsync([new TreeOperation.SetData("/n", new byte[3]), new TreeOperation.Delete("/none")]);
+        var multi = client.TryMultiAsync(
+            [new TreeOperation.SetData("/n", new byte[3]), new TreeOperation.Delete("/none")]);
         var read = client.GetDataAsync("/n");
         await Eventually.Is(() => _replica.Requests >= before + 6, "all requests at the server");
         _replica.BreakAll();

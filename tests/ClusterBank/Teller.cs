@@ -110,7 +110,7 @@ internal sealed class Teller(
 
         await InsertAsync();
         transaction.Tree("root", TreeOperation.CreateText($"/receipts/{id}", string.Empty));
-        return (await transaction.CommitAsync()).GetType().Name;
+        return (await transaction.TryCommitAsync()).GetType().Name;
 
         async Task MoveAsync()
         {

@@ -245,7 +245,7 @@ public sealed class BackupTests : IAsyncLifetime, IDisposable
             var payment = (await client.Transactions.BeginAsync(cancellationToken: CancellationToken.None))
                 .Tree("root", new TreeOperation.SetData($"/{payer}", Bytes(Amount - paid)))
                 .Tree("second", new TreeOperation.SetData($"/{payer}", Bytes(Amount + paid)));
-            Assert.IsType<TransactionOutcome.Committed>(await payment.CommitAsync(CancellationToken.None));
+            Assert.IsType<TransactionOutcome.Committed>(await payment.TryCommitAsync(CancellationToken.None));
         }
     }
 
@@ -274,7 +274,7 @@ public sealed class BackupTests : IAsyncLifetime, IDisposable
                 operations.Add(new TreeOperation.Delete($"/n/{written - 10}"));
             }
 
-            Assert.True((await client.MultiAsync(operations, CancellationToken.None)).Succeeded);
+            Assert.True((await client.TryMultiAsync(operations, CancellationToken.None)).Succeeded);
         }
 
         return written;

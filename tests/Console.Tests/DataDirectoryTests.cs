@@ -19,7 +19,8 @@ public sealed class DataDirectoryTests : IAsyncLifetime
         await using (var client = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions))
         {
             await client.CreateAsync("/a", "secret"u8.ToArray());
-            await client.MultiAsync([new TreeOperation.Create("/a/b", default), new TreeOperation.Create("/c", default)]);
+            await client.TryMultiAsync(
+                [new TreeOperation.Create("/a/b", default), new TreeOperation.Create("/c", default)]);
             Assert.Equal(0, (await Gk.RunAsync(["log", "list", _silo.DataDirectory])).Code);
             await client.SetDataAsync("/a", default);
         }

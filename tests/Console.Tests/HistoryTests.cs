@@ -120,7 +120,8 @@ public sealed class HistoryTests(SharedSilo silo) : IClassFixture<SharedSilo>, I
         await client.CreateAsync("/p");
         for (var i = 0; i < 20; i++)
         {
-            await client.MultiAsync([new TreeOperation.SetData("/p", new[] { (byte)i }), new TreeOperation.Create($"/p/{i}", default)]);
+            await client.TryMultiAsync(
+                [new TreeOperation.SetData("/p", new[] { (byte)i }), new TreeOperation.Create($"/p/{i}", default)]);
         }
 
         var all = (await client.GetHistoryPageAsync("/p", recursive: true)).Changes;

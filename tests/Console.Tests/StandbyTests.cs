@@ -104,7 +104,7 @@ public sealed class StandbyTests
             await client.CreateAsync($"/{index}", acl: acl);
         }
 
-        var created = await client.MultiAsync(
+        var created = await client.TryMultiAsync(
             [.. acls.Select((_, n) => new TreeOperation.Create($"/{n}/child", default, Acl: AclList.Inherited))]);
 
         Assert.True(created.Succeeded);
@@ -290,7 +290,9 @@ public sealed class StandbyTests
         await second.StopAsync();
 
         var transaction = await client.Transactions.BeginAsync(new TransactionSettings { Home = home });
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.Tree(home, new TreeOperation.Create("/a", default)).Tree("gone", new TreeOperation.Create("/a", default)).CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await transaction
+            .Tree(home, new TreeOperation.Create("/a", default))
+            .Tree("gone", new TreeOperation.Create("/a", default)).TryCommitAsync());
         await Eventually.Is(async () => (await client.Transactions.ListAsync()).Transactions.All(t => t.IsFinished), "the transaction to finish");
         await trees.DeleteAsync("gone");
         await second.StartAsync(isStandby: true);

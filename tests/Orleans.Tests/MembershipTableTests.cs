@@ -195,7 +195,7 @@ public sealed class MembershipTableTests(GrainKeeperFixture grainKeeperFixture) 
             Assert.True(await _table.UpdateRowAsync(silo, read.Members[0].Item2, read.Version.Next()));
         }
 
-        Assert.True((await client.MultiAsync(backups)).Succeeded);
+        Assert.True((await client.TryMultiAsync(backups)).Succeeded);
         var restored = await _table.ReadAllAsync();
         Assert.Equal((10, SiloStatus.Dead), (restored.Version.Version, Assert.Single(restored.Members).Item1.Status));
 

@@ -185,7 +185,7 @@ public sealed class NodeTableTests
 
     private async Task<bool> IsRegisteredAsync(GrainRegistration registration) =>
         await registration.ChecksAsync(isOutdated: false, default) is { } checks
-        && (await _nodes.Client.MultiAsync(checks)).Succeeded;
+        && (await _nodes.Client.TryMultiAsync(checks)).Succeeded;
 
     private Task<(EntryKey Key, EntryETag Tag)[]> PutAsync(int count) => Task.WhenAll(
         Enumerable.Range(0, count).Select(i => new EntryKey(7, $"entry{i}"))

@@ -49,7 +49,7 @@ public sealed class ParticipantGrainTests(ParticipantSilo silo) : IClassFixture<
             Assert.Equal(16 * round, await LengthAsync("busy"));
         }
 
-        Assert.IsType<TransactionOutcome.Committed>(await oldest.Grain("busy", new Erase(4)).CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await oldest.Grain("busy", new Erase(4)).TryCommitAsync());
         Assert.Equal(60, await LengthAsync("busy"));
     }
 
@@ -61,7 +61,7 @@ public sealed class ParticipantGrainTests(ParticipantSilo silo) : IClassFixture<
         for (var round = 0; round < 100 && outcomes.All(o => o is TransactionOutcome.Committed); round++)
         {
             var running = Enumerable.Range(0, 16).Select(async _ =>
-                await (await Transactions.BeginAsync()).Grain("leaving", new Append(1)).CommitAsync()).ToList();
+                await (await Transactions.BeginAsync()).Grain("leaving", new Append(1)).TryCommitAsync()).ToList();
             await Task.WhenAny(running);
             await grain.DeactivateOnIdle();
             outcomes.AddRange(await Task.WhenAll(running));
@@ -130,7 +130,7 @@ public sealed class ParticipantGrainTests(ParticipantSilo silo) : IClassFixture<
         silo.IsBroken = true;
         var transaction = (await Transactions.BeginAsync(new() { WaitForParticipants = false }))
             .Grain("untyped", "broken", new byte[3]);
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
 
         await Eventually.Is(async () => await StateAsync() == "Failing", "the listed failure");
         Assert.Equal("1", await MeasureAsync());
@@ -189,7 +189,7 @@ public sealed class ParticipantGrainTests(ParticipantSilo silo) : IClassFixture<
 
     private async Task CommitAsync(Func<TransactionBuilder, TransactionBuilder> add)
     {
-        var outcome = await add(await Transactions.BeginAsync()).CommitAsync();
+        var outcome = await add(await Transactions.BeginAsync()).TryCommitAsync();
         if (outcome is not TransactionOutcome.Committed)
         {
             // The timelines of the waiter and the holder distinguish a stall from a slow queue.
@@ -200,7 +200,7 @@ public sealed class ParticipantGrainTests(ParticipantSilo silo) : IClassFixture<
     }
 
     private async Task<string> AbortAsync(Func<TransactionBuilder, TransactionBuilder> add) => Assert.Single(
-        Assert.IsType<TransactionOutcome.Aborted>(await add(await Transactions.BeginAsync()).CommitAsync()).Votes)
+        Assert.IsType<TransactionOutcome.Aborted>(await add(await Transactions.BeginAsync()).TryCommitAsync()).Votes)
         .Reason;
 }
 

@@ -102,7 +102,7 @@ public sealed class ParticipantVoteTests(TillSilo silo) : IClassFixture<TillSilo
 
     private async Task<TransactionOutcome> SellAsync(string key, Sale sale, TimeSpan? lockWait = null) =>
         await (await silo.Client.Transactions.BeginAsync(new() { WaitForParticipants = true, LockWait = lockWait }))
-            .Grain(key, sale).CommitAsync();
+            .Grain(key, sale).TryCommitAsync();
 
     private async Task<TransactionNo> NoAsync(string key, int amount, TimeSpan? lockWait = null) =>
         Assert.Single(Assert.IsType<TransactionOutcome.Aborted>(await SellAsync(key, new(amount), lockWait)).Votes);

@@ -65,7 +65,8 @@ public sealed class MemoryFullTests(ITestOutputHelper output)
             for (var written = 0; written < heap / 2; written += size)
             {
                 var transaction = await client.Transactions.BeginAsync(new TransactionSettings { Protocol = protocol });
-                Assert.IsType<TransactionOutcome.Committed>(await transaction.Tree("root", new TreeOperation.SetData("/n", new byte[size])).CommitAsync());
+                Assert.IsType<TransactionOutcome.Committed>(
+                    await transaction.Tree("root", new TreeOperation.SetData("/n", new byte[size])).TryCommitAsync());
             }
         }
     }

@@ -220,7 +220,7 @@ public sealed class UpgradeTests(ITestOutputHelper output)
                 var transaction = (await client.Transactions.BeginAsync(new TransactionSettings { Protocol = protocol })).Tree("root", create).Tree(OtherTree, create);
                 do
                 {
-                    outcome = await transaction.CommitAsync();
+                    outcome = await transaction.TryCommitAsync();
                 }
                 while (outcome is TransactionOutcome.InDoubt);
             }

@@ -38,7 +38,7 @@ public sealed class RoundTripTests
             await using var transaction = await client.Transactions.BeginAsync(settings);
             var create = new TreeOperation.Create($"/{transaction.Id}", default);
             transaction.Tree("orders", create).Tree(other, create);
-            Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+            Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
         }));
 
     [Theory]
@@ -49,6 +49,6 @@ public sealed class RoundTripTests
         {
             await using var transaction = await client.Transactions.BeginAsync(new() { WaitForParticipants = waits });
             transaction.Grain("account", "a", "1"u8.ToArray()).Grain("account", "b", "1"u8.ToArray());
-            Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+            Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
         }));
 }

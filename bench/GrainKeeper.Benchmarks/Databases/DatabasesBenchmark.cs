@@ -176,7 +176,7 @@ internal sealed class DatabasesBenchmark : IAsyncDisposable
         await transaction.EnlistAsync(second, cancellationToken: cancellationToken);
         await ChangeAsync(first, row, cancellationToken);
         await ChangeAsync(second, row, cancellationToken);
-        RequireCommitted(await transaction.CommitAsync(cancellationToken));
+        RequireCommitted(await transaction.TryCommitAsync(cancellationToken));
     }
 
     public async Task CommitScopeAsync(long row, CancellationToken cancellationToken)
@@ -196,6 +196,7 @@ internal sealed class DatabasesBenchmark : IAsyncDisposable
     {
         var transaction = await _client.Transactions.BeginAsync(cancellationToken: cancellationToken);
         var change = new SqlStatement(Change, [new SqlValue.BigInt(row)], Rows: 1);
-        RequireCommitted(await transaction.Database("0", change).Database("1", change).CommitAsync(cancellationToken));
+        RequireCommitted(
+            await transaction.Database("0", change).Database("1", change).TryCommitAsync(cancellationToken));
     }
 }

@@ -29,7 +29,7 @@ internal sealed class Transfers(ConnectString servers) : IAsyncDisposable
             transaction
                 .Grain(AccountGrain.Name, $"{prefix}{pair}a", Withdrawal)
                 .Grain(AccountGrain.Name, $"{prefix}{pair}b", Deposit);
-            DatabasesBenchmark.RequireCommitted(await transaction.CommitAsync(token));
+            DatabasesBenchmark.RequireCommitted(await transaction.TryCommitAsync(token));
         });
 
     /// <summary>Two of eight accounts, in random order.</summary>
@@ -48,7 +48,7 @@ internal sealed class Transfers(ConnectString servers) : IAsyncDisposable
             var (from, to) = choose(number);
             var transaction = await client.BeginAsync(cancellationToken: token);
             transaction.Grain(from, new Payment(-1)).Grain(to, new Payment(1));
-            DatabasesBenchmark.RequireCommitted(await transaction.CommitAsync(token));
+            DatabasesBenchmark.RequireCommitted(await transaction.TryCommitAsync(token));
         };
 
     public async Task<Operation> ByOrleansAsync(int clients, CancellationToken token)

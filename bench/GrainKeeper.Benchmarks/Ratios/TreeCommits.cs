@@ -84,7 +84,7 @@ internal sealed class TreeCommits(ConnectString servers, ITransactions shared) :
         var change = new TreeOperation.SetData(TxBenchmark.PathOf(node), _value);
         var transaction = await transactions.BeginAsync(settings ?? Unawaited, token);
         transaction.Tree(Trees[0], change).Tree(Trees[1], change);
-        DatabasesBenchmark.RequireCommitted(await transaction.CommitAsync(token));
+        DatabasesBenchmark.RequireCommitted(await transaction.TryCommitAsync(token));
     }
 
     private async Task FailAsync(int node, CancellationToken token)
@@ -92,7 +92,7 @@ internal sealed class TreeCommits(ConnectString servers, ITransactions shared) :
         var change = new TreeOperation.SetData(TxBenchmark.PathOf(node), _value);
         var transaction = await shared.BeginAsync(null, token);
         transaction.Tree(Trees[0], change).Tree(Trees[1], change with { Version = int.MaxValue });
-        if (await transaction.CommitAsync(token) is var outcome and not TransactionOutcome.Aborted)
+        if (await transaction.TryCommitAsync(token) is var outcome and not TransactionOutcome.Aborted)
         {
             throw new InvalidOperationException($"a transaction with a wrong version was not aborted: {outcome}");
         }

@@ -46,7 +46,7 @@ internal sealed class TxLoad(TransactionClient client, TransactionSettings setti
             }
 
             var began = Stopwatch.GetTimestamp();
-            var outcome = await transaction.CommitAsync(cancellationToken);
+            var outcome = await transaction.TryCommitAsync(cancellationToken);
             if (measured && _measuring)
             {
                 Count(outcome, Stopwatch.GetElapsedTime(began).TotalMilliseconds);

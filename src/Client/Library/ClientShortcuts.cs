@@ -15,6 +15,13 @@ public static class ClientShortcuts
     /// <summary>Returns the lock at a path, without acquiring it.</summary>
     public static DistributedLock GetLock(this IGrainKeeperClient client, string path) => new(client, path);
 
+    /// <summary>Executes all operations or none, and throws unless they were applied.</summary>
+    /// <inheritdoc cref="MultiOrThrowAsync" path="/exception"/>
+    public static Task MultiAsync(
+        this IGrainKeeperClient client,
+        IReadOnlyList<TreeOperation> operations,
+        CancellationToken cancellationToken = default) => client.MultiOrThrowAsync(operations, cancellationToken);
+
     /// <summary>Executes all operations or none, and returns their results only if they were applied.</summary>
     /// <exception cref="GrainKeeperException">
     /// The error of the failed operation, such as <see cref="BadVersionException"/>, with its path.
@@ -24,7 +31,7 @@ public static class ClientShortcuts
         IReadOnlyList<TreeOperation> operations,
         CancellationToken cancellationToken = default)
     {
-        var result = await client.MultiAsync(operations, cancellationToken).OnPool();
+        var result = await client.TryMultiAsync(operations, cancellationToken).OnPool();
         if (result.Succeeded)
         {
             return result;

@@ -82,7 +82,7 @@ public sealed partial class GrainKeeperClient
     internal Task<MultiResult> ApplyAsync(IReadOnlyList<TreeOperation> operations, CancellationToken token) =>
         operations is [var only] && SizeOf(only) > MaxMultiBytes
             ? ApplyAloneAsync(only, token)
-            : MultiAsync(operations, token);
+            : TryMultiAsync(operations, token);
 
     /// <summary>Raises the number of the next sequential child of a node. A higher number remains.</summary>
     /// <returns>The error.</returns>

@@ -201,7 +201,8 @@ public interface IGrainKeeperClient : IAsyncDisposable
     /// <param name="operations">The operations, in order.</param>
     /// <param name="cancellationToken">Cancels the wait; the transaction may still be carried out.</param>
     /// <returns>The result of each operation. A failed operation does not throw; see <see cref="MultiResult.Succeeded"/>.</returns>
-    Task<MultiResult> MultiAsync(IReadOnlyList<TreeOperation> operations, CancellationToken cancellationToken = default);
+    Task<MultiResult> TryMultiAsync(
+        IReadOnlyList<TreeOperation> operations, CancellationToken cancellationToken = default);
 
     /// <summary>Reads many nodes with one request, all at the same moment.</summary>
     /// <param name="reads">The reads; a server answers with 16 MiB at most.</param>

@@ -61,7 +61,9 @@ public sealed class TreeDirectory
             if (force)
             {
                 // The servers delete a tree unconditionally if its node has data.
-                var done = await _root.MultiAsync([new TreeOperation.SetData(path, "forced"u8.ToArray()), new TreeOperation.Delete(path)], cancellationToken).ConfigureAwait(false);
+                var done = await _root.TryMultiAsync(
+                    [new TreeOperation.SetData(path, "forced"u8.ToArray()), new TreeOperation.Delete(path)],
+                    cancellationToken).ConfigureAwait(false);
                 if (!done.Succeeded)
                 {
                     throw GrainKeeperException.Of(done.Results[done.FailedAt].Error, "delete", path);

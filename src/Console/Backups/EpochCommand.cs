@@ -154,7 +154,7 @@ internal static class EpochCommand
     // Only a write has a zxid of the present epoch. This one changes nothing.
     private static async Task<Epoch> ReadEpochAsync(GrainKeeperClient client, CancellationToken token)
     {
-        await client.MultiAsync([new TreeOperation.Check("/", -1)], token);
+        await client.TryMultiAsync([new TreeOperation.Check("/", -1)], token);
         return new Zxid(client.LastZxid).Epoch;
     }
 

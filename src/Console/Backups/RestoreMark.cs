@@ -142,7 +142,7 @@ internal sealed class RestoreMark(GrainKeeperClient client, BackupHeader backup,
     {
         if (await ReadAsync(token) is ([_, var name, ..], _) && name != backup.Checksum && name != Name)
         {
-            await client.MultiAsync([new TreeOperation.SetData(Path, default)], token);
+            await client.TryMultiAsync([new TreeOperation.SetData(Path, default)], token);
         }
     }
 

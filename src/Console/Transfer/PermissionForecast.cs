@@ -130,7 +130,7 @@ internal sealed class PermissionForecast(GrainKeeperClient client)
     {
         TreeOperation[] all = [.. attempts, new TreeOperation.Delete("/", WrongVersion)];
         return all.Sum(client.SizeOf) > client.MaxMultiBytes
-            || (await client.MultiAsync(all, token)).Results[attempts.Length - 1].Error != ErrorCode.NoAuth;
+            || (await client.TryMultiAsync(all, token)).Results[attempts.Length - 1].Error != ErrorCode.NoAuth;
     }
 
     private async Task ChangeAclAsync(string path, CancellationToken token)

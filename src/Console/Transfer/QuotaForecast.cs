@@ -122,6 +122,6 @@ internal sealed class QuotaForecast
     {
         var data = Encoding.ASCII.GetBytes(quota.Limits.ToString());
         var write = new TreeOperation.SetData($"/zookeeper/quota{quota.Path}/zookeeper_limits", data, int.MinValue);
-        return (await client.MultiAsync([write], token)).Results[0].Error != ErrorCode.NoAuth;
+        return (await client.TryMultiAsync([write], token)).Results[0].Error != ErrorCode.NoAuth;
     }
 }

@@ -35,7 +35,7 @@ internal sealed class GrainKeeperMembershipTable(MembershipTableReader table, Fu
 
         await table.Nodes.EnsureAsync(table.Nodes.RootPath, cancellationToken);
         var acl = await table.Nodes.AclAsync(cancellationToken);
-        var made = await Client.MultiAsync(
+        var made = await Client.TryMultiAsync(
             [
                 new TreeOperation.Create(table.SilosPath, default, CreateMode.Persistent, acl),
                 new TreeOperation.Create($"{table.SilosPath}/{MembershipNodeName.New(MembershipNodeName.Table, 0)}", default, CreateMode.Persistent, acl),
@@ -174,7 +174,7 @@ internal sealed class GrainKeeperMembershipTable(MembershipTableReader table, Fu
         }
 
         operations.Add(new TreeOperation.Create($"{table.SilosPath}/{MembershipNodeName.New(silo, tableVersion.Version)}", SiloRecord.Of(entry).Encode(), CreateMode.Persistent, acl));
-        var result = await Client.MultiAsync(operations, cancellationToken);
+        var result = await Client.TryMultiAsync(operations, cancellationToken);
         ThrowUnless(result, ErrorCode.NoNode);
         return result.Succeeded;
     }

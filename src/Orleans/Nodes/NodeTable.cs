@@ -232,7 +232,9 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name, bool hasLa
         async Task<IEnumerable<string>> DeleteAsync(IGrouping<string, TreeOperation.Delete> entries)
         {
             string[] changed = [entries.Key, .. entries.Select(e => e.Path)];
-            var result = await nodes.Client.MultiAsync([new TreeOperation.SetData(entries.Key, default, versions[entries.Key]), .. entries], cancellationToken);
+            var result = await nodes.Client.TryMultiAsync(
+                [new TreeOperation.SetData(entries.Key, default, versions[entries.Key]), .. entries],
+                cancellationToken);
             if (result.Succeeded)
             {
                 return [];
@@ -357,7 +359,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name, bool hasLa
 
         async Task<MultiResult> SendAsync(int known, List<(EntryDeletion Request, int Version)> entries)
         {
-            var result = await nodes.Client.MultiAsync(
+            var result = await nodes.Client.TryMultiAsync(
                 [Count(known), .. entries.Select(e => new TreeOperation.Delete(PathOf(e.Request.Key), e.Version))]);
             if (result.Succeeded)
             {
@@ -469,7 +471,7 @@ internal sealed class NodeTable(ProviderNamespace nodes, string name, bool hasLa
 
             TreeOperation[] request = [.. operations, .. checks];
             await ServerLimit.CheckAsync(request, key, cancellationToken);
-            var result = await nodes.Client.MultiAsync(request, cancellationToken);
+            var result = await nodes.Client.TryMultiAsync(request, cancellationToken);
             var at = result.FailedAt;
             if (at < 0)
             {

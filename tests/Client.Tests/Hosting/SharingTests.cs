@@ -61,16 +61,16 @@ public sealed partial class SharingTests : IAsyncLifetime
         var committed = await client.Transactions.BeginAsync();
         committed.Tree(
             "root", new TreeOperation.Create("/private", default), new TreeOperation.Create("/private/order", default));
-        Assert.IsType<TransactionOutcome.Committed>(await committed.CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await committed.TryCommitAsync());
         var aborted = await client.Transactions.BeginAsync();
         aborted.Tree("root", new TreeOperation.Create("/private", default));
-        Assert.IsType<TransactionOutcome.Aborted>(await aborted.CommitAsync());
+        Assert.IsType<TransactionOutcome.Aborted>(await aborted.TryCommitAsync());
 
         // The record, the barrier and the claim exist only during the work.
         var database = new PausedDatabase();
         host.Services.GetRequiredService<RecoveryWorkers>().Add(database.Name, o => o.Recover(database));
         await using var running = await client.Transactions.BeginAsync(new() { Timeout = TimeSpan.FromMinutes(2) });
-        var outcome = running.Require(held).Enlist(database).CommitAsync();
+        var outcome = running.Require(held).Enlist(database).TryCommitAsync();
         var processing = queue.ProcessAsync((_, _) => database.Resumed.Task);
         string[] expected = ["/_tx_", "/owner", "/schedules/report", "/services/web/", "/claims/", "-leader-lock-"];
         List<string> nodes = [];
@@ -129,7 +129,7 @@ public sealed partial class SharingTests : IAsyncLifetime
 
         var change = new TreeOperation.SetData($"/{team}/settings", "x"u8.ToArray());
         Assert.IsType<TransactionOutcome.Aborted>(
-            await (await client.Transactions.BeginAsync()).Tree("root", change).CommitAsync());
+            await (await client.Transactions.BeginAsync()).Tree("root", change).TryCommitAsync());
 
         static async Task RefusedAsync(string node, params Task[] requests)
         {

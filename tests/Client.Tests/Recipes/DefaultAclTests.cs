@@ -22,7 +22,7 @@ public sealed class DefaultAclTests : RecipeTest
         await client.CreateAsync("/shop", acl: AclParser.Parse(parent));
         await client.CreateAsync("/shop/a");
         await client.CreateIfMissingAsync("/shop/b");
-        await client.MultiAsync(
+        await client.TryMultiAsync(
             [new TreeOperation.Create("/shop/c", default), new TreeOperation.Create("/shop/c/d", default)]);
         BulkNode[] loaded = [new("/shop/a", "new"u8.ToArray()), new("/shop/e", "new"u8.ToArray())];
         await client.BulkLoadAsync(loaded.ToAsyncEnumerable(), new() { Existing = ExistingNodes.Replace });

@@ -53,7 +53,8 @@ public sealed class RecipeFailureTests : RecipeTest
         await Eventually.Is(() => Replica.Status.Watches == 2, "the waiter's watch");
 
         var entries = (await clients[0].GetChildrenAsync("/lock")).Names;
-        await clients[0].MultiAsync([.. entries.Select(name => new TreeOperation.Delete($"/lock/{name}")), new TreeOperation.Delete("/lock")]);
+        await clients[0].TryMultiAsync(
+            [.. entries.Select(name => new TreeOperation.Delete($"/lock/{name}")), new TreeOperation.Delete("/lock")]);
 
         await Assert.ThrowsAsync<LockLostException>(() => SoonAsync(waiting));
     }

@@ -292,9 +292,9 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
             transaction.AfterCommit(async token =>
                 _sent.Enqueue($"{await _service.Keeper.ExistsAsync(path, cancellationToken: token) is not null}"));
 
-            await transaction.CommitAsync();
+            await transaction.TryCommitAsync();
             Assert.Equal(commits ? 1 : 0, _sent.Count);
-            await transaction.CommitAsync();
+            await transaction.TryCommitAsync();
             Assert.Throws<InvalidOperationException>(() => transaction.AfterCommit(_ => Task.CompletedTask));
         }
 

@@ -50,7 +50,7 @@ public sealed class AppliedCommitTests : RecipeTest
         _leader.Submit = (_, _) => Task.FromResult(Committed with { Unfinished = ["account.bob"] });
         var transaction = await Connect().BeginAsync(new() { Timeout = TimeSpan.FromSeconds(1) });
 
-        var outcome = await transaction.Grain("account", "bob", default).CommitAsync();
+        var outcome = await transaction.Grain("account", "bob", default).TryCommitAsync();
 
         Assert.Equal(TransactionOutcome.NotApplied(Id, "account.bob"), outcome);
     }

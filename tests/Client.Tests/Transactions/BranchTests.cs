@@ -193,7 +193,7 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
         var branch = await CallAsync(_transaction, row);
         using var cancellation = new CancellationTokenSource();
 
-        var commit = _transaction.CommitAsync(cancellation.Token);
+        var commit = _transaction.TryCommitAsync(cancellation.Token);
         await Eventually.Is(() => IsAwaited(branch) || commit.IsCompleted, "the wait for the branch");
         await (isCancelled ? cancellation.CancelAsync() : Task.CompletedTask);
 
@@ -213,10 +213,10 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
         var row = new Row { Committing = slow.Task };
         await CallAsync(transaction, row);
 
-        var first = (await transaction.CommitAsync(), row.State);
+        var first = (await transaction.TryCommitAsync(), row.State);
         slow.SetResult();
         await _service.Branches.Idle;
-        var second = (await transaction.CommitAsync(), row.State);
+        var second = (await transaction.TryCommitAsync(), row.State);
 
         Assert.Equal((TransactionOutcome.NotApplied(transaction.Id, "a participant"), "prepared"), first);
         Assert.Equal((new TransactionOutcome.Committed(transaction.Id), "committed"), second);
@@ -386,7 +386,7 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
             Assert.Throws<NotSupportedException>(() => branch.Tree("root"));
             Assert.Throws<NotSupportedException>(() => branch.Grain("account", "ann", default));
             Assert.Throws<NotSupportedException>(() => branch.Database("shop", statement));
-            await Assert.ThrowsAsync<InvalidOperationException>(() => branch.CommitAsync());
+            await Assert.ThrowsAsync<InvalidOperationException>(() => branch.TryCommitAsync());
         });
 
         Assert.Throws<NotSupportedException>(() => _transaction.Require(held));

@@ -71,7 +71,7 @@ public sealed class ChangingPasswordTests(ShopDatabases shop) : RecipeTest
         var branch = FormattableString.Invariant($"{id}/{process}");
         await ShopDatabases.RunAsync(
             source, $"BEGIN; INSERT INTO taken VALUES ({order}); PREPARE TRANSACTION '{branch}'");
-        await client.MultiAsync(RecordStore.Commit(id, new()));
+        await client.TryMultiAsync(RecordStore.Commit(id, new()));
         await using var worker = new NpgsqlRecoverableDatabase(source);
         var recovery = new RecoveryWorker(client, Replica.Clock, NullLogger.Instance);
         await Eventually.Is(

@@ -24,7 +24,7 @@ public sealed class ClosedConnectionTests(ShopDatabases shop, ShopWorkers worker
         // Another request waits for the end of the transaction.
         var opening = Bystanders.RunApartAsync(connection.OpenAsync);
         await Eventually.Is(() => connection.State != System.Data.ConnectionState.Closed, "the attempt");
-        Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Aborted>(await transaction.TryCommitAsync());
         await opening;
 
         async Task<TransactionBuilder> BeginAndCloseAsync()
@@ -46,7 +46,7 @@ public sealed class ClosedConnectionTests(ShopDatabases shop, ShopWorkers worker
             await NpgsqlResource.BeginAsync(orders, await orders.BeginTransactionAsync(), default),
             () => ShopDatabases.RunAsync(shop.Stock, $"SELECT pg_terminate_backend({orders.ProcessID}, 60000)")));
         await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({order})");
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
         Assert.Equal((0, (true, false)), (await shop.CountPreparedAsync(), await shop.FindAsync(order)));
     }
 }

@@ -247,7 +247,7 @@ public sealed class CommitFinishingTests : ScriptedCommitTest
 
     private async Task<TransactionOutcome> ApplyAsync(IReadOnlyList<TreeOperation> operations)
     {
-        Assert.True((await Client.MultiAsync(operations)).Succeeded);
+        Assert.True((await Client.TryMultiAsync(operations)).Succeeded);
         return Committed;
     }
 }

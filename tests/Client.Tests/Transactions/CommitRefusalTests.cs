@@ -144,7 +144,7 @@ public sealed class CommitRefusalTests : ScriptedCommitTest
     {
         await using var commit = await BeginAsync(requiresLock: true);
         await Client.CreateAsync("/x");
-        await Client.MultiAsync([new TreeOperation.Create("/x/e", default, Core.Jute.CreateMode.Ephemeral)]);
+        await Client.TryMultiAsync([new TreeOperation.Create("/x/e", default, Core.Jute.CreateMode.Ephemeral)]);
         Enlist("a");
         TreeOperation operation = kind switch
         {

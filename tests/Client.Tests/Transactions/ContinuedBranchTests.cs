@@ -151,7 +151,7 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
         await StartAsync(retry: () => new Repeater(takesLast));
         Assert.Equal("200 a=1 old=1", await CallAsync("add/a"));
 
-        Assert.Equal(takesLast, await _order.CommitAsync() is TransactionOutcome.Committed);
+        Assert.Equal(takesLast, await _order.TryCommitAsync() is TransactionOutcome.Committed);
 
         Assert.Equal(takesLast ? "a=1 old=1" : Unchanged, await Stock.ReadAsync(_cart));
     }
@@ -200,7 +200,7 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
         var refusal = await Assert.ThrowsAsync<JoinFailedException>(() => slow);
 
         Assert.Equal(JoinFailure.Misdirected, refusal.Reason);
-        Assert.IsType<TransactionOutcome.Aborted>(await _order.CommitAsync());
+        Assert.IsType<TransactionOutcome.Aborted>(await _order.TryCommitAsync());
         Assert.Equal((Unchanged, Unchanged), (await Stock.ReadAsync(_cart), await other.ReadAsync(_cart)));
     }
 
@@ -482,7 +482,7 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
         var response = await _order.CallAsync(() => SendAsync(Stock, $"run?sql={sql}", hasErrors: true));
 
         Assert.StartsWith("500 the call has ended the transaction", response);
-        Assert.IsType<TransactionOutcome.Aborted>(await _order.CommitAsync());
+        Assert.IsType<TransactionOutcome.Aborted>(await _order.TryCommitAsync());
         Assert.Equal(Unchanged, await Stock.ReadAsync(_cart));
     }
 
@@ -506,7 +506,7 @@ public sealed class ContinuedBranchTests(ShopDatabases shop, GrainKeeperTestServ
         await StartAsync();
         await CallAsync("linger");
 
-        var committing = _order.CommitAsync();
+        var committing = _order.TryCommitAsync();
 
         await Task.WhenAny(committing, Task.Delay(500));
         _entered.SetResult();

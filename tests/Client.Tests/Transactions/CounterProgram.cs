@@ -80,6 +80,6 @@ internal static class CounterProgram
             postgres, $"UPDATE counters SET n = {one} + 1 {row}; INSERT INTO increments VALUES ({requires})");
         await XaCommands.RunAsync(mysql, $"UPDATE counters SET n = {other} + 1 {row}", default);
         pause("worked");
-        return await transaction.CommitAsync();
+        return await transaction.TryCommitAsync();
     }
 }

@@ -103,7 +103,11 @@ public sealed class DeadProgramTests(ShopDatabases shop, ShopWorkers workers, IT
         await transaction.EnlistAsync(stock);
         await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({order})");
         await ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({order})");
-        var outcome = await transaction.Tree("other", new TreeOperation.Create($"/{order}", default)).Tree("root", isCommitted ? new TreeOperation.Create($"/{order}", default) : new TreeOperation.Check("/missing", 1)).CommitAsync();
+        var outcome = await transaction.Tree("other", new TreeOperation.Create($"/{order}", default))
+            .Tree("root", isCommitted
+                ? new TreeOperation.Create($"/{order}", default)
+                : new TreeOperation.Check("/missing", 1))
+            .TryCommitAsync();
         Assert.Equal(isCommitted, outcome is TransactionOutcome.Committed);
         Assert.Equal(!isCommitted, outcome is TransactionOutcome.Aborted);
         Assert.Equal((isCommitted, isCommitted), await shop.FindAsync(order));

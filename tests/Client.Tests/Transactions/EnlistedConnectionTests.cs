@@ -45,11 +45,11 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         await OrderAsync(transaction, orders, stock);
         transaction.Tree("root", new TreeOperation.Create("/moved", default));
         Assert.Equal((false, false), await shop.FindAsync(_order));
-        Assert.Equal(new TransactionOutcome.Committed("root:7:1"), await transaction.CommitAsync());
+        Assert.Equal(new TransactionOutcome.Committed("root:7:1"), await transaction.TryCommitAsync());
         Assert.Equal((true, true), await shop.FindAsync(_order));
         Assert.NotNull(await client.ExistsAsync("/moved"));
         await AssertNothingRemainsAsync(client);
-        Assert.Equal(new TransactionOutcome.Committed("root:7:1"), await transaction.CommitAsync());
+        Assert.Equal(new TransactionOutcome.Committed("root:7:1"), await transaction.TryCommitAsync());
         await using var later = await orders.BeginTransactionAsync();
     }
 
@@ -79,7 +79,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         await using var stock = shop.Stock.CreateConnection();
         await OrderAsync(transaction, orders, stock);
         await RunIgnoringErrorsAsync(stock, statement);
-        var aborted = Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        var aborted = Assert.IsType<TransactionOutcome.Aborted>(await transaction.TryCommitAsync());
         Assert.Contains(reason, aborted.Reason, StringComparison.Ordinal);
         Assert.EndsWith("/stock", Assert.Single(aborted.Votes).Participant, StringComparison.Ordinal);
         Assert.Equal((false, statement == "COMMIT"), await shop.FindAsync(_order));
@@ -98,7 +98,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         TransactionOutcome outcome;
         await using (await query.ExecuteReaderAsync())
         {
-            outcome = await transaction.CommitAsync();
+            outcome = await transaction.TryCommitAsync();
         }
 
         await ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({_order})");
@@ -124,7 +124,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
             Assert.Contains("dispose of the transaction before", refusal.Message, StringComparison.Ordinal);
         }
 
-        Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Aborted>(await transaction.TryCommitAsync());
         await stock.OpenAsync();
         Assert.Equal((false, false), await shop.FindAsync(_order));
         await AssertNothingRemainsAsync(client);
@@ -138,7 +138,8 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         await using var orders = shop.Orders.CreateConnection();
         await using var stock = shop.Stock.CreateConnection();
         await OrderAsync(transaction, orders, stock);
-        var aborted = Assert.IsType<TransactionOutcome.Aborted>(await transaction.Tree("root", new TreeOperation.Check("/missing", 1)).CommitAsync());
+        var aborted = Assert.IsType<TransactionOutcome.Aborted>(
+            await transaction.Tree("root", new TreeOperation.Check("/missing", 1)).TryCommitAsync());
         Assert.Equal("tree.root: check /missing: NoNode", aborted.Reason);
         Assert.Equal((false, false), await shop.FindAsync(_order));
         await AssertNothingRemainsAsync(client);
@@ -158,7 +159,8 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         await Eventually.Is(() => Replica.Status.Sessions == 0, "the end of the session");
         Replica.SwitchOn(1, 2, 3);
         await Eventually.Is(() => client.SessionId != session && client.State == ClientState.Connected, "another session");
-        Assert.Matches("the session has (ended|expired)", Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync()).Reason);
+        Assert.Matches("the session has (ended|expired)", Assert.IsType<TransactionOutcome.Aborted>(
+            await transaction.TryCommitAsync()).Reason);
         Assert.Equal((false, false), await shop.FindAsync(_order));
         await AssertNothingRemainsAsync(client);
     }
@@ -188,7 +190,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
 
         Replica.OnProcessed = isDecided ? Lose : null;
         Replica.OnFrames = isDecided ? null : Lose;
-        var committing = transaction.CommitAsync();
+        var committing = transaction.TryCommitAsync();
         await Eventually.Is(() => isLost, "the decision");
         Replica.Clock.Advance(client.SessionTimeout + TimeSpan.FromSeconds(1));
         await Eventually.Is(() => Replica.Status.Sessions == 0, "the end of the session");
@@ -208,7 +210,8 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         await using (var transaction = Begin(client))
         {
             await OrderAsync(transaction, orders, stock);
-            await Assert.ThrowsAnyAsync<OperationCanceledException>(() => transaction.CommitAsync(new(canceled: true)));
+            await Assert.ThrowsAnyAsync<OperationCanceledException>(
+                () => transaction.TryCommitAsync(new(canceled: true)));
             Assert.Equal(0, await shop.CountPreparedAsync());
         }
 
@@ -228,11 +231,11 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         // A commit that is already complete returns its outcome despite the cancellation.
         Replica.SwitchOff(1, 2, 3);
         using var cancel = new CancellationTokenSource();
-        var committing = transaction.CommitAsync(cancel.Token);
+        var committing = transaction.TryCommitAsync(cancel.Token);
         await cancel.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => committing);
         Replica.SwitchOn(1, 2, 3);
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
         Assert.Equal((true, true), await shop.FindAsync(_order));
         await AssertNothingRemainsAsync(client);
     }
@@ -252,7 +255,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
             prepared.SetResult();
             return statement.Task;
         }));
-        var committing = transaction.CommitAsync(cancel.Token);
+        var committing = transaction.TryCommitAsync(cancel.Token);
         await prepared.Task;
         await Task.Run(cancel.Cancel);
         await client.ExistsAsync("/");
@@ -264,7 +267,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
             async () => await client.EnlistedTransactions.ListAsync().AnyAsync(t => t.Record.Decision is not null),
             "the decision");
         Assert.Equal(1, await shop.CountPreparedAsync());
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
         Assert.Equal((true, false), await shop.FindAsync(_order));
     }
 
@@ -280,7 +283,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         TransactionOutcome outcome;
         try
         {
-            outcome = await transaction.CommitAsync();
+            outcome = await transaction.TryCommitAsync();
         }
         finally
         {
@@ -322,7 +325,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
             await stock.OpenAsync();
             transaction.Enlist(new FailingResource(await NpgsqlResource.BeginAsync(stock, await stock.BeginTransactionAsync(), default), FailAsync));
             await WorkAsync();
-            Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+            Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
             return true;
         }
 
@@ -392,7 +395,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         context.Add(new Order { Id = _order });
         await context.SaveChangesAsync();
         await ShopDatabases.RunAsync(stock, $"INSERT INTO taken VALUES ({_order})");
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
         await context.Database.UseTransactionAsync(null);
         Assert.Equal(_order, (await context.Orders.SingleAsync(o => o.Id == _order)).Id);
         Assert.Equal((true, true), await shop.FindAsync(_order));
@@ -535,7 +538,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         {
             ("one prepared", () => resources[0].PrepareAsync(id + "/1", default)),
             ("both prepared", () => resources[1].PrepareAsync(id + "/2", default)),
-            ("decided", () => program.MultiAsync(RecordStore.Commit(id, record))),
+            ("decided", () => program.TryMultiAsync(RecordStore.Commit(id, record))),
             ("one committed", () => resources[0].CommitAsync(id + "/1", default)),
         };
         foreach (var (_, run) in steps.Take(steps.FindIndex(s => s.Name == step) + 1))
@@ -589,7 +592,8 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         await using var local = await other.BeginTransactionAsync(System.Data.IsolationLevel.Serializable);
         await ConflictAsync(stock, other);
         await local.CommitAsync();
-        Assert.EndsWith("[40001]", Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync()).Reason, StringComparison.Ordinal);
+        Assert.EndsWith("[40001]", Assert.IsType<TransactionOutcome.Aborted>(await transaction.TryCommitAsync())
+            .Reason, StringComparison.Ordinal);
         Assert.Equal((false, false), await shop.FindAsync(_order));
         await AssertNothingRemainsAsync(client);
     }
@@ -816,7 +820,8 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         await transaction.EnlistAsync(orders);
         await transaction.EnlistAsync(other);
         await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({_order})");
-        Assert.Contains("Set max_prepared_transactions to a nonzero value", Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync()).Reason, StringComparison.Ordinal);
+        Assert.Contains("Set max_prepared_transactions to a nonzero value", Assert.IsType<TransactionOutcome.Aborted>(
+            await transaction.TryCommitAsync()).Reason, StringComparison.Ordinal);
         Assert.Equal((false, false), await shop.FindAsync(_order));
         await AssertNothingRemainsAsync(client);
     }

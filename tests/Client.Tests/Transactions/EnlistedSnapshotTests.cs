@@ -33,7 +33,7 @@ public sealed class EnlistedSnapshotTests(ShopDatabases shop, ShopWorkers worker
                 Assert.Equal($"{before} {name} 3s", await query.ExecuteScalarAsync());
             }
 
-            Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+            Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
         }
     }
 
@@ -64,7 +64,7 @@ public sealed class EnlistedSnapshotTests(ShopDatabases shop, ShopWorkers worker
         await using var transaction = await workers.Client.Transactions.BeginAsync();
         await transaction.EnlistAsync(orders, IsolationLevel.RepeatableRead);
         await ShopDatabases.RunAsync(orders, statement);
-        var aborted = Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        var aborted = Assert.IsType<TransactionOutcome.Aborted>(await transaction.TryCommitAsync());
         Assert.Contains("has already ended", aborted.Reason, StringComparison.Ordinal);
         Assert.Equal(0, await shop.CountPreparedAsync());
     }

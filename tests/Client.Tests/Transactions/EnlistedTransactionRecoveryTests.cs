@@ -392,7 +392,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
             Replica.Ahead = TimeSpan.FromHours(hours);
             client = await ConnectAsync();
             var id = await client.EnlistedTransactions.CreateAsync(record);
-            Assert.True((await client.MultiAsync(RecordStore.Commit(id, record))).Succeeded);
+            Assert.True((await client.TryMultiAsync(RecordStore.Commit(id, record))).Succeeded);
         }
 
         Assert.Equal(2, await CountAfterRoundAsync());
@@ -418,7 +418,7 @@ public sealed class EnlistedTransactionRecoveryTests : RecipeTest
     {
         var store = client.EnlistedTransactions;
         var id = await store.CreateAsync(_record);
-        Assert.True(!isCommitted || (await client.MultiAsync(RecordStore.Commit(id, _record))).Succeeded);
+        Assert.True(!isCommitted || (await client.TryMultiAsync(RecordStore.Commit(id, _record))).Succeeded);
         Assert.Equal(isCommitted ? EnlistedTransactionState.Committed : EnlistedTransactionState.Aborted, await store.EndAsync(id, default));
         return id;
     }

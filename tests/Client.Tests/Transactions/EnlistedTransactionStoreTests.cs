@@ -49,10 +49,12 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
         var client = await ConnectAsync();
         var store = new RecordStore(client);
         var id = await store.CreateAsync(_record);
-        Assert.False((await client.MultiAsync([.. RecordStore.Commit(id, _record), new TreeOperation.SetData("/missing", default)])).Succeeded);
+        Assert.False((await client.TryMultiAsync(
+            [.. RecordStore.Commit(id, _record), new TreeOperation.SetData("/missing", default)])).Succeeded);
         Assert.Equal(EnlistedTransactionState.Open, (await store.ReadAsync(id, default))!.State);
 
-        Assert.True((await client.MultiAsync([.. RecordStore.Commit(id, _record), new TreeOperation.Create("/moved", default)])).Succeeded);
+        Assert.True((await client.TryMultiAsync(
+            [.. RecordStore.Commit(id, _record), new TreeOperation.Create("/moved", default)])).Succeeded);
         Assert.Equal(EnlistedTransactionState.Committed, (await store.ReadAsync(id, default))!.State);
         Assert.Equal(EnlistedTransactionState.Committed, await store.EndAsync(id, default));
         await store.RemoveAsync(id);
@@ -66,7 +68,7 @@ public sealed class EnlistedTransactionStoreTests : RecipeTest
         var store = new RecordStore(client);
         var id = await store.CreateAsync(_record);
         Assert.Equal(EnlistedTransactionState.Aborted, await store.EndAsync(id, default));
-        Assert.False((await client.MultiAsync(RecordStore.Commit(id, _record))).Succeeded);
+        Assert.False((await client.TryMultiAsync(RecordStore.Commit(id, _record))).Succeeded);
         Assert.Equal(EnlistedTransactionState.Aborted, (await store.ReadAsync(id, default))!.State);
         await store.RemoveAsync(id);
         Assert.Null(await store.EndAsync(id, default));

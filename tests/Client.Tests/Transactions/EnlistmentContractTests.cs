@@ -149,7 +149,7 @@ public sealed class EnlistmentContractTests(ShopDatabases shop, ShopWorkers work
                 await context.Database.UseTransactionAsync(await transaction.EnlistAsync(connection)));
             await Bystanders.RunApartAsync(() => SaveAsync(true));
             await Task.Run(() => SaveAsync(true));
-            Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+            Assert.IsType<TransactionOutcome.Aborted>(await transaction.TryCommitAsync());
         }
 
         async Task SaveAsync(bool stays, Func<DbContext, NpgsqlConnection, Task>? enlist = null)

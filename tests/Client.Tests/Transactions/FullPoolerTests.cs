@@ -23,7 +23,7 @@ public sealed class FullPoolerTests(ShopDatabases shop, ShopWorkers workers) : I
         await SellAsync(stock);
         var commits = index % 3 != 0;
         transaction.Tree("root", new TreeOperation.Check(commits ? "/" : "/missing", -1));
-        Assert.Equal(commits, await transaction.CommitAsync() is TransactionOutcome.Committed);
+        Assert.Equal(commits, await transaction.TryCommitAsync() is TransactionOutcome.Committed);
         await using var later = await stock.BeginTransactionAsync();
         return commits;
     });
@@ -43,7 +43,7 @@ public sealed class FullPoolerTests(ShopDatabases shop, ShopWorkers workers) : I
             Servers(async operations =>
             {
                 await cancel.CancelAsync();
-                await workers.Client.MultiAsync(operations);
+                await workers.Client.TryMultiAsync(operations);
                 return new TransactionOutcome.Committed("root:7:1");
             }),
             cancel.Token));

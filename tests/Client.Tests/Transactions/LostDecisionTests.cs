@@ -111,7 +111,7 @@ public sealed class LostDecisionTests : RecipeTest
         var outcome = await commit.CommitAsync(
             Servers(async operations =>
             {
-                Assert.True((await client.MultiAsync(operations)).Succeeded);
+                Assert.True((await client.TryMultiAsync(operations)).Succeeded);
                 route.Servers = older;
                 throw new TimeoutException("no answer");
             }),

@@ -39,7 +39,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         Assert.Single(await XaCommands.QueryAsync(stock, query, default));
 
         transaction.Tree("root", new TreeOperation.Create("/moved", default));
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
         Assert.Equal((true, true), await shop.FindAsync(_order));
         Assert.NotNull(await client.ExistsAsync("/moved"));
         Assert.Equal((session, 0), (stock.ServerThread, await shop.CountPreparedAsync()));
@@ -67,7 +67,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         for (var i = 0; i < 2; i++)
         {
             await Record.ExceptionAsync(() => TakeAsync(programs[i].Connection, later[i]));
-            var outcome = await programs[i].Transaction.CommitAsync();
+            var outcome = await programs[i].Transaction.TryCommitAsync();
             Assert.Matches(i == victim ? "Aborted.*deadlock" : "Committed", $"{outcome.GetType().Name} {outcome}");
             Assert.Equal(i != victim, await _server.IsTakenAsync(later[i]));
         }
@@ -85,7 +85,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         await stock.CloseAsync();
         await Eventually.Is(async () => await _server.CountUnfinishedAsync("stock") == 0, "the rollback");
         await Assert.ThrowsAsync<InvalidOperationException>(stock.OpenAsync);
-        Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Aborted>(await transaction.TryCommitAsync());
         await stock.OpenAsync();
         Assert.False(await _server.IsTakenAsync(_order));
     }
@@ -107,13 +107,13 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
             await called.Task;
             await cancel.CancelAsync();
         }));
-        var committing = transaction.CommitAsync(cancel.Token);
+        var committing = transaction.TryCommitAsync(cancel.Token);
         called.SetResult();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => committing);
         await stock.CloseAsync();
         await using var next = await pool.OpenConnectionAsync();
         await TakeAsync(next, shop.NextOrder());
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
         Assert.Equal((true, 0), (await _server.IsTakenAsync(_order), await _server.CountUnfinishedAsync("stock")));
     }
 
@@ -134,7 +134,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         await resource.BeginAsync(branch, null, default);
         await TakeAsync(stock, _order);
         transaction.Tree("root", new TreeOperation.Check(commits ? "/" : "/missing", -1));
-        Assert.Equal(commits, await transaction.CommitAsync() is TransactionOutcome.Committed);
+        Assert.Equal(commits, await transaction.TryCommitAsync() is TransactionOutcome.Committed);
         Assert.Equal((commits, 0), (await _server.IsTakenAsync(_order), await _server.CountUnfinishedAsync("stock")));
         await TakeAsync(next, shop.NextOrder());
     }
@@ -158,7 +158,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         context.Add(new Order { Id = rows[2] });
         await context.SaveChangesAsync();
         transaction.Tree("root", new TreeOperation.Check(commits ? "/" : "/missing", -1));
-        Assert.Equal(commits, await transaction.CommitAsync() is TransactionOutcome.Committed);
+        Assert.Equal(commits, await transaction.TryCommitAsync() is TransactionOutcome.Committed);
         var stored = await Task.WhenAll(rows.Select(_server.IsTakenAsync));
         Assert.Equal([false, commits, commits], stored);
         await context.Database.UseTransactionAsync(null);
@@ -189,7 +189,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         });
 
         await Eventually.Is(async () => await _server.CountUnfinishedAsync("stock") == 0, "the rollback");
-        Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Aborted>(await transaction.TryCommitAsync());
         Assert.False(await _server.IsTakenAsync(_order));
     }
 
@@ -232,7 +232,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         await XaCommands.RunAsync(stock, local, $"INSERT INTO taken VALUES ({_order})", default);
         await Assert.ThrowsAsync<MySqlException>(() => local.CommitAsync());
         await stock.CloseAsync();
-        Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Aborted>(await transaction.TryCommitAsync());
         await stock.OpenAsync();
         await TakeAsync(stock, _order);
     }
@@ -248,7 +248,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         await transaction.EnlistAsync(stock);
         await XaCommands.QueryAsync(stock, "SELECT count(*) FROM taken", default);
         transaction.Tree("root", new TreeOperation.Check(commits ? "/" : "/missing", -1));
-        Assert.Equal(commits, await transaction.CommitAsync() is TransactionOutcome.Committed);
+        Assert.Equal(commits, await transaction.TryCommitAsync() is TransactionOutcome.Committed);
         await using var later = await stock.BeginTransactionAsync();
     }
 
@@ -276,7 +276,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
                 (mysql.ErrorCode, other.SqlState));
         }
 
-        Assert.Equal(!waits, await waiter.CommitAsync() is TransactionOutcome.Committed);
+        Assert.Equal(!waits, await waiter.TryCommitAsync() is TransactionOutcome.Committed);
         foreach (var (mysql, postgres) in new[] { (stock, orders), (taken, ordered) })
         {
             await using var query = new NpgsqlCommand("SHOW lock_timeout", postgres);
@@ -300,7 +300,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
             var id = await client.EnlistedTransactions.CreateAsync(new());
             markers.Add(await PrepareAsync(stock, id + "/1", order));
             await (order == _order
-                ? client.MultiAsync(RecordStore.Commit(id, new()))
+                ? client.TryMultiAsync(RecordStore.Commit(id, new()))
                 : (Task)client.EnlistedTransactions.EndAsync(id, default));
         }
 
@@ -335,7 +335,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         var record = new EnlistedTransactionRecord { Program = "shop", Databases = [database] };
         var id = await client.EnlistedTransactions.CreateAsync(record);
         await PrepareAsync(stock, id + "/2", _order);
-        await client.MultiAsync(RecordStore.Commit(id, record));
+        await client.TryMultiAsync(RecordStore.Commit(id, record));
         var name = Assert.Single(await _server.QueryAsync("XA RECOVER"))[3]!;
 
         var (listed, shown) = (await Gk.RunAsync(silo, ["tx", "list"]), await Gk.RunAsync(silo, ["tx", "show", name]));
@@ -359,7 +359,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         var id = await client.EnlistedTransactions.CreateAsync(new());
         var marker = await PrepareAsync(stock, id + "/1", _order);
         await (isCommitted
-            ? client.MultiAsync(RecordStore.Commit(id, new()))
+            ? client.TryMultiAsync(RecordStore.Commit(id, new()))
             : (Task)client.EnlistedTransactions.EndAsync(id, default));
         await using var depot = new MySqlRecoverableDatabase(_server.Depot.CreateConnection());
         Assert.Empty((await depot.ListAsync(string.Empty, default)).Branches);
@@ -433,7 +433,7 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         await using var transaction = Begin(await ConnectAsync());
         await transaction.EnlistAsync(plain);
         await TakeAsync(plain, _order);
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
         Assert.Equal(1, await _server.CountAsync("SELECT count(*) FROM plain.taken"));
     }
 

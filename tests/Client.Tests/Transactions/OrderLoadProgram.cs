@@ -69,7 +69,7 @@ internal static class OrderLoadProgram
             // One order in sixteen aborts after its prepares.
             var isRefused = order[0] == '0';
             var outcome = await (isRefused ? transaction.Tree("root", new TreeOperation.Delete("/none")) : transaction)
-                .CommitAsync();
+                .TryCommitAsync();
             return outcome.GetType().Name;
         }
         catch (Exception e) when (e is not OutOfMemoryException)

@@ -74,7 +74,7 @@ public sealed class OutcomeInquiryTests : RecipeTest
         var client = await ConnectAsync();
         var record = await RecordAsync(client, decision, Rows with { IsFinished = isFinished });
         var barrier = CommitBarrier.Beside(Holder, record.Id, null);
-        await client.MultiAsync([new TreeOperation.Create("/l", default), barrier.Create()]);
+        await client.TryMultiAsync([new TreeOperation.Create("/l", default), barrier.Create()]);
 
         Assert.Equal(isCleared, await CommitBarrier.TryClearAsync(client, barrier.Path, default));
         Assert.Equal(isCleared, await client.ExistsAsync(barrier.Path) is null);
@@ -86,7 +86,8 @@ public sealed class OutcomeInquiryTests : RecipeTest
         var client = await ConnectAsync();
         var barrier = CommitBarrier.Beside(Holder, $"{Guid.NewGuid()}", null);
         var data = ((TreeOperation.Create)barrier.Create()).Data;
-        await client.MultiAsync([new TreeOperation.Create("/l", default), new TreeOperation.Create("/l/l", default)]);
+        await client.TryMultiAsync(
+            [new TreeOperation.Create("/l", default), new TreeOperation.Create("/l/l", default)]);
         (string Path, ReadOnlyMemory<byte> Data)[] nodes =
             [("/l" + barrier.Path, data), ("/l/plain", data), (barrier.Path, "null"u8.ToArray())];
 
@@ -108,7 +109,7 @@ public sealed class OutcomeInquiryTests : RecipeTest
         {
             "open" => Task.CompletedTask,
             "missing" => store.RemoveAsync(id),
-            _ => client.MultiAsync(
+            _ => client.TryMultiAsync(
                 RecordStore.CommitEncoded(id, (record with { Decision = decision }).Encode())),
         });
         return reference with { Id = id };

@@ -107,7 +107,7 @@ internal sealed class RandomProgram(
         async Task CommitAsync(CancellationToken token)
         {
             IsCommitted = null;
-            var outcome = await transaction.CommitAsync(token);
+            var outcome = await transaction.TryCommitAsync(token);
             _steps.Add(outcome.ToString());
             IsCommitted = outcome is TransactionOutcome.InDoubt ? null : outcome is TransactionOutcome.Committed;
         }

@@ -47,7 +47,7 @@ public sealed class RecordContentTests : ScriptedCommitTest
             {
                 var write = operations.OfType<TreeOperation.SetData>().Single(o => o.Path.Contains("/_tx_"));
                 barrier = System.Text.Encoding.UTF8.GetString(write.Data.Span);
-                Assert.True((await Client.MultiAsync(operations)).Succeeded);
+                Assert.True((await Client.TryMultiAsync(operations)).Succeeded);
                 return Committed;
             }),
             default);

@@ -59,7 +59,7 @@ public sealed class RecordWriteGroupsTests : RecipeTest
                 // The second database arrives before, during or after the creation of the record.
                 await (i % 2 == 0 ? Task.CompletedTask : client.ExistsAsync("/"));
                 transaction.Enlist(new Database("stock", client));
-                Assert.Equal(new TransactionOutcome.Committed(ticket.Id), await transaction.CommitAsync());
+                Assert.Equal(new TransactionOutcome.Committed(ticket.Id), await transaction.TryCommitAsync());
             }
         }));
         await Eventually.Is(async () => !await client.EnlistedTransactions.ListAsync().AnyAsync(), "no records");

@@ -64,7 +64,7 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
                 await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({order})");
             }
 
-            var outcome = await transaction.CommitAsync();
+            var outcome = await transaction.TryCommitAsync();
             Assert.Matches($"^Committed|^Aborted.*{held.Path}", $"{outcome}");
             return outcome is TransactionOutcome.Committed;
         }
@@ -135,7 +135,7 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
         await workers.Client.CreateAsync(held.Path);
         await using var transaction = (await workers.Client.Transactions.BeginAsync()).Require(held);
         _ = enlists ? transaction.Enlist(new SlowDatabase(() => Task.CompletedTask)) : transaction.Tree("root");
-        Assert.Matches($"^Aborted.*{held.Path}", $"{await transaction.CommitAsync()}");
+        Assert.Matches($"^Aborted.*{held.Path}", $"{await transaction.TryCommitAsync()}");
     }
 
     [Theory]
@@ -150,7 +150,7 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
         var next = AcquireAsync(kind == "writer" ? "reader" : kind, workers.Client);
         await using var transaction = await client.Transactions.BeginAsync(Impatient);
         transaction.Require(held).Enlist(new SlowDatabase(() => throw new IOException("it is down")));
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
         await client.DisposeAsync();
         await Eventually.Is(async () => await workers.Client.ExistsAsync(held.Path) is null, "the end of the session");
 
@@ -186,7 +186,7 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
             DatabaseId = (await PreparedTransactionCommands.IdentifyAsync(orders, "''", default)).DatabaseId,
             Server = (await PreparedTransactionCommands.IdentifyAsync(orders, "''", default)).Server,
         });
-        Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Aborted>(await transaction.TryCommitAsync());
         Assert.Equal((0, (false, false)), (prepared, await shop.FindAsync(_order)));
 
         async Task OvertakeAsync()
@@ -339,7 +339,7 @@ public sealed class RequiredLockTests(ShopDatabases shop, ShopWorkers workers, I
             _ = isDown ? throw new IOException("it is down") : 0;
         }));
 
-        var error = await Assert.ThrowsAsync<CommitCanceledException>(() => transaction.CommitAsync(cancel.Token));
+        var error = await Assert.ThrowsAsync<CommitCanceledException>(() => transaction.TryCommitAsync(cancel.Token));
         isDown = false;
 
         Assert.Equal(new TransactionOutcome.Committed(transaction.Id), error.Outcome);

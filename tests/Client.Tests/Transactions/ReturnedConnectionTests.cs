@@ -69,7 +69,7 @@ public sealed class ReturnedConnectionTests(ShopDatabases shop, GrainKeeperTestS
                 Assert.True(commits);
             }));
 
-            Assert.Equal(commits, await _order.CommitAsync() is TransactionOutcome.Committed);
+            Assert.Equal(commits, await _order.TryCommitAsync() is TransactionOutcome.Committed);
 
             Assert.Equal(continues ? 1 : 3, seen.Prepared);
             Assert.IsAssignableFrom<InvalidOperationException>(seen.Reopening);

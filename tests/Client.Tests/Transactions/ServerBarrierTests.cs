@@ -27,7 +27,7 @@ public sealed class ServerBarrierTests : RecipeTest
         leader.Query = _ => Task.FromResult(answer);
         leader.Submit = async (_, _) =>
         {
-            await session.MultiAsync([barrier.Create()]);
+            await session.TryMultiAsync([barrier.Create()]);
             return answer;
         };
         var transaction = await new TransactionClient(LoopbackReplica.Options(), servers, () => [], session).BeginAsync(
@@ -38,7 +38,7 @@ public sealed class ServerBarrierTests : RecipeTest
                 Timeout = TimeSpan.FromSeconds(isFinished ? 60 : 1),
             });
 
-        var outcome = await transaction.Require(held).Grain("account", "bob", default).CommitAsync();
+        var outcome = await transaction.Require(held).Grain("account", "bob", default).TryCommitAsync();
 
         Assert.Equal(new TransactionOutcome.Committed(Id), outcome);
         Assert.Equal(CommitProtocol.TwoPhase, (CommitProtocol)leader.Submissions[0].Protocol);
@@ -52,7 +52,7 @@ public sealed class ServerBarrierTests : RecipeTest
         var session = await ConnectAsync();
         await using var held = await session.GetLock("/l").AcquireAsync();
         var barrier = CommitBarrier.Beside(held.Path, null, Id);
-        await session.MultiAsync([barrier.Create()]);
+        await session.TryMultiAsync([barrier.Create()]);
 
         Assert.False(await CommitBarrier.TryClearAsync(session, barrier.Path, default));
 

@@ -90,7 +90,7 @@ internal static class ShopProgram
             await context.Database.UseTransactionAsync(local);
             Pause("begun");
             await WorkAsync();
-            return (await transaction.CommitAsync()).GetType().Name;
+            return (await transaction.TryCommitAsync()).GetType().Name;
         }
 
         async Task<string> OrderFromMySqlAsync()
@@ -109,7 +109,7 @@ internal static class ShopProgram
             await ShopDatabases.RunAsync(postgres, $"INSERT INTO orders VALUES ({order})");
             await XaCommands.RunAsync(mysql, $"INSERT INTO taken VALUES ({order})", default);
             Pause("worked");
-            return (await transaction.CommitAsync()).GetType().Name;
+            return (await transaction.TryCommitAsync()).GetType().Name;
         }
 
         async Task<string> OrderInScopeAsync()

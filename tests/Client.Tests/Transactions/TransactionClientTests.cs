@@ -65,7 +65,8 @@ public sealed class TransactionClientTests
         var transaction = await Client.BeginAsync(settings);
         Assert.Equal("root:7:1", transaction.Id);
         Assert.Equal(["connect 1", "root/1", "root/2"], _servers.Log);
-        var outcome = await transaction.Grain("account", "bob", "10"u8.ToArray()).Tree("root", new TreeOperation.Check("/x", 3)).CommitAsync();
+        var outcome = await transaction.Grain("account", "bob", "10"u8.ToArray())
+            .Tree("root", new TreeOperation.Check("/x", 3)).TryCommitAsync();
         Assert.Equal(new TransactionOutcome.Committed("root:7:1"), outcome);
         var sent = Assert.Single(leader.Submissions);
         Assert.Equal(("root:7:1", 3, 2, 2_000, 1_900_000_000_000), (sent.Transaction, sent.Protocol, sent.LockWait, sent.VoteTimeout, sent.Until));
@@ -83,7 +84,7 @@ public sealed class TransactionClientTests
     {
         var leader = _servers.SetLeader(1);
         leader.Submit = (s, _) => Task.FromResult(Applied(s));
-        await (await Client.BeginAsync()).Tree("orders", new TreeOperation.Delete("/x")).CommitAsync();
+        await (await Client.BeginAsync()).Tree("orders", new TreeOperation.Delete("/x")).TryCommitAsync();
         Assert.DoesNotContain("app", Encoding.UTF8.GetString(leader.Submissions[0].Operations[0]), StringComparison.Ordinal);
     }
 
@@ -102,10 +103,11 @@ public sealed class TransactionClientTests
             _servers.SetLeader(3);
             return Task.FromException<TransactionAnswer>(new TimeoutException("lost"));
         };
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.Grain("account", "bob", default).CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(
+            await transaction.Grain("account", "bob", default).TryCommitAsync());
         Assert.Equal((1, 3), (first.Submissions.Count, second.Submissions.Count));
         Assert.All(second.Submissions, s => Assert.Same(first.Submissions[0], s));
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
     }
 
     [Fact]
@@ -119,7 +121,7 @@ public sealed class TransactionClientTests
             return new TaskCompletionSource<TransactionAnswer>().Task;
         };
         var transaction = (await client.BeginAsync()).Grain("account", "bob", default);
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync().WaitAsync(Soon));
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync().WaitAsync(Soon));
         Assert.Equal(["connect 1", "connect 2"], _servers.Log.Where(l => l.StartsWith("connect", StringComparison.Ordinal)));
 
         // Beginning a transaction follows the same rules.
@@ -142,7 +144,7 @@ public sealed class TransactionClientTests
             _servers.SetLeader(2).Submit = (s, _) => Task.FromResult(Applied(s));
             return new TaskCompletionSource<TransactionAnswer>().Task;
         };
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync().WaitAsync(Soon));
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync().WaitAsync(Soon));
     }
 
     [Fact]
@@ -150,7 +152,8 @@ public sealed class TransactionClientTests
     {
         var no = new TransactionNo("account.bob", "too poor");
         _servers.SetLeader(1).Submit = (s, _) => Task.FromResult(new TransactionAnswer(TransactionStatus.Aborted, s.Transaction, "account.bob voted No: too poor", [no], 0));
-        var outcome = Assert.IsType<TransactionOutcome.Aborted>(await (await Client.BeginAsync()).Grain("account", "bob", default).CommitAsync());
+        var outcome = Assert.IsType<TransactionOutcome.Aborted>(
+            await (await Client.BeginAsync()).Grain("account", "bob", default).TryCommitAsync());
         Assert.Equal([no], outcome.Votes);
         Assert.Equal("account.bob voted No: too poor", outcome.Reason);
     }
@@ -161,12 +164,14 @@ public sealed class TransactionClientTests
         var leader = _servers.SetLeader(1);
         leader.Submit = (_, _) => Task.FromResult(TransactionAnswer.Of(TransactionStatus.Refused, reason: "no participant 'x'"));
         var transaction = (await Client.BeginAsync()).Grain("x", "y", default);
-        Assert.Contains("no participant 'x'", (await Assert.ThrowsAsync<TransactionRefusedException>(() => transaction.CommitAsync())).Message, StringComparison.Ordinal);
+        Assert.Contains("no participant 'x'", (await Assert.ThrowsAsync<TransactionRefusedException>(
+            () => transaction.TryCommitAsync())).Message, StringComparison.Ordinal);
 
         leader.Submit = (_, _) => leader.Submissions.Count == 2
             ? Task.FromException<TransactionAnswer>(new TimeoutException("lost"))
             : Task.FromResult(TransactionAnswer.Of(TransactionStatus.Refused, reason: "no participant 'x'"));
-        Assert.Equal(new TransactionOutcome.InDoubt("root:7:1", "no participant 'x'"), await transaction.CommitAsync());
+        Assert.Equal(
+            new TransactionOutcome.InDoubt("root:7:1", "no participant 'x'"), await transaction.TryCommitAsync());
     }
 
     [Fact]
@@ -176,10 +181,10 @@ public sealed class TransactionClientTests
         var leader = _servers.SetLeader(1);
         leader.Submit = (_, _) => Task.FromResult(TransactionAnswer.Of(TransactionStatus.InDoubt, "root:7:1", "no quorum"));
         var transaction = (await Client.BeginAsync(Hasty)).Grain("x", "y", default);
-        Assert.IsType<TransactionOutcome.InDoubt>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.InDoubt>(await transaction.TryCommitAsync());
 
         leader.Submit = (_, _) => Task.FromResult(TransactionAnswer.Of(TransactionStatus.Refused, reason: "too late"));
-        Assert.IsType<TransactionOutcome.InDoubt>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.InDoubt>(await transaction.TryCommitAsync());
     }
 
     [Fact]
@@ -187,7 +192,8 @@ public sealed class TransactionClientTests
     {
         _servers.SetLeader(1).Submit = (_, _) => Task.FromResult(TransactionAnswer.Of(TransactionStatus.Refused, reason: "too late"));
         var expired = new TransactionTicket("root:7:1", [], until: 1, [1, 2, 3]);
-        Assert.Equal(new TransactionOutcome.InDoubt("root:7:1", "too late"), await Client.Continue(expired).Grain("x", "y", default).CommitAsync());
+        Assert.Equal(new TransactionOutcome.InDoubt("root:7:1", "too late"), await Client.Continue(expired)
+            .Grain("x", "y", default).TryCommitAsync());
     }
 
     [Fact]
@@ -205,16 +211,17 @@ public sealed class TransactionClientTests
         var leader = _servers.SetLeader(1);
         leader.Submit = (_, wait) => Task.Delay(wait).ContinueWith(_ => TransactionAnswer.Of(TransactionStatus.Running, "root:7:1"), TaskScheduler.Default);
         var transaction = (await Client.BeginAsync(Hasty)).Grain("account", "bob", default);
-        var doubt = Assert.IsType<TransactionOutcome.InDoubt>(await transaction.CommitAsync());
+        var doubt = Assert.IsType<TransactionOutcome.InDoubt>(await transaction.TryCommitAsync());
         Assert.Equal("root:7:1", doubt.Id);
 
         _servers.Down.UnionWith([1, 2, 3]);
-        Assert.Contains("is down", Assert.IsType<TransactionOutcome.InDoubt>(await transaction.CommitAsync()).Reason, StringComparison.Ordinal);
+        Assert.Contains("is down", Assert.IsType<TransactionOutcome.InDoubt>(await transaction.TryCommitAsync())
+            .Reason, StringComparison.Ordinal);
 
         _servers.Down.Clear();
         leader.Submit = (_, _) => new TaskCompletionSource<TransactionAnswer>().Task;
         using var cancelled = new CancellationTokenSource();
-        var waiting = transaction.CommitAsync(cancelled.Token);
+        var waiting = transaction.TryCommitAsync(cancelled.Token);
         await cancelled.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => waiting);
     }
@@ -327,7 +334,8 @@ public sealed class TransactionClientTests
         var ticket = (await Client.BeginAsync(paxos)).Ticket;
         var read = TransactionTicket.Parse(ticket.ToString());
         Assert.Equal((ticket, "root:7:1/3/1900000000000/AQID"), (read, read.ToString()));
-        Assert.IsType<TransactionOutcome.Committed>(await Client.Continue(read, paxos).Grain("account", "bob", default).CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(
+            await Client.Continue(read, paxos).Grain("account", "bob", default).TryCommitAsync());
         Assert.Throws<ArgumentException>(() => Client.Continue(read));
         var other = (await Client.BeginAsync()).Ticket;
         Assert.Throws<ArgumentException>(() => Client.Continue(other, paxos));
@@ -342,7 +350,7 @@ public sealed class TransactionClientTests
     {
         _servers.SetLeader(1);
         var transaction = await Client.BeginAsync();
-        await Assert.ThrowsAsync<InvalidOperationException>(() => transaction.CommitAsync());
+        await Assert.ThrowsAsync<InvalidOperationException>(() => transaction.TryCommitAsync());
         transaction.Tree("a");
         foreach (var wrong in new Action[]
         {
@@ -365,7 +373,7 @@ public sealed class TransactionClientTests
 
         Assert.Throws<ArgumentException>(() => transaction.Grain("account", "more", default));
         _servers.Coordinators[1].Submit = (s, _) => Task.FromResult(Applied(s));
-        await transaction.CommitAsync();
+        await transaction.TryCommitAsync();
         Assert.Throws<InvalidOperationException>(() => transaction.Grain("account", "late", default));
         await Assert.ThrowsAsync<TransactionRefusedException>(() => Client.BeginAsync(new TransactionSettings { Protocol = CommitProtocol.PaxosCommit, Acceptors = 5 }));
     }

@@ -48,7 +48,7 @@ public sealed class TransactionFileTests
         servers.SetLeader(1).Submit = (s, _) => Task.FromResult(TransactionAnswer.Of(TransactionStatus.Committed, s.Transaction));
         var transaction = await new TransactionClient(new GrainKeeperClientOptions { Servers = ConnectString.Parse("localhost") }, servers, () => []).BeginAsync(file.Settings);
         file.AddTo(transaction);
-        await transaction.CommitAsync();
+        await transaction.TryCommitAsync();
         var sent = servers.Coordinators[1].Submissions[0];
         Assert.Equal(["account.alice.smith", "postgres.shop", "tree.orders", "tree.root"], sent.Participants);
         Assert.Equal("-10", Encoding.UTF8.GetString(sent.Operations[0]));

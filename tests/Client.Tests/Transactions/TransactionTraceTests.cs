@@ -52,7 +52,7 @@ public sealed class TransactionTraceTests(ShopDatabases shop) : RecipeTest
             new TransactionTicket("root:7:1", [], 0, []));
         await transaction.EnlistAsync(orders);
         await transaction.EnlistAsync(stock);
-        await (commits ? transaction.CommitAsync() : Task.CompletedTask);
+        await (commits ? transaction.TryCommitAsync() : Task.CompletedTask);
     }
 
     private async Task RunScopeAsync(GrainKeeperClient client, bool commits)

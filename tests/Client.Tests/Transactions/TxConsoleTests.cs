@@ -59,11 +59,14 @@ public sealed class TxConsoleTests : IAsyncLifetime
         await owner.AddAuthAsync("digest", "alice:secret"u8.ToArray());
         await owner.CreateAsync("/mine", acl: new AclList([new AclEntry(Permissions.All, "auth", "")]));
         await using var anonymous = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions);
-        var refused = Assert.IsType<TransactionOutcome.Aborted>(await (await anonymous.Transactions.BeginAsync()).Tree("root", new TreeOperation.SetData("/mine", "x"u8.ToArray())).CommitAsync());
+        var refused = Assert.IsType<TransactionOutcome.Aborted>(await (await anonymous.Transactions.BeginAsync())
+            .Tree("root", new TreeOperation.SetData("/mine", "x"u8.ToArray())).TryCommitAsync());
         Assert.Contains("NoAuth", refused.Votes[0].Reason, StringComparison.Ordinal);
-        Assert.IsType<TransactionOutcome.Committed>(await (await owner.Transactions.BeginAsync()).Tree("root", new TreeOperation.SetData("/mine", "x"u8.ToArray())).CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await (await owner.Transactions.BeginAsync())
+            .Tree("root", new TreeOperation.SetData("/mine", "x"u8.ToArray())).TryCommitAsync());
         await using var wrong = new TransactionClient(_silo.ClientOptions, ("sasl", "x"u8.ToArray()));
-        await Assert.ThrowsAsync<TransactionRefusedException>(async () => await (await wrong.BeginAsync()).Tree("root").CommitAsync());
+        await Assert.ThrowsAsync<TransactionRefusedException>(
+            async () => await (await wrong.BeginAsync()).Tree("root").TryCommitAsync());
     }
 
     [Fact]
@@ -77,7 +80,7 @@ public sealed class TxConsoleTests : IAsyncLifetime
         var committed = await store.CreateAsync(record);
         record = record with { Databases = [orders with { Xids = ["734"] }, stock] };
         await store.WriteAsync(committed, record);
-        Assert.True((await client.MultiAsync(RecordStore.Commit(committed, record))).Succeeded);
+        Assert.True((await client.TryMultiAsync(RecordStore.Commit(committed, record))).Succeeded);
         await store.WriteAsync(committed, record with { Decision = EnlistedTransactionRecord.Commit, Databases = [orders with { IsFinished = true }, stock] });
         string aborted;
         await using (var program = await GrainKeeperClient.ConnectAsync(_silo.ClientOptions))
@@ -135,7 +138,7 @@ public sealed class TxConsoleTests : IAsyncLifetime
         var running = await store.CreateAsync(record);
         Assert.Equal(ExitCode.Failed, (await GkAsync(["tx", "resolve", running, "commit", "--yes"])).Code);
         Assert.Equal(ExitCode.Ok, (await GkAsync(["tx", "resolve", running, "abort", "--yes"])).Code);
-        Assert.False((await client.MultiAsync(RecordStore.Commit(running, record))).Succeeded);
+        Assert.False((await client.TryMultiAsync(RecordStore.Commit(running, record))).Succeeded);
 
         // The list is sorted by the time of creation, in milliseconds.
         async Task WaitForLaterTimeAsync(string id)

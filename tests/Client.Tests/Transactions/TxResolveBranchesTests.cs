@@ -77,7 +77,7 @@ public sealed class TxResolveBranchesTests : IAsyncLifetime
     public async Task Log_shows_which_call_counts_after_the_restore_of_the_databases()
     {
         var (lost, retry) = (await BranchAsync(run: 1), await BranchAsync(run: 2));
-        await _client.MultiAsync(
+        await _client.TryMultiAsync(
         [
             .. RecordStore.Commit(_caller, Order),
             .. RecordStore.Commit(retry, Order with { Caller = _caller }),

@@ -32,7 +32,7 @@ public sealed class TxShowBranchesTests
         // A worker of an earlier version drops the name of the caller when it rewrites a record.
         await store.EndAsync(dropped, default);
         await store.WriteAsync(dropped, stock with { Caller = null, Databases = [] });
-        await client.MultiAsync(
+        await client.TryMultiAsync(
             [.. RecordStore.Commit(caller, order), .. RecordStore.Commit(kept, stock)]);
         await store.DeleteAsync(caller, -1, default);
         string[] committed = [$"{caller} committed", Branch(1, dropped, "aborted"), Branch(2, kept, "committed")];

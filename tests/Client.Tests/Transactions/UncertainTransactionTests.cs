@@ -27,7 +27,7 @@ public sealed class UncertainTransactionTests : RecipeTest
         var doubt = await transaction.CommitAsync(
             Servers(async operations =>
             {
-                Assert.True((await client.MultiAsync(operations)).Succeeded);
+                Assert.True((await client.TryMultiAsync(operations)).Succeeded);
                 return new TransactionOutcome.InDoubt("root:7:1", "the leader's answer was lost");
             }),
             default);

@@ -151,7 +151,7 @@ public sealed class WorkerCoverageTests : RecipeTest
         await host.StartAsync();
         var (client, record) = (ClientOf(host), new EnlistedTransactionRecord { Databases = [new("db", "tenant")] });
         var id = await client.EnlistedTransactions.CreateAsync(record);
-        Assert.True((await client.MultiAsync(RecordStore.Commit(id, record))).Succeeded);
+        Assert.True((await client.TryMultiAsync(RecordStore.Commit(id, record))).Succeeded);
         var tenant = Db("tenant");
         tenant.Prepared = [(id + "/1", TimeSpan.FromMinutes(1))];
 
@@ -169,7 +169,7 @@ public sealed class WorkerCoverageTests : RecipeTest
         var client = await ConnectAsync();
         var record = new EnlistedTransactionRecord { Databases = [new("db/orders", "before the upgrade")] };
         var id = await client.EnlistedTransactions.CreateAsync(record);
-        Assert.True((await client.MultiAsync(RecordStore.Commit(id, record))).Succeeded);
+        Assert.True((await client.TryMultiAsync(RecordStore.Commit(id, record))).Succeeded);
         await client.EnlistedTransactions.CreateAsync(record with { Databases = [new("db/running", "other")] });
         var (recovery, database) = (new RecoveryWorker(client, clock, _logger), Db("orders"));
 

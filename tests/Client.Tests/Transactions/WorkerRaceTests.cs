@@ -107,7 +107,7 @@ public sealed class WorkerRaceTests : RecipeTest
         (_server = (Interceptor)proxy).Target = _client;
         _worker = new(proxy, _clock, NullLogger.Instance);
         _id = await Store.CreateAsync(new());
-        await _client.MultiAsync(RecordStore.CommitEncoded(_id, record.Encode()));
+        await _client.TryMultiAsync(RecordStore.CommitEncoded(_id, record.Encode()));
     }
 
     private Task RoundAsync() => _worker.RecoverAsync(Orders, _known, default);

@@ -344,7 +344,7 @@ public sealed class WorkerRoundTests : RecipeTest
         var record = new EnlistedTransactionRecord { Program = "shop", Host = "h", Databases = [new("orders", "1")] };
         var id = await Store.CreateAsync(record);
         var decided = (record with { Decision = decision }).Encode();
-        await _client.MultiAsync(RecordStore.CommitEncoded(id, decided));
+        await _client.TryMultiAsync(RecordStore.CommitEncoded(id, decided));
         return id;
     }
 

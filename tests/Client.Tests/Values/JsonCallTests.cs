@@ -27,7 +27,7 @@ public sealed class JsonCallTests : RecipeTest
             await Assert.ThrowsAsync<JsonException>(() => client.PutJsonAsync("/a", new Hidden())),
             await Assert.ThrowsAsync<JsonException>(() => client.UpdateJsonAsync<Hidden>("/a", value => value!)),
             await Assert.ThrowsAsync<JsonException>(
-                () => client.MultiAsync([TreeOperation.SetJson("/a", new Hidden())])),
+                () => client.TryMultiAsync([TreeOperation.SetJson("/a", new Hidden())])),
         ];
 
         Assert.All(errors, e => Assert.StartsWith("JSON would lose Hidden.Count", e.Message, StringComparison.Ordinal));
@@ -78,7 +78,7 @@ public sealed class JsonCallTests : RecipeTest
         await client.UpdateJsonAsync<Box<IPAddress>>("/b", _ => value);
         await client.MultiOrThrowAsync([TreeOperation.CreateJson("/c", value), TreeOperation.CreateText("/d", "")]);
         await using var transaction = await client.Transactions.BeginAsync();
-        await transaction.Tree("root", TreeOperation.SetJson("/d", value)).CommitAsync();
+        await transaction.Tree("root", TreeOperation.SetJson("/d", value)).TryCommitAsync();
 
         foreach (var name in "abcd")
         {

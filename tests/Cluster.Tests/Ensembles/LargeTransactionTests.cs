@@ -29,7 +29,7 @@ public sealed class LargeTransactionTests
         await using var client = await ensemble.ConnectAsync(o => o with { SessionTimeout = TimeSpan.FromSeconds(40) });
         await client.CreateAsync("/p", acl: Large);
 
-        var result = await client.MultiAsync([.. Enumerable.Range(0, nodes)
+        var result = await client.TryMultiAsync([.. Enumerable.Range(0, nodes)
             .Select(n => new TreeOperation.Create($"/p/{n}", default, Acl: AclList.Inherited))]);
         await ensemble.KillAsync(1);
         await ensemble.RestartAsync(1);

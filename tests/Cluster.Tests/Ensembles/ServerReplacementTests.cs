@@ -230,7 +230,8 @@ public sealed class ServerReplacementTests
             try
             {
                 var transaction = await client.Transactions.BeginAsync(settings);
-                if (await transaction.Tree("b", create).Tree("c", create).CommitAsync() is TransactionOutcome.Committed)
+                if (await transaction.Tree("b", create).Tree("c", create)
+                    .TryCommitAsync() is TransactionOutcome.Committed)
                 {
                     _acknowledged.Enqueue(("b", name));
                     Interlocked.Increment(ref _progress[worker]);

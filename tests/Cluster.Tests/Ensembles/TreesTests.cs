@@ -144,7 +144,9 @@ public sealed class TreesTests
         Volatile.Write(ref trees, cluster[1].Services.GetRequiredService<ITreeStatusSource>());
         await using var root = await cluster.ConnectAsync([1]);
         await root.AddAuthAsync("digest", Administrator);
-        await root.MultiAsync([new TreeOperation.Create("/zookeeper/trees/a", default), new TreeOperation.Create("/zookeeper/trees/b", default)]);
+        await root.TryMultiAsync(
+            [new TreeOperation.Create("/zookeeper/trees/a", default),
+                new TreeOperation.Create("/zookeeper/trees/b", default)]);
         QuotaExceededException? refused = null;
         var more = 0;
         await Eventually.Is(
@@ -207,7 +209,9 @@ public sealed class TreesTests
         await using (var root = await cluster.ConnectAsync(1))
         {
             await root.AddAuthAsync("digest", Administrator);
-            await root.MultiAsync([new TreeOperation.Create("/zookeeper/trees/a", default), new TreeOperation.Create("/zookeeper/trees/b", default)]);
+            await root.TryMultiAsync(
+                [new TreeOperation.Create("/zookeeper/trees/a", default),
+                    new TreeOperation.Create("/zookeeper/trees/b", default)]);
             await RunsAsync(cluster, "b");
             await using var writer = await cluster.ConnectAsync(1, "b");
             await writer.CreateAsync("/precious");

@@ -203,7 +203,7 @@ public sealed class WitnessTests
         await cluster.WaitForLeaderAsync();
 
         // It aborts if its coordinator was at the lost site.
-        var outcome = await transaction.Tree(TreeName.Root, new TreeOperation.Check("/", -1)).CommitAsync();
+        var outcome = await transaction.Tree(TreeName.Root, new TreeOperation.Check("/", -1)).TryCommitAsync();
         Assert.True(outcome is TransactionOutcome.Committed or TransactionOutcome.Aborted, $"{outcome}");
     }
 

@@ -69,7 +69,7 @@ public sealed class TestingHostBankTests : IAsyncLifetime
             var accounts = _ensemble.Running.Select(s => _ensemble.GrainsOf(s).GetGrain<IAccountGrain>("carol"));
             await _ensemble.WaitUntilAsync(AllReadExpectedAsync);
             var transaction = (await _client.Transactions.BeginAsync()).Grain("account", "carol", "-10"u8.ToArray());
-            Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+            Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
             expected -= 10;
             await _ensemble.WaitUntilAsync(AllReadExpectedAsync);
 
@@ -81,7 +81,7 @@ public sealed class TestingHostBankTests : IAsyncLifetime
     private async Task<TransactionOutcome> TransferAsync(int amount, CommitProtocol protocol)
     {
         var transaction = await _client.Transactions.BeginAsync(new TransactionSettings { Protocol = protocol });
-        return await transaction.Grain(Alice, new Payment(-amount)).Grain(Bob, new Payment(amount)).CommitAsync();
+        return await transaction.Grain(Alice, new Payment(-amount)).Grain(Bob, new Payment(amount)).TryCommitAsync();
     }
 
     private async Task AssertBalancesAsync(int moved, int leader)

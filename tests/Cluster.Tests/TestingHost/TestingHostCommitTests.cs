@@ -67,7 +67,7 @@ public sealed class TestingHostCommitTests : IAsyncLifetime
         return await transaction
             .Tree("root", new TreeOperation.SetData("/node", "changed"u8.ToArray()))
             .Tree("orders", new TreeOperation.SetData("/node", "changed"u8.ToArray(), versionInOrders))
-            .CommitAsync();
+            .TryCommitAsync();
     }
 
     private async Task AssertUnlockedAsync(bool changed)

@@ -54,13 +54,13 @@ public sealed class CertificateIdentityTests : IDisposable
         ];
         TransactionBuilder Fill(TransactionBuilder t) => t.Tree("root", changes).Grain("account", "a", "1"u8.ToArray());
         var aborted = (await bob.BeginAsync()).Tree("root", changes);
-        Assert.IsType<TransactionOutcome.Aborted>(await aborted.CommitAsync());
+        Assert.IsType<TransactionOutcome.Aborted>(await aborted.TryCommitAsync());
         var refused = Fill(await bob.BeginAsync());
-        await Assert.ThrowsAsync<TransactionRefusedException>(() => refused.CommitAsync());
+        await Assert.ThrowsAsync<TransactionRefusedException>(() => refused.TryCommitAsync());
         await Assert.ThrowsAsync<TransactionRefusedException>(() => anonymous.ListAsync());
         var committed = Fill(await alice.BeginAsync());
-        Assert.IsType<TransactionOutcome.Committed>(await committed.CommitAsync());
-        Assert.IsType<TransactionOutcome.Committed>(await Fill(alice.Continue(committed.Ticket)).CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await committed.TryCommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await Fill(alice.Continue(committed.Ticket)).TryCommitAsync());
 
         // The backup pauses writes at the leader, which must also learn the administrator's identity.
         var backup = await RunAsync("admin", "backup", _directory.Below("backup"));

@@ -25,7 +25,8 @@ public sealed class CommitBarrierTests
         var transaction = await program.Transactions.BeginAsync();
         using var cancel = new CancellationTokenSource();
         var committing = transaction.Require(held)
-            .Tree(TreeBankCluster.Right, new TreeOperation.SetData(account, "7"u8.ToArray())).CommitAsync(cancel.Token);
+            .Tree(TreeBankCluster.Right, new TreeOperation.SetData(account, "7"u8.ToArray()))
+            .TryCommitAsync(cancel.Token);
         await Eventually.Is(async () => (await next.GetChildrenAsync("/lock")).Names.Count == 2, "the barrier");
         await cancel.CancelAsync();
         await Task.WhenAny(committing);
@@ -57,7 +58,7 @@ public sealed class CommitBarrierTests
         var transaction = await program.Transactions.BeginAsync(new() { Home = home });
         using var cancel = new CancellationTokenSource();
         var committing = transaction.Require(held)
-            .Tree(TreeBankCluster.Right, new TreeOperation.Create("/invoice", default)).CommitAsync(cancel.Token);
+            .Tree(TreeBankCluster.Right, new TreeOperation.Create("/invoice", default)).TryCommitAsync(cancel.Token);
         await Eventually.Is(async () => await CountAsync() == 2, "the barrier");
         await cancel.CancelAsync();
         await Task.WhenAny(committing);
@@ -93,7 +94,8 @@ public sealed class CommitBarrierTests
         var transaction = await program.Transactions.BeginAsync(new() { Home = TreeBankCluster.Left });
         using var cancel = new CancellationTokenSource();
         var committing = transaction.Require(held)
-            .Tree(TreeBankCluster.Right, new TreeOperation.SetData(account, "7"u8.ToArray())).CommitAsync(cancel.Token);
+            .Tree(TreeBankCluster.Right, new TreeOperation.SetData(account, "7"u8.ToArray()))
+            .TryCommitAsync(cancel.Token);
         await Eventually.Is(async () => (await next.GetChildrenAsync("/lock")).Names.Count == 2, "the barrier");
         await cancel.CancelAsync();
         await Task.WhenAny(committing);
@@ -142,7 +144,7 @@ public sealed class CommitBarrierTests
         StopRight<TransactionRecord.Prepared>(bank);
         await using var held = await new DistributedLock(program, "/lock").AcquireAsync();
         var committing = (await program.Transactions.BeginAsync()).Require(held)
-            .Tree(TreeBankCluster.Right, new TreeOperation.Create("/invoice", default)).CommitAsync();
+            .Tree(TreeBankCluster.Right, new TreeOperation.Create("/invoice", default)).TryCommitAsync();
         await Eventually.Is(
             async () => (await other.Transactions.ListAsync()).Transactions.SelectMany(t => t.Parties)
                 .Any(p => p is { Party: "tree.root", InDoubt: true }),
@@ -187,9 +189,9 @@ public sealed class CommitBarrierTests
         var waiting = client.Transactions
             .Continue(first.Ticket, new() { Timeout = TimeSpan.FromSeconds(1) })
             .Tree("root", create).Tree(TreeBankCluster.Right, create);
-        Assert.IsType<TransactionOutcome.InDoubt>(await waiting.CommitAsync());
+        Assert.IsType<TransactionOutcome.InDoubt>(await waiting.TryCommitAsync());
         await ResumeRightAsync(bank);
-        await Eventually.Is(async () => await waiting.CommitAsync() is TransactionOutcome.Committed, "the commit");
+        await Eventually.Is(async () => await waiting.TryCommitAsync() is TransactionOutcome.Committed, "the commit");
         Assert.Equal(7, Assert.Single(await bank.BalancesAsync(TreeBankCluster.Right, [create.Path])));
     }
 

@@ -106,7 +106,7 @@ public sealed class DataCopyTests
         {
             var create = new TreeOperation.Create($"/{Interlocked.Increment(ref _begun)}", default);
             var transaction = await client.Transactions.BeginAsync(new() { Protocol = protocol }, default);
-            var outcome = await transaction.Tree(Branches[0], create).Tree(Branches[1], create).CommitAsync(default);
+            var outcome = await transaction.Tree(Branches[0], create).Tree(Branches[1], create).TryCommitAsync(default);
             Interlocked.Add(ref _committed, outcome is TransactionOutcome.Committed ? 1 : 0);
         }
     }

@@ -62,7 +62,7 @@ public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper 
         await bank.Databases.StartAgainAsync();
         watch.Resume();
         await bank.SettleAsync(transaction.Id);
-        Assert.Equal(new TransactionOutcome.Committed(transaction.Id), await transaction.CommitAsync());
+        Assert.Equal(new TransactionOutcome.Committed(transaction.Id), await transaction.TryCommitAsync());
         Assert.Equal([before[0] - 1, before[1] + 1, before[2]], await bank.BalancesAsync());
 
         var timeline = await bank.Client.Transactions.ShowAsync(transaction.Id);
@@ -124,7 +124,7 @@ public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper 
         {
             var transaction = await bank.BeginAsync(new TransactionSettings { Protocol = protocol }, changes, refused);
             var watch = Watch(transaction, null, refused);
-            var outcome = await transaction.CommitAsync();
+            var outcome = await transaction.TryCommitAsync();
             await bank.SettleAsync(transaction.Id);
             Assert.True(outcome is TransactionOutcome.Committed == !refused, $"nothing fails: {outcome}\n{bank.Trees.Cluster.Describe()}");
             common = [.. common?.Intersect(watch.Seen) ?? watch.Seen];
@@ -141,7 +141,8 @@ public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper 
             var settings = new TransactionSettings { Protocol = protocol, WaitForParticipants = false };
             var transaction = await bank.BeginAsync(settings, FromTill, refused: false);
             var watch = Watch(transaction, new TransactionStep(BankToDatabase, nameof(PostgresStep.Commit), 1), refused: false);
-            var outcome = await transaction.CommitAsync().WaitAsync(TimeSpan.FromMilliseconds(Ensemble.TimeoutMilliseconds));
+            var outcome = await transaction.TryCommitAsync()
+                .WaitAsync(TimeSpan.FromMilliseconds(Ensemble.TimeoutMilliseconds));
             if (outcome is TransactionOutcome.Committed)
             {
                 await Eventually.Is(() => watch.Dead.IsCompleted, () => string.Join('\n', watch.Seen), Ensemble.TimeoutMilliseconds);
@@ -177,7 +178,7 @@ public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper 
         var settings = new TransactionSettings { Protocol = protocol };
         var transaction = await bank.BeginAsync(settings, changes, refused);
         var watch = Watch(transaction, step, refused);
-        var pendingOutcome = transaction.CommitAsync();
+        var pendingOutcome = transaction.TryCommitAsync();
         await Task.WhenAny(watch.Dead, CalmAsync(watch, transaction, pendingOutcome));
         var died = watch.End();
         if (died)
@@ -189,7 +190,7 @@ public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper 
         var outcome = await pendingOutcome;
         if (outcome is TransactionOutcome.InDoubt)
         {
-            outcome = await transaction.CommitAsync();
+            outcome = await transaction.TryCommitAsync();
         }
 
         var what = $"{step}: {outcome}";
@@ -197,7 +198,8 @@ public sealed class DatabaseCrashTests(VaultBankFixture bank, ITestOutputHelper 
         await bank.SettleAsync(transaction.Id);
 
         // If the leader has changed on a loaded machine, only a repeated submission returns the outcome.
-        var found = await bank.Client.Transactions.GetAsync(transaction.Ticket.ToString()) ?? await transaction.CommitAsync();
+        var found = await bank.Client.Transactions.GetAsync(
+            transaction.Ticket.ToString()) ?? await transaction.TryCommitAsync();
         Assert.True(found.GetType() == outcome.GetType(), $"{what}, by its ticket: {found}");
         var after = await bank.BalancesAsync();
         var expected = outcome is TransactionOutcome.Committed ? before.Zip(changes, (b, c) => b + c).ToArray() : before;

@@ -29,7 +29,8 @@ public sealed class DeadLeaderTests
             await using var client = await bankCluster.Cluster.ConnectAsync(bankCluster.Cluster.Ids.Where(s => s != leader));
             var transaction = await client.Transactions.BeginAsync(new TransactionSettings { Protocol = protocol });
             var silent = StopBeforeDecision(bankCluster.Cluster[leader].Services);
-            var outcome = transaction.Grain("account", "alice", "-1"u8.ToArray()).Grain("account", "bob", "1"u8.ToArray()).CommitAsync();
+            var outcome = transaction.Grain("account", "alice", "-1"u8.ToArray())
+                .Grain("account", "bob", "1"u8.ToArray()).TryCommitAsync();
             await silent.WaitAsync(TimeSpan.FromMilliseconds(Ensemble.TimeoutMilliseconds));
             await bankCluster.Cluster.KillAsync(leader);
             await bankCluster.Cluster.WaitForLeaderAsync();

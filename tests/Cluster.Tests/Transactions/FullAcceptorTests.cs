@@ -44,6 +44,6 @@ public sealed class FullAcceptorTests
             await CommitAsync(client.Transactions.Continue(fallback.Ticket, paxos)));
 
         static Task<TransactionOutcome> CommitAsync(TransactionBuilder transaction) =>
-            transaction.Tree("root", new TreeOperation.SetData("/n", default)).CommitAsync();
+            transaction.Tree("root", new TreeOperation.SetData("/n", default)).TryCommitAsync();
     }
 }

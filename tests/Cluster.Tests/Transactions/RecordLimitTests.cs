@@ -23,7 +23,8 @@ public sealed class RecordLimitTests
                 async () =>
                 {
                     var transaction = await client.Transactions.BeginAsync(new() { Home = home });
-                    var outcome = await transaction.Tree(Full, new TreeOperation.Create("/a", default)).CommitAsync();
+                    var outcome = await transaction.Tree(Full, new TreeOperation.Create("/a", default))
+                        .TryCommitAsync();
                     reason = (outcome as TransactionOutcome.Aborted)?.Reason ?? outcome.GetType().Name;
                     return reason.Contains(
                         $"tree {Full} is at or near the limit transactions.maxRecords:", StringComparison.Ordinal);

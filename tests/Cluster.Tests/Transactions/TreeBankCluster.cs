@@ -133,7 +133,8 @@ internal sealed class TreeBankCluster : IAsyncDisposable
         foreach (var branch in (string[])[Left, Right])
         {
             await using var client = await Cluster.ConnectAsync(Cluster.Running.Select(s => s.Id), branch);
-            var opened = await client.MultiAsync([.. accounts.Select(a => new TreeOperation.Create(a, Encoding.ASCII.GetBytes("100")))]);
+            var opened = await client.TryMultiAsync(
+                [.. accounts.Select(a => new TreeOperation.Create(a, Encoding.ASCII.GetBytes("100")))]);
             Assert.True(opened.Succeeded);
         }
 

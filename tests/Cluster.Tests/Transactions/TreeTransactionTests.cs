@@ -33,7 +33,7 @@ public sealed class TreeTransactionTests
         foreach (var protocol in Enum.GetValues<CommitProtocol>())
         {
             var (a, b) = ($"/{protocol}-a", $"/{protocol}-b");
-            await left.MultiAsync([new TreeOperation.Create(a, default), new TreeOperation.Create(b, default)]);
+            await left.TryMultiAsync([new TreeOperation.Create(a, default), new TreeOperation.Create(b, default)]);
             await right.CreateAsync(a);
             var events = new ConcurrentQueue<WatchEvent>();
             await left.GetDataAsync(a, events.Enqueue);

@@ -45,7 +45,7 @@ public sealed class UnfinishedCommitTests
             };
         await Eventually.Is(
             async () => await (await client.Transactions.BeginAsync(new() { WaitForParticipants = false }))
-                .Grain("a", new Payment(1)).CommitAsync() is TransactionOutcome.Committed,
+                .Grain("a", new Payment(1)).TryCommitAsync() is TransactionOutcome.Committed,
             "the commit");
 
         var error = await Assert.ThrowsAsync<ServerUnavailableException>(

@@ -96,7 +96,7 @@ public sealed class CopyReportTests(SharedSilo silo) : IClassFixture<SharedSilo>
         await using var client = await GrainKeeperClient.ConnectAsync(target.ClientOptions);
         await client.CreateAsync("/q");
         var creates = Enumerable.Range(0, 600).Select(n => new TreeOperation.Create($"/q/{n}", default));
-        await client.MultiAsync([.. creates]);
+        await client.TryMultiAsync([.. creates]);
         var moment = $"0x{client.LastZxid:x}";
         var (_, backup, _) = await Gk.RunAsync(target, ["backup", "-"]);
         await client.DeleteSubtreeAsync("/q");

@@ -62,12 +62,13 @@ public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<
         var path = $"/kept-{overOrleans}";
         var creation = (await user.Transactions.BeginAsync())
             .Tree("root", new TreeOperation.Create(path, default));
-        Assert.IsType<TransactionOutcome.Committed>(await creation.CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await creation.TryCommitAsync());
 
         var deletion = (await anonymous.BeginAsync()).Tree("root", new TreeOperation.Delete(path));
         Func<Task>[] calls =
         [
-            () => deletion.CommitAsync(), () => anonymous.GetAsync(creation.Id), () => anonymous.ShowAsync(creation.Id),
+            () => deletion.TryCommitAsync(),
+                () => anonymous.GetAsync(creation.Id), () => anonymous.ShowAsync(creation.Id),
             () => anonymous.ListAsync(), () => anonymous.ListDatabasesAsync(),
         ];
         foreach (var call in calls)
@@ -394,7 +395,7 @@ public sealed class AdmissionTests(RestrictedServer restricted) : IClassFixture<
         await using var client = await GrainKeeperClient.ConnectAsync(OptionsOf(server));
         var transaction = (await client.Transactions.BeginAsync())
             .Tree("root", new TreeOperation.Create("/a", default));
-        Assert.IsType<TransactionOutcome.Committed>(await transaction.CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
     }
 
     private static GrainKeeperClientOptions OptionsOf(EndpointServer server) => new()

@@ -423,7 +423,7 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
             await Assert.ThrowsAsync<OverflowException>(() => ContinueAsync(caller, async () =>
                 throw new OverflowException($"{(failsWithGrains ? await _alice.Add(4) : 0)}")));
 
-            Assert.Equal(failsWithGrains, await caller.CommitAsync() is TransactionOutcome.Aborted);
+            Assert.Equal(failsWithGrains, await caller.TryCommitAsync() is TransactionOutcome.Aborted);
         }
 
         await AssertBalancesAsync(0, failsWithGrains ? 0 : 3);

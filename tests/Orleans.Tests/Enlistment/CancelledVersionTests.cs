@@ -29,7 +29,7 @@ public sealed class CancelledVersionTests(PurseFixture fixture) : IClassFixture<
         });
         bank.Storage.BeforeWrite(bob, _ => written.Task);
         await using var dependent = await bank.AddAtOnceAsync(2, alice);
-        var cascade = dependent.CommitAsync();
+        var cascade = dependent.TryCommitAsync();
         await reached.Task;
         await aborted.DisposeAsync();
         Assert.IsType<TransactionOutcome.Aborted>(await cascade);
@@ -39,7 +39,7 @@ public sealed class CancelledVersionTests(PurseFixture fixture) : IClassFixture<
             TransactionOption.Create, async () => _ = (await alice.Add(4), await bob.Add(4), locked.TrySetResult()));
         await Task.WhenAny(locked.Task, plain);
         await using var next = await bank.AddAtOnceAsync(8, alice);
-        var commit = next.CommitAsync();
+        var commit = next.TryCommitAsync();
         await (await bank.AddAtOnceAsync(16, alice)).DisposeAsync();
         resumed.SetResult();
 

@@ -186,9 +186,9 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
         var read = _alice.Read();
         await Task.WhenAny(reached.Task, read);
         await using var first = await _bank.AddAsync(1, [_alice]);
-        _ = first.CommitAsync();
+        _ = first.TryCommitAsync();
         await using var second = await _bank.AddAtOnceAsync(2, _alice);
-        var cascade = second.CommitAsync();
+        var cascade = second.TryCommitAsync();
         await (await _bank.AddAtOnceAsync(4, _alice)).DisposeAsync();
         await first.DisposeAsync();
         Assert.IsType<TransactionOutcome.Aborted>(await cascade);
@@ -224,7 +224,7 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
             return reached.TrySetResult() ? resumed.Task : Task.CompletedTask;
         });
         await using var dependent = await _bank.AddAtOnceAsync(2, _alice);
-        var cascade = dependent.CommitAsync();
+        var cascade = dependent.TryCommitAsync();
         await reached.Task;
         await aborted.DisposeAsync();
         Assert.IsType<TransactionOutcome.Aborted>(await cascade);
@@ -251,7 +251,7 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
             _alice, _ => reached.TrySetResult() ? resumed.Task : Task.FromResult(written.TrySetResult()));
         _bank.Storage.BeforeWrite(_bob, _ => written.Task);
         await using var dependent = await _bank.AddAtOnceAsync(2, _alice);
-        var cascade = dependent.CommitAsync();
+        var cascade = dependent.TryCommitAsync();
         await reached.Task;
         await aborted.DisposeAsync();
         Assert.IsType<TransactionOutcome.Aborted>(await cascade);
@@ -355,7 +355,7 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
 
     private async Task AssertAbortsAsync(TransactionBuilder transaction, string reason)
     {
-        var aborted = Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        var aborted = Assert.IsType<TransactionOutcome.Aborted>(await transaction.TryCommitAsync());
         Assert.Contains(reason, aborted.Reason, StringComparison.Ordinal);
         await AssertBalancesAsync(0, 0);
     }

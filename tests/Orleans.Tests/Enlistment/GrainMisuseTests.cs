@@ -48,7 +48,7 @@ public sealed class GrainMisuseTests(GrainKeeperFixture keeper, PurseFixture fix
 
             Assert.Same(failure, thrown);
             Assert.Equal((isTransient, isTransient), (failure.IsTransient, failure.IsNotApplied));
-            var aborted = Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+            var aborted = Assert.IsType<TransactionOutcome.Aborted>(await transaction.TryCommitAsync());
             Assert.Equal((cause, 0), (aborted.Votes.Single().Cause, await purse.Read()));
         }
     }
@@ -93,7 +93,7 @@ public sealed class GrainMisuseTests(GrainKeeperFixture keeper, PurseFixture fix
             "databases":[{"name":"{{name}}","id":"{{name}}","xids":["{{xid}}"]}]}
             """;
 
-        await bank.Keeper.MultiAsync([TreeOperation.CreateText(path, record)]);
+        await bank.Keeper.TryMultiAsync([TreeOperation.CreateText(path, record)]);
 
         await bank.LogsAsync(reason);
         Assert.Equal(record, await bank.Keeper.GetTextAsync(path));

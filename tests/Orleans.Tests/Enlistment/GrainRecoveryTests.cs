@@ -31,7 +31,7 @@ public sealed class GrainRecoveryTests(GrainKeeperFixture keeper) : IAsyncLifeti
             await using var transaction = await bank.AddAsync(30, purses, waits: false);
             bank.Silo.GetRequiredService<FailingStorage>().Fail(purses[1].GetGrainId(), write, isStored);
 
-            var outcome = await transaction.CommitAsync();
+            var outcome = await transaction.TryCommitAsync();
 
             Assert.Contains(write == 1 ? "could not write" : "Committed", $"{outcome}", StringComparison.Ordinal);
             await Task.WhenAll(purses.Select(p => bank.SettlesAsync(p, write == 1 ? 0 : 30)));
@@ -157,7 +157,7 @@ public sealed class GrainRecoveryTests(GrainKeeperFixture keeper) : IAsyncLifeti
         var purse = bank.NewPurse();
         await using var transaction = await bank.AddAsync(30, [purse]);
 
-        var aborted = Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        var aborted = Assert.IsType<TransactionOutcome.Aborted>(await transaction.TryCommitAsync());
 
         Assert.Contains(remedy, aborted.Reason, StringComparison.Ordinal);
         Assert.Equal((0, 1), (_storage.AccessesOf(purse).Writes, await purse.Add(1)));
@@ -220,7 +220,7 @@ public sealed class GrainRecoveryTests(GrainKeeperFixture keeper) : IAsyncLifeti
             await new NpgsqlCommand("insert into outbox values (1)", one).ExecuteNonQueryAsync();
             await new MySqlCommand("insert into outbox values (1)", two).ExecuteNonQueryAsync();
 
-            var outcome = await transaction.Tree("root", TreeOperation.CreateText("/n", "")).CommitAsync();
+            var outcome = await transaction.Tree("root", TreeOperation.CreateText("/n", "")).TryCommitAsync();
 
             Assert.Contains(result, $"{outcome}", StringComparison.Ordinal);
             Assert.Equal(30, await purse.Read());

@@ -25,7 +25,7 @@ public sealed class GrainVoteTests(GrainKeeperFixture keeper)
         await using var transaction = await bank.AddAsync(30, [written]);
         await transaction.EnlistAsync(bank.Grains, read.Read);
 
-        var aborted = Assert.IsType<TransactionOutcome.Aborted>(await transaction.CommitAsync());
+        var aborted = Assert.IsType<TransactionOutcome.Aborted>(await transaction.TryCommitAsync());
 
         Assert.Contains(reason, aborted.Reason, StringComparison.Ordinal);
         Assert.Equal(0, bank.Storage.AccessesOf(read).Writes);

@@ -201,7 +201,7 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
         var seen = await second.EnlistAsync(_bank.Grains, () => AbortDuringAsync(first, UseAsync(access)));
 
         Assert.Equal(0, seen);
-        Assert.IsType<TransactionOutcome.Committed>(await second.CommitAsync());
+        Assert.IsType<TransactionOutcome.Committed>(await second.TryCommitAsync());
     }
 
     [Fact]
@@ -230,7 +230,7 @@ public sealed class IsolationTests(GrainKeeperFixture keeper, PurseFixture fixtu
                 .EnlistAsync(_bank.Grains, async () => (await _alice.Add(1), await _bob.Add(1)), token);
             var text = await _bank.Keeper.GetTextAsync(node, cancellationToken: token) + "x";
             var outcome = await transaction.Tree("root", TreeOperation.SetText(i % 3 == 0 ? "/missing" : node, text))
-                .CommitAsync(token);
+                .TryCommitAsync(token);
             Assert.Equal(((text.Length, text.Length), i % 3 == 0), (seen, outcome is TransactionOutcome.Aborted));
         });
 

@@ -132,7 +132,7 @@ internal sealed class PurseCluster(string servers, PurseStorage storage) : IAsyn
 
     /// <summary>Starts a commit that stops before its decision, until the transaction is disposed of.</summary>
     public void BeginCommit(TransactionBuilder transaction) =>
-        _ = transaction.Enlist(new SilentResource(Grains.Name)).CommitAsync();
+        _ = transaction.Enlist(new SilentResource(Grains.Name)).TryCommitAsync();
 
     /// <summary>Calls <see cref="BeginCommit"/>, and waits for the prepared version of a purse.</summary>
     public async Task PrepareAsync(TransactionBuilder transaction, IPurse purse)

@@ -119,7 +119,7 @@ public sealed class RestoredGrainTests : IAsyncLifetime
         var arrive = _storage.TimeOutOnce(purse);
         await using (var transaction = await bank.AddAsync(30, [purse]))
         {
-            Assert.IsType<Client.Transactions.TransactionOutcome.Aborted>(await transaction.CommitAsync());
+            Assert.IsType<Client.Transactions.TransactionOutcome.Aborted>(await transaction.TryCommitAsync());
         }
 
         await Eventually.Is(async () => await GkAsync("tx", "list") is var list

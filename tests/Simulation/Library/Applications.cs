@@ -225,10 +225,10 @@ internal sealed class Applications
         using var deadline = AnyDeadline();
         using var registration = stop.Register(deadline.Cancel);
         TransactionOutcome? outcome = null;
-        await TryAsync(async () => outcome = await transaction.CommitAsync(deadline.Token));
+        await TryAsync(async () => outcome = await transaction.TryCommitAsync(deadline.Token));
         if (outcome is null or TransactionOutcome.InDoubt && _random.Chance(0.3))
         {
-            await TryAsync(async () => outcome = await transaction.CommitAsync(stop));
+            await TryAsync(async () => outcome = await transaction.TryCommitAsync(stop));
         }
 
         _world.Trace.Write(Program.Name, $"has read {key} = {string.Join(' ', values)}: {outcome}");
@@ -265,7 +265,7 @@ internal sealed class Applications
         }
 
         using var deadline = AnyDeadline();
-        if (await transaction.CommitAsync(deadline.Token) is TransactionOutcome.Committed)
+        if (await transaction.TryCommitAsync(deadline.Token) is TransactionOutcome.Committed)
         {
             foreach (var place in places.Where(p => p == "root" || settings.WaitForParticipants))
             {

@@ -106,7 +106,7 @@ internal sealed class Carts
         if (cart.IsMild || _random.Chance(0.9))
         {
             await Committing();
-            var outcome = await transaction.CommitAsync();
+            var outcome = await transaction.TryCommitAsync();
             _trace.Write(cart.Name, $"ends with {outcome.GetType().Name}");
             cart.Outcome = outcome is TransactionOutcome.InDoubt ? null : outcome is TransactionOutcome.Committed;
             CheckProgress(cart, outcome, items.Contains(Cart.Forbidden));

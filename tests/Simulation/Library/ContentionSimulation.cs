@@ -109,7 +109,7 @@ public sealed class ContentionSimulation
         transaction.Tree("root", paths.Select(CheckOrSet).ToArray());
         var other = _cluster.Trees.Keys.Single(name => name != "root");
         transaction.Tree(other, new TreeOperation.Create($"/{transaction.Id}", default));
-        var outcome = await transaction.CommitAsync();
+        var outcome = await transaction.TryCommitAsync();
         _checker.Require(outcome is TransactionOutcome.Committed, Property, $"{transaction.Id}: {outcome}");
         _commits++;
     }

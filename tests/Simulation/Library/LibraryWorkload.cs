@@ -191,7 +191,7 @@ internal sealed class LibraryWorkload
             reads.Add((ReadVersionAsync(path, version - 1, token), version == 0 ? null : version - 1));
             writes.Add(version == 0 ? _client.CreateAsync(path, cancellationToken: token)
                 : version == 1 ? _client.SetDataAsync(path, NewValue(), cancellationToken: token)
-                : version == 2 ? _client.MultiAsync([new TreeOperation.SetData(path, NewValue())], token)
+                : version == 2 ? _client.TryMultiAsync([new TreeOperation.SetData(path, NewValue())], token)
                 : _client.DeleteAsync(path, cancellationToken: token));
         }
 
@@ -227,20 +227,20 @@ internal sealed class LibraryWorkload
     {
         var (value, last) = (NewValue(), $"/settings/b/{_world.NextValue()}");
         string[] fixedNodes = ["/settings", "/settings/a", "/settings/b"];
-        await _client.MultiAsync([.. fixedNodes.Select(path => new TreeOperation.Create(path, value))], token);
-        await _client.MultiAsync([new TreeOperation.Create(last, value, CreateMode.Persistent)], token);
+        await _client.TryMultiAsync([.. fixedNodes.Select(path => new TreeOperation.Create(path, value))], token);
+        await _client.TryMultiAsync([new TreeOperation.Create(last, value, CreateMode.Persistent)], token);
         for (var left = _random.Chance(0.1) ? 40 : 1; left >= 0; left--)
         {
             var next = $"/settings/b/{_world.NextValue()}";
             TreeOperation third = left > 0 ? new TreeOperation.Create(next, value) : new TreeOperation.Check("/", -1);
-            await _client.MultiAsync(
+            await _client.TryMultiAsync(
                 [new TreeOperation.Delete(last), new TreeOperation.SetData("/settings/a", NewValue()), third], token);
             last = next;
         }
 
         if (_random.Chance(0.2))
         {
-            await _client.MultiAsync(
+            await _client.TryMultiAsync(
                 [.. Enumerable.Reverse(fixedNodes).Select(p => new TreeOperation.Delete(p))], token);
         }
     }
@@ -267,7 +267,7 @@ internal sealed class LibraryWorkload
     {
         await using var cache = new SubtreeCache(_client, "/settings");
         var loading = cache.GetAsync(token);
-        await _client.MultiAsync([new TreeOperation.SetData("/settings/b", NewValue())], token);
+        await _client.TryMultiAsync([new TreeOperation.SetData("/settings/b", NewValue())], token);
         _checker.Saw(await loading);
     }
 

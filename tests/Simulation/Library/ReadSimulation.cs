@@ -152,7 +152,7 @@ public sealed class ReadSimulation
         }
 
         var stale = work.Reads.Where(read => read.State.Committed != read.Base).Select(read => read.Name).ToList();
-        var outcome = transaction.IsEmpty ? null : await transaction.CommitAsync();
+        var outcome = transaction.IsEmpty ? null : await transaction.TryCommitAsync();
         _trace.Write(transaction.Id, $"ends with {outcome?.GetType().Name}");
         var hasCommitted = outcome is TransactionOutcome.Committed;
         Require(!isAlone || hasCommitted, "a work commits without conflicts", [$"{outcome}"]);

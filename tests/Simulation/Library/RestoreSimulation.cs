@@ -144,7 +144,7 @@ public sealed class RestoreSimulation
                 var settings = new TransactionSettings { Timeout = TimeSpan.FromSeconds(2) };
                 await using var transaction = await shop.Client.Transactions.BeginAsync(settings);
                 Array.ForEach(_databases, d => transaction.Enlist(d.Write(order, 1, () => TravelAsync(shop))));
-                if (await transaction.CommitAsync() is TransactionOutcome.Committed)
+                if (await transaction.TryCommitAsync() is TransactionOutcome.Committed)
                 {
                     _acknowledged.Add(order);
                 }

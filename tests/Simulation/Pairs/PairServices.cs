@@ -153,7 +153,7 @@ internal sealed class PairServices : IDisposable
             await DelayAsync(50 * Millisecond);
         }
 
-        var outcome = _random.Chance(0.1) ? null : await transaction.CommitAsync();
+        var outcome = _random.Chance(0.1) ? null : await transaction.TryCommitAsync();
         if (outcome is not TransactionOutcome.InDoubt)
         {
             Observe(order, outcome is TransactionOutcome.Committed, "the caller");

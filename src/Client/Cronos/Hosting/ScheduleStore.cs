@@ -68,7 +68,7 @@ internal sealed partial class ScheduleStore(IGrainKeeperClient client, string pa
         TreeOperation write = _version is { } version
             ? new TreeOperation.SetData(Node, json, version)
             : new TreeOperation.Create(Node, json);
-        var result = await client.MultiAsync([new TreeOperation.Check(leadership.Path, -1), write], end)
+        var result = await client.TryMultiAsync([new TreeOperation.Check(leadership.Path, -1), write], end)
             .ConfigureAwait(false);
         if (result.Succeeded)
         {

@@ -152,7 +152,7 @@ internal static class TxRunCommand
         TransactionOutcome outcome;
         try
         {
-            outcome = await transaction.CommitAsync(token);
+            outcome = await transaction.TryCommitAsync(token);
         }
         catch (OperationCanceledException)
         {

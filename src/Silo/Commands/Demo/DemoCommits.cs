@@ -172,7 +172,7 @@ internal sealed class DemoCommits(DemoEnsemble ensemble, bool showsLinks)
             await ensemble.AskAsync(coordinator, $"crash {transaction.Id}");
         }
 
-        var outcome = await transaction.CommitAsync(ensemble.Token);
+        var outcome = await transaction.TryCommitAsync(ensemble.Token);
         var hasCrashed = crashes && await ensemble.EndCrashAsync(coordinator);
         foreach (var tree in hasCrashed ? Trees : AllTrees)
         {

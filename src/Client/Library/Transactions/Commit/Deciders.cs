@@ -47,7 +47,7 @@ internal sealed class MultiDecider(IReadOnlyList<TreeOperation> operations) : ID
         var all = IDecider.OperationsOf(request.Write, [.. commit.Required.Decide(null), .. operations]);
         try
         {
-            var result = await commit.Client.MultiAsync(all).OnPool();
+            var result = await commit.Client.TryMultiAsync(all).OnPool();
             return result.Succeeded
                 ? new(new CommitInput.Decided())
                 : Answer.Refused(commit, result, all, request.Write.Parts.Skip(1));

@@ -43,7 +43,7 @@ internal sealed class DeferredDeletions(GrainKeeperClient client)
         }
 
         var paths = ids.Select(RecordStore.PathOf);
-        var all = client.MultiAsync([.. paths.Select(path => new TreeOperation.Delete(path))]);
+        var all = client.TryMultiAsync([.. paths.Select(path => new TreeOperation.Delete(path))]);
         await all.EndedOnPool();
         if (!all.IsCompletedSuccessfully || !(await all.OnPool()).Succeeded)
         {

@@ -69,7 +69,7 @@ internal sealed class RecordStore(IGrainKeeperClient client, EnlistedTransaction
             var id = withZxid
                 ? root.Ids.Create(earliest, unchecked((uint)NextRandom()))
                 : root.Ids.Create(NextRandom());
-            var creating = client.MultiAsync(
+            var creating = client.TryMultiAsync(
                 [new TreeOperation.Create(PathOf(id), record.Encode(), CreateMode.Persistent, root.Acl), new TreeOperation.Create($"{PathOf(id)}/{Owner}", default, CreateMode.Ephemeral, root.Acl)]);
 
             // This request runs after the multi. Its reply shows whether the parent still has the ACL and the prefix that the multi used.
@@ -178,7 +178,7 @@ internal sealed class RecordStore(IGrainKeeperClient client, EnlistedTransaction
     /// <summary>Deletes the record of a transaction that has finished in all databases.</summary>
     public async Task RemoveAsync(string id, CancellationToken cancellationToken = default)
     {
-        var result = await client.MultiAsync(
+        var result = await client.TryMultiAsync(
             [new TreeOperation.Delete($"{PathOf(id)}/{Owner}"), new TreeOperation.Delete(PathOf(id))],
             cancellationToken).OnPool();
         switch (result.Succeeded ? ErrorCode.Ok : result.Results[result.FailedAt].Error)
@@ -301,7 +301,7 @@ internal sealed class RecordStore(IGrainKeeperClient client, EnlistedTransaction
             : new TreeOperation.SetData(PathOf(id), data, found.Version);
 
         // After a conflict with another worker, the next round repeats the change.
-        var result = await client.MultiAsync([change], token).OnPool();
+        var result = await client.TryMultiAsync([change], token).OnPool();
         var error = result.Results[0].Error;
         return error is ErrorCode.Ok or ErrorCode.NodeExists or ErrorCode.NoNode or ErrorCode.BadVersion
             ? result.Succeeded

@@ -235,7 +235,7 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
             {
                 _record = states.Aggregate(_record, NamedStates.Add);
                 TreeOperation[] all = [.. RecordStore.Amend(id, _record), .. barriers ?? []];
-                if (await commit.Client.MultiAsync(all).OnPool() is { Succeeded: false } result)
+                if (await commit.Client.TryMultiAsync(all).OnPool() is { Succeeded: false } result)
                 {
                     return Answer.Refused(commit, result, all, []);
                 }

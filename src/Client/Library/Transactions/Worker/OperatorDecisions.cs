@@ -97,7 +97,7 @@ internal sealed class OperatorDecisions(IGrainKeeperClient client, OperatorDecis
     {
         var writes = verdicts.Select(v => new TreeOperation.SetData(
             RecordStore.PathOf(v.Found.Id), content(v).Encode(), v.Found.Version));
-        var result = await client.MultiAsync([.. writes], token).OnPool();
+        var result = await client.TryMultiAsync([.. writes], token).OnPool();
         var error = result.Succeeded ? ErrorCode.Ok : result.Results[result.FailedAt].Error;
         return error is ErrorCode.Ok or ErrorCode.BadVersion or ErrorCode.NoNode
             ? result.Succeeded
