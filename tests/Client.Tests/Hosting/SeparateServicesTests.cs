@@ -60,6 +60,20 @@ public sealed class SeparateServicesTests(GrainKeeperTestServer server) : IClass
         Assert.IsType<MemoryDistributedCache>(host.Services.GetRequiredService<IDistributedCache>());
     }
 
+    [Fact]
+    public void Cache_with_a_further_interface_keeps_it()
+    {
+        var builder = Host.CreateEmptyApplicationBuilder(new());
+        builder.Services.AddSingleton<IDistributedCache, ClearableCache>().AddGrainKeeperClient();
+        using var host = builder.Build();
+
+        Assert.IsAssignableFrom<IClearable>(host.Services.GetRequiredService<IDistributedCache>());
+    }
+
+    private interface IClearable;
+
+    private sealed class ClearableCache() : Cache(new()), IClearable;
+
     private sealed class Steps : List<string>
     {
         public void Note(string step) => Add(AmbientWork.IsRunning ? $"{step} in a work" : step);
@@ -82,7 +96,7 @@ public sealed class SeparateServicesTests(GrainKeeperTestServer server) : IClass
         }
     }
 
-    private sealed class Cache(Steps steps) : IDistributedCache, IDisposable
+    private class Cache(Steps steps) : IDistributedCache, IDisposable
     {
         public Steps Steps => steps;
 

@@ -6,7 +6,10 @@ using Microsoft.Extensions.Hosting;
 
 namespace GrainKeeper.Client.Hosting;
 
-/// <summary>Replaces each <see cref="IDistributedCache"/> of a host by a <see cref="SeparateCache"/>.</summary>
+/// <summary>
+/// Replaces each <see cref="IDistributedCache"/> of a host by a <see cref="SeparateCache"/>, unless it has further
+/// interfaces.
+/// </summary>
 internal sealed class SeparateCaches : IObserver<DiagnosticListener>, IObserver<KeyValuePair<string, object?>>
 {
     // A host reports its builder before it creates its services. Only then are the later registrations known.
@@ -66,6 +69,8 @@ internal sealed class SeparateCaches : IObserver<DiagnosticListener>, IObserver<
             : own.ImplementationFactory!(services));
         return cache switch
         {
+            // A wrapper would hide its further interfaces. A work refuses its statements outside of Separately.
+            _ when cache.GetType().GetInterfaces().Except(typeof(SeparateBufferCache).GetInterfaces()).Any() => cache,
             IBufferDistributedCache buffered => new SeparateBufferCache(buffered, isOwned: instance is null),
 
             // HybridCache recognizes a cache in memory by its type.

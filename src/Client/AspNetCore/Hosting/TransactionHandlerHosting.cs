@@ -1,5 +1,6 @@
 using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Http;
 
 namespace GrainKeeper.Client.Hosting;
 
@@ -21,6 +22,8 @@ public static class TransactionHandlerHosting
         // Without a client, nothing would apply the attribute of a minimal API, and its calls would commit alone.
         ArgumentNullException.ThrowIfNull(builder);
         BranchStartupFilter.RegisterChecks(builder.Services);
+        builder.Services.PostConfigure<HttpClientFactoryOptions>(builder.Name, options =>
+            options.HttpMessageHandlerBuilderActions.Add(built => built.AdditionalHandlers.Add(new PauseHandler())));
         return builder.ConfigureAdditionalHttpMessageHandlers((handlers, services) =>
         {
             if (!handlers.OfType<TransactionHandler>().Any())

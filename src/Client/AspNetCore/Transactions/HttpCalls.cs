@@ -6,8 +6,9 @@ namespace GrainKeeper.Client.Transactions;
 /// <summary>Calls services over HTTP in a transaction.</summary>
 public static class HttpCalls
 {
-    // The exception of .NET's resilience handlers, on which this package does not depend.
-    private const string ResilienceTimeout = "Polly.Timeout.TimeoutRejectedException";
+    // The base class for the timeouts, open circuits and rate limits of .NET's resilience handlers, on which this
+    // package does not depend.
+    private const string Rejection = "Polly.ExecutionRejectedException";
 
     /// <summary>
     /// Runs requests whose services join the transaction. A service's changes commit with the transaction if its
@@ -73,8 +74,11 @@ public static class HttpCalls
         } => true,
         HttpRequestException { InnerException: IOException } => true,
         HttpRequestException { StatusCode: { } status } => IsOutage(status),
-        _ => error.GetType().FullName == ResilienceTimeout,
+        _ => IsRejection(error.GetType()),
     };
+
+    private static bool IsRejection(Type? type) =>
+        type is not null && (type.FullName == Rejection || IsRejection(type.BaseType));
 
     // The handler sees the timeout of its client as a cancellation, so a wrapper of it is recognized only here.
     private static bool IsTemporary(ServiceCall call, Exception error) => !call.HasMissedVote && (IsOutage(error)
