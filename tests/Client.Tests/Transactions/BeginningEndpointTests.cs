@@ -5,6 +5,7 @@ using GrainKeeper.Client.Transactions;
 using GrainKeeper.Testing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.Http.Features;
 using Microsoft.AspNetCore.Mvc.Filters;
 using Microsoft.AspNetCore.TestHost;
 using Microsoft.EntityFrameworkCore;
@@ -49,6 +50,7 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
         var store = scope.ServiceProvider.GetRequiredService<CartStore>();
         Assert.Equal(3, await store.Set<CartLine>().CountAsync(l => l.Cart == cart));
         Assert.Equal(("done", "1"), (await response.Content.ReadAsStringAsync(), Header(response, "Own")));
+        Assert.Equal("1", Header(response, "Late"));
         Assert.DoesNotContain(response.Headers, each => each.Key.StartsWith("GrainKeeper", StringComparison.Ordinal));
         Assert.Equal(Unchanged, (await _service.PostAsync("/", commits: false)).Lines);
         Assert.Equal(Both, (await _service.PostAsync("/", commits: true)).Lines);
@@ -76,6 +78,7 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
         Assert.StartsWith(start, $"{(int)response.StatusCode} {await response.Content.ReadAsStringAsync()}");
         Assert.Equal((1, Unchanged), (_runs, await _service.ReadAsync(id)));
         Assert.Equal((keepsHeaders ? "1" : null, null), (Header(response, "Own"), response.Headers.Location));
+        Assert.Equal(keepsHeaders ? "1" : null, Header(response, "Late"));
         Assert.Equal(start == "500" ? null : "1", Header(response, "Earlier"));
         Assert.Equal(fault.StartsWith("busy", StringComparison.Ordinal) ? "7" : null, Header(response, "Retry-After"));
         Assert.Equal(0, await shop.CountPreparedAsync());
@@ -104,6 +107,25 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
                 "redirect" => Results.Redirect("/thanks"),
                 _ => Results.Ok(),
             };
+        }
+    }
+
+    [Fact]
+    public async Task Endpoint_that_aborts_its_request_changes_nothing()
+    {
+        // Kestrel cancels the request's token on the thread pool. This feature stands for a pool that is busy.
+        await StartAsync(AbortAsync, lifetime: new HttpRequestLifetimeFeature());
+        var id = await _service.CreateCartAsync();
+
+        using var response = await _service.Http.PostAsync($"/?cart={id}", null);
+
+        Assert.Equal((HttpStatusCode.InternalServerError, 1), (response.StatusCode, _runs));
+        Assert.Equal(Unchanged, await _service.ReadAsync(id));
+
+        static Task<IResult> AbortAsync(HttpContext http)
+        {
+            http.Abort();
+            return Task.FromResult(Results.Ok());
         }
     }
 
@@ -282,12 +304,16 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
 
     /// <summary>Starts an endpoint that saves a line, calls another one, and then runs a last step.</summary>
     private Task StartAsync(
-        Func<HttpContext, Task<IResult>> last, StoreKind kind = StoreKind.Postgres, TimeSpan? timeout = null) =>
+        Func<HttpContext, Task<IResult>> last,
+        StoreKind kind = StoreKind.Postgres,
+        TimeSpan? timeout = null,
+        IHttpRequestLifetimeFeature? lifetime = null) =>
         (_service = new(shop, server.ConnectString, kind)).StartAsync(app =>
         {
             app.Use((http, next) =>
             {
                 http.Response.Headers["Earlier"] = "1";
+                http.Features.Set(lifetime ?? http.Features.Get<IHttpRequestLifetimeFeature>());
                 return next(http);
             });
             app.MapGet("/busy", (HttpResponse response) =>
@@ -299,6 +325,7 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
             app.MapPost("/", async (HttpContext http, Cart cart) =>
             {
                 (_runs, http.Response.Headers["Own"]) = (_runs + 1, "1");
+                http.Response.OnStarting(() => Task.FromResult(http.Response.Headers["Late"] = "1"));
                 await cart.SaveAsync("first");
                 (await _service.Http.PostAsync($"/called?cart={cart.Id}", null)).EnsureSuccessStatusCode();
                 return await last(http);

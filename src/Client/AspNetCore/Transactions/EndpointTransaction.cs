@@ -7,7 +7,6 @@ using GrainKeeper.Core.Jute;
 using Microsoft.AspNetCore.Http;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
-using Microsoft.Extensions.Primitives;
 using Microsoft.Net.Http.Headers;
 
 namespace GrainKeeper.Client.Transactions;
@@ -26,7 +25,7 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="http">The request, before its endpoint.</param>
 internal sealed class EndpointTransaction(HttpContext http)
 {
-    private readonly KeyValuePair<string, StringValues>[] _headers = [.. http.Response.Headers];
+    private readonly ResponseReset _reset = new(http.Response);
 
     private ILogger? Logger => http.RequestServices.GetService<ILogger<EndpointTransaction>>();
 
@@ -130,12 +129,8 @@ internal sealed class EndpointTransaction(HttpContext http)
         return true;
     }
 
-    /// <summary>Removes the endpoint's status and headers, because a cookie may stand for its changes.</summary>
-    public void ResetResponse()
-    {
-        http.Response.Clear();
-        Array.ForEach(_headers, http.Response.Headers.Add);
-    }
+    /// <inheritdoc cref="ResponseReset"/>
+    public void ResetResponse() => _reset.Run();
 
     private async Task AnswerAsync(int status, string text, TimeSpan pause = default)
     {
