@@ -2,6 +2,7 @@ using System.Collections.Concurrent;
 using System.Reflection;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.Jute;
 using GrainKeeper.Orleans.Nodes;
 
@@ -41,6 +42,25 @@ public sealed class NodeTableTests
         Assert.All(results, r => Assert.Equal([true, false], r));
         Assert.InRange(_observed.Writes - before, 1, count);
         Assert.Empty(await table.ReadRangeAsync(null, uint.MaxValue));
+    }
+
+    [Fact]
+    public async Task Work_can_neither_write_an_entry_nor_delete_it_in_the_batch_of_another_flow()
+    {
+        var entries = await PutAsync(3);
+        await using var transaction = await _observed.Inner.Transactions.BeginAsync();
+        Exception?[] errors = [];
+
+        var other = _table.DeleteAsync(entries[0].Key, entries[0].Tag);
+        await Assert.ThrowsAsync<InvalidOperationException>(() => new AmbientWork(transaction).RunAsync(async () =>
+            errors = await Task.WhenAll(
+                Record.ExceptionAsync(() => _table.DeleteAsync(entries[1].Key, entries[1].Tag)),
+                Record.ExceptionAsync(() => _table.ReplaceAsync(entries[2].Key, entries[2].Tag, Data)))));
+
+        Assert.All(errors, error => Assert.IsType<InvalidOperationException>(error));
+        Assert.True(await other);
+        Assert.Equal(entries[1].Tag, (await _table.ReadAsync(entries[1].Key))?.Tag);
+        Assert.Equal(entries[2].Tag, (await _table.ReadAsync(entries[2].Key))?.Tag);
     }
 
     [Fact]

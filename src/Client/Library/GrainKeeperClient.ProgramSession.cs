@@ -14,6 +14,10 @@ public sealed partial class GrainKeeperClient
     /// <summary>Groups the writes of concurrent transactions.</summary>
     internal RecordWriteGroups WriteGroups => _writeGroups;
 
+    /// <summary>The name of the program in its records, which also identifies it as a service.</summary>
+    internal string Program =>
+        _options.Application is { Length: > 0 } name ? name : AppDomain.CurrentDomain.FriendlyName;
+
     /// <summary>The parts that this client has in the transactions of its callers.</summary>
     internal RunningBranches Branches { get; } = new();
 

@@ -125,6 +125,9 @@ public sealed record GrainKeeperClientOptions
     /// <summary>The clock of pings and leases, which must keep pace with the servers. Default: the system's.</summary>
     public TimeProvider TimeProvider { get; init; } = TimeProvider.System;
 
+    /// <summary>The <c>ApplicationName</c> of the client's host; null without a host.</summary>
+    internal string? Application { get; init; }
+
     /// <summary>Whether a new session tries further servers while the first one is still silent.</summary>
     internal bool OverlapsAttempts { get; init; }
 

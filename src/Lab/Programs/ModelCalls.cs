@@ -48,7 +48,8 @@ internal sealed class ModelCalls(ModelProgram program, ModelStore store, ModelTr
         CommittedRecord[] votes = [.. _ledger.Close().Select(vote => new CommittedRecord(vote.Record, vote.Committed))];
         var open = _ledger.CloseOpenBranches();
         EndDropped();
-        return new(decider, participants, votes) { Open = open, HasMissedCall = _ledger.Calls.HasMissed };
+        var hasMissed = _ledger.Calls.HasMissed || _ledger.HasUnseenCall([]);
+        return new(decider, participants, votes) { Open = open, HasMissedCall = hasMissed };
     }
 
     /// <summary>Asks a branch to prepare, as <c>OwnerMessages</c> does. Returns its votes, or none.</summary>

@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Transactions;
 
 namespace GrainKeeper.Orleans.Nodes;
 
@@ -18,6 +19,12 @@ internal sealed class DeletionQueues(int batchSize)
     /// <param name="delete">Completes all requests of a batch, or throws. A request with a writer is alone.</param>
     public Task<bool> AddAsync(EntryDeletion request, Func<List<EntryDeletion>, Task> delete)
     {
+        // A batch has the requests of several flows.
+        if (AmbientWork.RefuseWrite(request.Key.Name) is { } refusal)
+        {
+            return Task.FromException<bool>(refusal);
+        }
+
         var bucket = request.Key.Bucket;
         lock (_lock)
         {

@@ -233,7 +233,7 @@ internal sealed class ExistingNodeResolver(GrainKeeperClient client, ExistingNod
         var met = await Task.WhenAll(nodes.Select(n => ResolveAsync(n, token))).ConfigureAwait(false);
         await Task.WhenAll(nodes
             .Where((n, i) => met[i] == ExistingNodeOutcome.Kept && n is { Kind: NodeKind.Persistent, Data.Length: 0 })
-            .Select(n => RecipeCall.RunAsync(client, null, n.Path, call => KeepAsync(call, n), token)))
+            .Select(n => RecipeCall.WriteAsync(client, null, n.Path, call => KeepAsync(call, n), token)))
             .ConfigureAwait(false);
         return ([.. nodes.Where((_, i) => met[i] == ExistingNodeOutcome.Missing)], met.Count(m => m == ExistingNodeOutcome.Replaced));
     }

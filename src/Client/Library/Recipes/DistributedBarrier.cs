@@ -22,7 +22,7 @@ public sealed class DistributedBarrier(GrainKeeperClient client, string path)
     /// <inheritdoc cref="CloseAsync()"/>
     /// <param name="cancellationToken">Cancels the wait; the barrier may still be closed.</param>
     public Task CloseAsync(CancellationToken cancellationToken) =>
-        RecipeCall.RunAsync(client, "Barrier.Close", _path, call => call.EnsureAsync(_path), cancellationToken);
+        RecipeCall.WriteAsync(client, "Barrier.Close", _path, call => call.EnsureAsync(_path), cancellationToken);
 
     /// <summary>Opens the barrier. Does nothing if it is open already.</summary>
     public Task OpenAsync() => OpenAsync(CancellationToken.None);
@@ -30,7 +30,7 @@ public sealed class DistributedBarrier(GrainKeeperClient client, string path)
     /// <inheritdoc cref="OpenAsync()"/>
     /// <param name="cancellationToken">Cancels the wait; the barrier may still be opened.</param>
     public Task OpenAsync(CancellationToken cancellationToken) =>
-        RecipeCall.RunAsync(client, "Barrier.Open", _path, DeleteAsync, cancellationToken);
+        RecipeCall.WriteAsync(client, "Barrier.Open", _path, DeleteAsync, cancellationToken);
 
     /// <summary>Waits until the barrier is open.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>

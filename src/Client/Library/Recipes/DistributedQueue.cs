@@ -39,7 +39,7 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
     /// <param name="item">The item; its size is limited to that of a node.</param>
     /// <param name="cancellationToken">Cancels the wait; the item may still be added.</param>
     public Task EnqueueAsync(ReadOnlyMemory<byte> item, CancellationToken cancellationToken = default) =>
-        RecipeCall.RunAsync(client, "Queue.Enqueue", _path, call => AddAsync(call, item), cancellationToken);
+        RecipeCall.WriteAsync(client, "Queue.Enqueue", _path, call => AddAsync(call, item), cancellationToken);
 
     /// <summary>
     /// Waits for an item and removes it, so that no other consumer receives it. If the consumer fails afterwards, the
@@ -50,7 +50,7 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
     /// client puts the item back later instead.
     /// </param>
     public Task<ReadOnlyMemory<byte>> DequeueAsync(CancellationToken cancellationToken = default) =>
-        RecipeCall.RunAsync(client, "Queue.Dequeue", _path, TakeAsync, cancellationToken);
+        RecipeCall.WriteAsync(client, "Queue.Dequeue", _path, TakeAsync, cancellationToken);
 
     /// <summary>
     /// Waits for an item, processes it, and then removes it. If the consumer fails before that, the next one processes
@@ -67,7 +67,7 @@ public sealed class DistributedQueue(GrainKeeperClient client, string path)
         var caller = CallerScheduler.Capture();
         while (true)
         {
-            var (held, item) = await RecipeCall.RunAsync(client, "Queue.Claim", _path, HoldAsync, cancellationToken)
+            var (held, item) = await RecipeCall.WriteAsync(client, "Queue.Claim", _path, HoldAsync, cancellationToken)
                 .ConfigureAwait(client.KeepsContext);
             await using var heldEnd = held.ConfigureAwait(client.KeepsContext);
             if (await held.TryRunAsync(caller, end => process(item.Node.Data, end), cancellationToken)

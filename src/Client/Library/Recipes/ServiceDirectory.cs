@@ -30,7 +30,8 @@ public sealed class ServiceDirectory(GrainKeeperClient client, string path)
         var node = $"{PathOf(service)}/{instance.Id}";
         try
         {
-            await RecipeCall.RunAsync(client, null, node, c => RegisterAsync(c, node, instance.Data), cancellationToken)
+            await RecipeCall
+                .WriteAsync(client, null, node, c => RegisterAsync(c, node, instance.Data), cancellationToken)
                 .ConfigureAwait(client.KeepsContext);
         }
         catch (OperationCanceledException) when (cancellationToken.IsCancellationRequested)

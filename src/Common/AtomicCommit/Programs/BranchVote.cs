@@ -43,6 +43,11 @@ internal sealed record BranchVote(string Record, byte[] Committed)
             _ => state == EnlistedTransactionState.Open ? null : VoteRefusal.Ended,
         };
 
+    /// <summary>Returns the <see cref="OpenCall.Key"/> of each database of a prepared branch.</summary>
+    public IEnumerable<(string Key, bool Follows)> FindUses() => EnlistedTransactionRecord.Decode(Committed) is { } own
+        ? own.Databases.Where(d => !d.IsOfGrains).Select(d => (OpenCall.KeyOf(own.Program, d.Id), own.Follows))
+        : [];
+
     public override string ToString() => Call is { } call
         ? FormattableString.Invariant($"{Record}~{call.Number}~{call.Key}")
         : $"{Record}.{Base64Url.EncodeToString(Committed)}";

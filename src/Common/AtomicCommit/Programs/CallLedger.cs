@@ -1,3 +1,6 @@
+using System.Security.Cryptography;
+using System.Text;
+
 namespace GrainKeeper.Common.AtomicCommit.Programs;
 
 /// <summary>
@@ -131,7 +134,17 @@ internal sealed record CallRequest(
 /// <summary>A call that an open branch has run.</summary>
 /// <param name="Key">Names the service and its database, alike in all instances.</param>
 /// <param name="Number">Numbers the runs in the branch, from 1.</param>
-internal sealed record OpenCall(string Key, int Number);
+internal sealed record OpenCall(string Key, int Number)
+{
+    /// <summary>The number of hexadecimal digits of a <see cref="Key"/>.</summary>
+    public const int KeyLength = 12;
+
+    /// <summary>Returns a <see cref="Key"/>. Instances may reach a database under different names.</summary>
+    /// <param name="service">The name of the program.</param>
+    /// <param name="database">The id of the database; null for a branch that begins without one.</param>
+    public static string KeyOf(string service, string? database) =>
+        Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes($"{service}\n{database}")))[..KeyLength];
+}
 
 /// <summary>The calls that an open branch must keep, in ascending order.</summary>
 internal sealed record CountedCalls(string Record, IReadOnlyList<int> Numbers);

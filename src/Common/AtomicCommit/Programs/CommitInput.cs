@@ -17,7 +17,7 @@ internal abstract record CommitInput
         /// <summary>The open branches with calls that count. They have not voted yet.</summary>
         public IReadOnlyList<CountedCalls> Open { get; init; } = [];
 
-        /// <inheritdoc cref="CallLedger.HasMissed"/>
+        /// <summary>See <see cref="CallLedger.HasMissed"/> and <see cref="VoteLedger.HasUnseenCall"/>.</summary>
         public bool HasMissedCall { get; init; }
     }
 

@@ -8,6 +8,7 @@ namespace GrainKeeper.Common.AtomicCommit.Programs;
 internal sealed class VoteLedger
 {
     private readonly List<BranchVote> _counted = [];
+    private readonly List<BranchVote> _countedCalls = [];
     private readonly List<string> _dropped = [];
     private bool _isClosed;
 
@@ -68,6 +69,7 @@ internal sealed class VoteLedger
         foreach (var vote in votes.Where(v => v.Call is not null))
         {
             Calls.Count(vote.Record, vote.Call!);
+            _countedCalls.Add(vote);
         }
 
         return null;
@@ -103,6 +105,24 @@ internal sealed class VoteLedger
         var open = Calls.Counted;
         _dropped.AddRange(Calls.Known.Except(open.Select(calls => calls.Record)));
         return open;
+    }
+
+    /// <summary>
+    /// At the commit: whether two requests that count have used one database of one service in separate branches,
+    /// although both must see the other. Their headers miss that if they overlap, or if a proxy drops one.
+    /// </summary>
+    /// <param name="ownKeys">The keys of the caller's own connections, which count as one more request.</param>
+    public bool HasUnseenCall(IEnumerable<string> ownKeys)
+    {
+        const int Own = -1;
+        var prepared = _counted.SelectMany(vote => vote.FindUses().Where(use => use.Follows)
+            .Select(use => (use.Key, vote.Request, IsOpen: false)));
+        var open = _countedCalls.Select(vote => (vote.Call!.Key, vote.Request, IsOpen: true));
+
+        // The calls of an open branch see each other.
+        return ownKeys.Select(key => (Key: key, Request: Own, IsOpen: false)).Concat(prepared).Concat(open)
+            .GroupBy(use => use.Key)
+            .Any(uses => uses.Any(use => !use.IsOpen) && uses.Any(use => use.Request != uses.First().Request));
     }
 
     /// <summary>Checks the votes with which an open branch has prepared. All but the first must be verified.</summary>

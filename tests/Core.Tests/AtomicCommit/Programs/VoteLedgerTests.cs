@@ -180,6 +180,46 @@ public sealed class VoteLedgerTests
     }
 
     /// <summary>Returns the vote of a new request: RECORD, or RECORD~CALL of an open branch.</summary>
+    // Semicolons separate requests. A branch is SERVICE/DATABASE, with ! if it is independent, or ~ if it is open.
+    [Theory]
+    [InlineData("stock/1;stock/1", "", true)]
+    [InlineData("front/2,stock/1;back/3,stock/1", "", true)]
+    [InlineData("stock/1~;stock/1", "", true)]
+    [InlineData("stock/1", "stock/1", true)]
+    [InlineData("stock/1~", "stock/1", true)]
+    [InlineData("stock/1,stock/1", "", false)]
+    [InlineData("stock/1;stock/1!;stock/1!", "", false)]
+    [InlineData("stock/1;stock/2;billing/1", "shop/1", false)]
+    [InlineData("stock/1~;stock/1~", "shop/1", false)]
+    [InlineData("stock/1!", "stock/1", false)]
+    [InlineData("stock/orleans:a;stock/orleans:a", "", false)]
+    public void Two_requests_must_not_use_a_database_of_one_service_unseen(string requests, string own, bool isUnseen)
+    {
+        var branches = 0;
+        foreach (var (index, request) in requests.Split(';').Index())
+        {
+            Assert.Null(_ledger.Count([.. request.Split(',').Select(each => VoteOf(each, index + 1))]));
+        }
+
+        Assert.Equal(isUnseen, _ledger.HasUnseenCall(own is "" ? [] : [KeyOf(own)]));
+
+        static string KeyOf(string use) => OpenCall.KeyOf(use.Split('/')[0], use.Split('/')[1]);
+
+        BranchVote VoteOf(string text, int request)
+        {
+            var use = text.TrimEnd('!', '~');
+            var record = new EnlistedTransactionRecord
+            {
+                Program = use.Split('/')[0],
+                Databases = [new("name", use.Split('/')[1])],
+                Follows = !text.EndsWith('!'),
+            };
+            return text.EndsWith('~')
+                ? new("open", []) { Request = request, Call = new(KeyOf(use), request) }
+                : new($"branch-{++branches}", record.Encode()) { Request = request };
+        }
+    }
+
     private BranchVote[] Response(string text) =>
     [
         new(text.Split('~')[0], [])

@@ -15,13 +15,10 @@ namespace GrainKeeper.Client.Transactions;
 /// <para>The response has RECORD~CALL~KEY in GrainKeeper-Vote, for each database that the call has used.
 /// GrainKeeper-Separate has the keys of branches that do not continue, and of all branches below the service. Other
 /// transports carry no keys. There the caller computes them from the records in the votes, and refuses a second call
-/// whose record has "follows".</para>
+/// whose record has "follows". At its commit, each caller compares all its votes in this way.</para>
 /// </remarks>
 internal static class CallHeader
 {
-    /// <summary>The number of hexadecimal digits of an <see cref="OpenCall.Key"/>.</summary>
-    public const int KeyLength = 12;
-
     private const int MaxLength = 8_192;
 
     public static string Format(CallRequest request) => string.Create(
@@ -49,7 +46,7 @@ internal static class CallHeader
             : null;
     }
 
-    public static bool IsKey(string text) => text.Length == KeyLength && text.All(char.IsAsciiHexDigitLower);
+    public static bool IsKey(string text) => text.Length == OpenCall.KeyLength && text.All(char.IsAsciiHexDigitLower);
 
     /// <summary>Parses keys between commas; null if the text has another form, or more keys than branches.</summary>
     public static string[]? KeysOf(string? text) =>

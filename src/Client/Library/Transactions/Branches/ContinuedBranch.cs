@@ -210,7 +210,7 @@ internal sealed class ContinuedBranch : IDisposable
         (_branch, _record) = (branch, (await branch.Enlisted!.GetReferenceAsync(limit.Token).OnPool()).Id);
 
         branch.Enlisted.Record.Reported = _reported.Task;
-        var key = IncomingRequest.KeyOf(service, _connection?.Resource.DatabaseId);
+        var key = OpenCall.KeyOf(service, _connection?.Resource.DatabaseId);
         if (_connection is not null)
         {
             Claim(key);

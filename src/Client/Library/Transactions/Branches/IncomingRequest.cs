@@ -1,6 +1,4 @@
 using System.Collections.Concurrent;
-using System.Security.Cryptography;
-using System.Text;
 using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;
@@ -33,13 +31,6 @@ internal sealed class IncomingRequest(string? header, string service, object ide
     /// <summary>After the work: the keys of its branches, and those below, that the caller cannot continue.</summary>
     public IEnumerable<string> Keys => Call is null ? [] : _used.Keys.Union(_below);
 
-    /// <summary>Returns an <see cref="OpenCall.Key"/>. Instances may reach a database under different names.</summary>
-    /// <param name="service">The name of the program.</param>
-    /// <param name="database">The id of the database; null for a branch that begins without one.</param>
-    public static string KeyOf(string service, string? database) =>
-        Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes($"{service}\n{database}")))
-            [..CallHeader.KeyLength];
-
     /// <summary>Precedes the work, whose own calls must not miss its rows, or those of its callers.</summary>
     /// <param name="branch">The branch.</param>
     /// <param name="used">The keys of the databases that the branch has used. The work adds to them.</param>
@@ -57,7 +48,7 @@ internal sealed class IncomingRequest(string? header, string service, object ide
             : null;
         branch.Connections.Admit = database =>
         {
-            var key = KeyOf(service, database);
+            var key = OpenCall.KeyOf(service, database);
             admit(branch.Follows && branch.Enlisted?.Calls?.HasUsed(key) == true ? throw Separate() : key);
         };
     }

@@ -55,10 +55,11 @@ public sealed class JoinFailedException : GrainKeeperException
             + "BranchOptions.Timeout has passed, or a failed call cannot be undone: begin another transaction",
         JoinFailure.CannotContinue => "the service has set Continues, but its caller cannot ask a branch to prepare: "
             + "call it over HTTP",
-        JoinFailure.Separate => "this call would not see an earlier one of the same service and database: set "
-            + "Continues = true on all endpoints of the service, and call it over HTTP from one caller. If its calls "
-            + "are independent, set Continues = false on all of them. No call sees the rows of its callers, even "
-            + "with Continues = true: if one of them is this service, run the endpoint's code there directly",
+        JoinFailure.Separate => "a call would not see an earlier or concurrent one of the same service and database: "
+            + "set Continues = true on all endpoints of the service, and call it over HTTP from one caller. If its "
+            + "calls are independent, set Continues = false on all of them. No call sees the rows of its callers, "
+            + "nor they its rows, even with Continues = true: if one of them is this service, run the endpoint's code "
+            + "there directly",
         JoinFailure.TooManyCalls => $"a branch keeps at most {OpenBranch.MaxCalls} calls: do more work in one call",
         _ => "the service has failed temporarily, as its log shows: try again",
     };

@@ -55,7 +55,7 @@ internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationT
     public CallRequest DescribeRequest(string service, long sender = 0)
     {
         var request = WithLedger(own => own.Calls.Begin(sender));
-        string[] keys = [.. request.Separate.Union(OwnDatabases.Select(id => IncomingRequest.KeyOf(service, id)))];
+        string[] keys = [.. request.Separate.Union(OwnDatabases.Select(id => OpenCall.KeyOf(service, id)))];
         return keys.Length <= BranchVote.MaxBranches ? request with { Separate = keys } : throw BranchVote.TooMany();
     }
 
@@ -92,6 +92,9 @@ internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationT
     /// <inheritdoc cref="VoteLedger.CloseOpenBranches"/>
     public (IReadOnlyList<CountedCalls> Open, bool HasMissed) CloseOpenBranches(string caller) =>
         Change(caller, own => (own.CloseOpenBranches(), own.Calls.HasMissed));
+
+    /// <inheritdoc cref="VoteLedger.HasUnseenCall"/>
+    public bool HasUnseenCall(IEnumerable<string> ownKeys) => WithLedger(own => own.HasUnseenCall(ownKeys));
 
     /// <summary>Lets an open branch prepare, and counts its votes. Returns them; null if it has aborted.</summary>
     /// <exception cref="InvalidOperationException">It has aborted for a reason that will not pass.</exception>
@@ -263,6 +266,7 @@ internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationT
 
     private async Task EndAsync(string record, string caller)
     {
+        AmbientWork.Leave();
         try
         {
             var store = client.EnlistedTransactions;

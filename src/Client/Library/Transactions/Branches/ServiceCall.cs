@@ -39,10 +39,7 @@ internal sealed class ServiceCall(OutgoingCalls calls, CallVotes received, CallT
     public void AcceptWithoutKeys(string text, CallRequest request)
     {
         var votes = Parse(text, request.Number);
-        var uses = votes.Select(vote => EnlistedTransactionRecord.Decode(vote.Committed))
-            .SelectMany(record => record?.Databases.Where(each => !each.IsOfGrains)
-                .Select(each => (Key: IncomingRequest.KeyOf(record.Program, each.Id), record.Follows)) ?? [])
-            .ToList();
+        var uses = votes.SelectMany(vote => vote.FindUses()).ToList();
         if (!uses.TrueForAll(use => request.AdmitsSeparate(use.Key, use.Follows)))
         {
             calls.Drop(votes, token.Record);

@@ -32,7 +32,7 @@ public static class ServiceTransactions
 
         async Task<T> SendAsync(ServiceCall own)
         {
-            var request = own.Calls.DescribeRequest(AppDomain.CurrentDomain.FriendlyName);
+            var request = own.Calls.DescribeRequest(transaction.Session!.Program);
             var (result, vote) = await call(own.Token.ToString()).OnPool();
             own.AcceptWithoutKeys(
                 string.IsNullOrEmpty(vote)

@@ -116,6 +116,9 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
     /// <inheritdoc cref="EnlistedTransactionRecord.Follows"/>
     public bool Follows { get; set; }
 
+    /// <summary>Whether its endpoint has declared that it need not see the calls of its own service.</summary>
+    public bool IsIndependent { get; set; }
+
     /// <summary>The calls to other services; null before the first.</summary>
     public OutgoingCalls? Calls => _calls;
 
@@ -202,6 +205,7 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
             return;
         }
 
+        AmbientWork.Leave();
         var aborted = Step(new CommitInput.Abandon()) as CommitEffect.Aborted;
         await ProgramContext.CancelAsync(_disposing).OnPool();
         Participants.Gate.Open();
@@ -276,13 +280,12 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
             [.. (Calls?.Close() ?? []).Select(vote => new CommittedRecord(vote.Record, vote.Committed))]);
         if (Calls?.CloseOpenBranches(Caller?.Record ?? Record.Id!) is var (open, hasMissed))
         {
-            request = request with { Open = open, HasMissedCall = hasMissed };
-        }
-
-        if (request.HasMissedCall)
-        {
-            var missed = new JoinFailedException(JoinFailure.Misdirected);
-            Explain(Answer.Refused([new TransactionNo("a called service", missed.Message)], missed));
+            request = request with { Open = open, HasMissedCall = hasMissed || Calls.HasUnseenCall(FindOwnKeys()) };
+            if (request.HasMissedCall)
+            {
+                var missed = new JoinFailedException(hasMissed ? JoinFailure.Misdirected : JoinFailure.Separate);
+                Explain(Answer.Refused([new TransactionNo("a called service", missed.Message)], missed));
+            }
         }
 
         Groups?.BeginCommit();
@@ -301,9 +304,14 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
         }
     }
 
+    private IEnumerable<string> FindOwnKeys() => IsIndependent
+        ? []
+        : Resources.OfType<IConnectionResource>().Select(each => OpenCall.KeyOf(Client.Program, each.DatabaseId));
+
     /// <summary>Answers the requests of the core until it has an outcome, and has that carried out.</summary>
     private async Task<TransactionOutcome> RunAsync(CommitInput input, IDecider decider)
     {
+        AmbientWork.Leave();
         while (true)
         {
             switch (Step(input))

@@ -161,7 +161,7 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
     private EnlistedTransactionRecord Describe(EnlistedTransactionRecord record) =>
         ProgramContext.Active is not null ? record : record with
         {
-            Program = AppDomain.CurrentDomain.FriendlyName,
+            Program = commit.Client.Program,
             Host = Environment.MachineName,
             Process = Environment.ProcessId,
             Trace = TransactionTrace.IdOf(Trace),
@@ -171,6 +171,7 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
     /// <summary>Creates the record, with the databases that are enlisted when its group is sent.</summary>
     private async Task<string> CreateAsync()
     {
+        AmbientWork.Leave();
         _creationGroup = commit.Groups?.Join() ?? Task.CompletedTask;
         await CatchUpAsync().OnPool();
         await _creationGroup.OnPool();
@@ -191,6 +192,7 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
     /// <summary>Adds the databases that the stored record lacks.</summary>
     private async Task WriteAsync(Task<string> creating, Task before)
     {
+        AmbientWork.Leave();
         await before.OnPool();
         if (!creating.IsCompleted && _sentId is { } sent)
         {

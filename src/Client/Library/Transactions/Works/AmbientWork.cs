@@ -107,13 +107,16 @@ internal sealed class AmbientWork
 
     /// <summary>Takes the caller out of all works and requests, until the nearest async method returns.</summary>
     /// <remarks>As a separation, it also leaves the transaction that Orleans keeps in the flow.</remarks>
-    public static void Forget() =>
+    public static void Forget()
+    {
         (_current.Value, AmbientRequest.Current) = (new() { IsSeparation = true, _outer = null }, null);
+        TransactionFlow.LeaveAll();
+    }
 
     /// <inheritdoc cref="TransactionWork.Separately"/>
     public static IDisposable Separate()
     {
-        var resumption = new Resumption(_current.Value);
+        var resumption = new Resumption(_current.Value, TransactionFlow.LeaveAll());
         _current.Value = _current.Value is null && !FollowsWork ? null : new() { IsSeparation = true };
         return resumption;
     }
@@ -155,6 +158,13 @@ internal sealed class AmbientWork
             + "using (TransactionWork.Separately())");
         return Current?.Refuse(refusal) ?? refusal;
     }
+
+    /// <summary>In a work: refuses a write of a node, which an abort would not undo. Otherwise returns null.</summary>
+    public static Exception? RefuseWrite(string? path) => IsRunning
+        ? Refuse(
+            path is null ? "this write of nodes" : $"the write of {path}",
+            "pass its operations to transaction.Tree, or run it in AfterCommit")
+        : null;
 
     /// <summary>Returns its argument. The work ends with that exception, even if it catches or replaces it.</summary>
     public Exception Refuse(Exception refusal)
@@ -229,7 +239,7 @@ internal sealed class AmbientWork
         }
     }
 
-    private sealed class Resumption(AmbientWork? work) : IDisposable
+    private sealed class Resumption(AmbientWork? work, TransactionFlow[] left) : IDisposable
     {
         private int _hasEnded;
 
@@ -238,6 +248,7 @@ internal sealed class AmbientWork
             if (Interlocked.Exchange(ref _hasEnded, 1) == 0)
             {
                 _current.Value = work;
+                TransactionFlow.Resume(left);
             }
         }
     }

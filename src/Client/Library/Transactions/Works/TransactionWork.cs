@@ -18,7 +18,9 @@ public static class TransactionWork
     /// </summary>
     /// <returns>False outside of a work, and in <see cref="Separately"/>. Then run the action yourself.</returns>
     /// <exception cref="InvalidOperationException">The caller follows an uncommitted work of its request.</exception>
-    /// <exception cref="NotSupportedException">The caller is in a transaction's scope or grain call.</exception>
+    /// <exception cref="NotSupportedException">
+    /// The caller is in a transaction's scope or grain call, or has enlisted in one of <c>BeginAsync</c>.
+    /// </exception>
     public static bool TryAfterCommit(Func<CancellationToken, Task> action)
     {
         ArgumentNullException.ThrowIfNull(action);
@@ -41,9 +43,17 @@ public static class TransactionWork
                 + "one in the caller's work, or call AfterCommit on its transaction");
         }
 
-        return System.Transactions.Transaction.Current?.PromoterType == ScopePromoter
+        if (System.Transactions.Transaction.Current?.PromoterType == ScopePromoter)
+        {
+            throw new NotSupportedException(
+                "a TransactionScope cannot run actions, because it ends before its rows are visible: use RunAsync");
+        }
+
+        return TransactionFlow.IsEnlisting
             ? throw new NotSupportedException(
-                "a TransactionScope cannot run actions, because it ends before its rows are visible: use RunAsync")
+                "the caller has a transaction that has not committed, but runs in no work of it: use RunAsync instead "
+                + "of BeginAsync, or call AfterCommit on that transaction. If the action does not depend on it, use "
+                + "TransactionWork.Separately")
             : false;
 
         TransactionBuilder Add(TransactionBuilder transaction)
@@ -56,7 +66,8 @@ public static class TransactionWork
     /// <summary>
     /// Lets the caller's steps run as outside of the work, until the result is disposed of. They take effect by
     /// themselves, in each attempt. An enlisted connection stays enlisted, and a context that the work has named
-    /// throws. Outside of a work, this changes nothing. In an async iterator, it ends at the next <c>yield</c>.
+    /// throws. Outside of a work, this only lets <see cref="TryAfterCommit"/> ignore the caller's transactions. In an
+    /// async iterator, it ends at the next <c>yield</c>.
     /// </summary>
     public static IDisposable Separately() => AmbientWork.Separate();
 }
