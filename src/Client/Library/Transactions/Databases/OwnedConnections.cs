@@ -20,7 +20,7 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
     public Task? Unused { get; set; }
 
     /// <summary>The level of the contexts that the running work names by <c>EnlistAsync</c>.</summary>
-    public IsolationLevel Isolation { get; set; } = IsolationLevel.ReadCommitted;
+    public IsolationLevel Isolation { get; set; } = IsolationLevel.Unspecified;
 
     /// <summary>In an open branch: returns the savepoints of its calls, which a new connection needs too.</summary>
     public Func<string>? Savepoints { get; set; }

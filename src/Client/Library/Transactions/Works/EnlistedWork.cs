@@ -111,8 +111,11 @@ public sealed record EnlistedWorkOptions
     /// <summary>How often the work runs at most, 1 to 100. Default 10. The pauses grow from 0.1 s to 3 s.</summary>
     public int MaxAttempts { get; init; } = 10;
 
-    /// <summary>Default READ COMMITTED, with which rows are as new as the grains that the work has used.</summary>
-    public IsolationLevel IsolationLevel { get; init; } = IsolationLevel.ReadCommitted;
+    /// <summary>
+    /// By default READ COMMITTED in PostgreSQL, and SERIALIZABLE in MySQL and MariaDB. With both, rows are as new as
+    /// the grains that the work has used.
+    /// </summary>
+    public IsolationLevel IsolationLevel { get; init; } = IsolationLevel.Unspecified;
 
     /// <summary>The settings of each attempt's transaction; null for the defaults.</summary>
     public TransactionSettings? Settings { get; init; }
