@@ -27,6 +27,7 @@ public sealed class DeferredTriggerTests(ShopDatabases shop, GrainKeeperTestServ
             INSERT INTO till.receipt VALUES (new."Id"); RETURN NULL; END $$;
         CREATE FUNCTION till.enter() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
             INSERT INTO journal VALUES (new.name); RETURN NULL; END $$;
+        CREATE FUNCTION till.sell(id text) RETURNS int LANGUAGE sql AS 'INSERT INTO till.sale VALUES (id) RETURNING 1';
         CREATE CONSTRAINT TRIGGER "Print" AFTER INSERT ON till.sale INITIALLY DEFERRED
             FOR EACH ROW EXECUTE FUNCTION till.print();
         CREATE CONSTRAINT TRIGGER enter AFTER INSERT ON till.receipt INITIALLY DEFERRED
@@ -74,6 +75,23 @@ public sealed class DeferredTriggerTests(ShopDatabases shop, GrainKeeperTestServ
         Assert.Equal(("200", "east:east west:west"), (await PostAsync(), await ReadAsync()));
 
         static int Save(Till till) => till.SaveChanges();
+    }
+
+    [Theory]
+    [InlineData(Setup.Opened)]
+    [InlineData(Setup.OpenedAndUndone)]
+    public async Task Trigger_of_a_function_in_a_query_runs_with_the_tenant_of_its_opening(Setup setup)
+    {
+        await StartAsync(setup, async till =>
+        {
+            foreach (var tenant in new[] { "east", "west" })
+            {
+                _tenant = tenant;
+                await till.Database.SqlQuery<int>($"SELECT till.sell({tenant}) AS \"Value\"").SingleAsync();
+            }
+        });
+
+        Assert.Equal(("200", "east:east west:west"), (await PostAsync(), await ReadAsync()));
     }
 
     [Fact]

@@ -193,14 +193,6 @@ public sealed class WorkStepTests(ShopDatabases shop, GrainKeeperTestServer serv
             }));
     }
 
-    [Theory]
-    [InlineData("-- the tenant\nSET search_path TO a", true)]
-    [InlineData("SELECT 1; /* the\ntenant */ -- a\n SET ROLE a", true)]
-    [InlineData("# MySQL\nSET @tenant = 1", true)]
-    [InlineData("UPDATE line -- all rows\nSET n = 1", false)]
-    public void Setting_is_seen_behind_comments(string sql, bool isSetting) =>
-        Assert.Equal(isSetting, StatementTraces.HasSetting(sql));
-
     [Fact]
     public async Task Statements_of_two_enlisted_connections_run_in_parallel()
     {

@@ -63,7 +63,7 @@ internal sealed class ConnectionOpenings(
     {
         PrecedeInterceptorsAsync(connection).GetAwaiter().GetResult();
         var result = base.ConnectionClosing(connection, startTime);
-        return !IsHeld(connection) ? result : CloseAsync().GetAwaiter().GetResult();
+        return !IsHeld(connection) ? result : CloseAsync(result).GetAwaiter().GetResult();
     }
 
     public override async ValueTask<InterceptionResult> ConnectionClosingAsync(
@@ -71,7 +71,20 @@ internal sealed class ConnectionOpenings(
     {
         await PrecedeInterceptorsAsync(connection).ConfigureAwait(false);
         var result = await base.ConnectionClosingAsync(connection, startTime).ConfigureAwait(false);
-        return !IsHeld(connection) ? result : await CloseAsync().ConfigureAwait(false);
+        return !IsHeld(connection) ? result : await CloseAsync(result).ConfigureAwait(false);
+    }
+
+    public override void ConnectionClosed(IRelationalConnection connection, DateTimeOffset startTime, TimeSpan duration)
+    {
+        base.ConnectionClosed(connection, startTime, duration);
+        joining.EndOpening();
+    }
+
+    public override async Task ConnectionClosedAsync(
+        IRelationalConnection connection, DateTimeOffset startTime, TimeSpan duration)
+    {
+        await base.ConnectionClosedAsync(connection, startTime, duration).ConfigureAwait(false);
+        joining.EndOpening();
     }
 
     public override void ConnectionError(
@@ -139,9 +152,9 @@ internal sealed class ConnectionOpenings(
         return InterceptionResult.Suppress();
     }
 
-    private async Task<InterceptionResult> CloseAsync()
+    private async Task<InterceptionResult> CloseAsync(InterceptionResult result)
     {
-        await joining.CloseAsync().ConfigureAwait(false);
+        await joining.CloseAsync(result.IsSuppressed).ConfigureAwait(false);
         return InterceptionResult.Suppress();
     }
 
@@ -153,5 +166,7 @@ internal sealed class ConnectionOpenings(
         {
             joining.Detach();
         }
+
+        joining.EndOpening();
     }
 }

@@ -39,7 +39,7 @@ internal sealed class ContextEvents : IObserver<DiagnosticListener>, IObserver<K
 
         switch (value.Value)
         {
-            case IErrorEventData error:
+            case IErrorEventData error when !LockFailures.IsNoWait(error.Exception):
                 work.Note(error.Exception);
                 break;
 

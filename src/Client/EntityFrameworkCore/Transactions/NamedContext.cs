@@ -176,14 +176,14 @@ internal sealed class NamedContext(DbContext context) : INamedContext
     /// <summary>Returns the enlisted connection that stands for the context's own, with its present settings.</summary>
     public async ValueTask<LentConnection> BorrowAsync(DbConnection own, CancellationToken token)
     {
-        var text = own.ConnectionString;
-        if (_last is { } last && last.Text == text)
+        var (text, source) = (own.ConnectionString, DriverHooks.Of(own).SourceOf(own));
+        if (_last is { } last && last.Text == text && last.Connection.Settings.Source == source)
         {
             return last.Connection;
         }
 
         var all = (Work.Transaction ?? throw AmbientWork.Ended()).Connections;
-        var lent = await all.LendAsync(this, own, _isolation, token).ConfigureAwait(false);
+        var lent = await all.LendAsync(this, own, source, _isolation, token).ConfigureAwait(false);
         try
         {
             all.Use(lent, _isolation);

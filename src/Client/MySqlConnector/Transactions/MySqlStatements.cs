@@ -17,7 +17,7 @@ internal static class MySqlStatements
     {
         ShouldListenTo = source => source.Name == "MySqlConnector",
         Sample = Sample,
-        ActivityStopped = statement => StatementTraces.Current?.Add(statement, "db.connection_id"),
+        ActivityStopped = End,
     });
 
     /// <summary>Sets <see cref="MySqlResource.Tags"/> by the next statement of the calling async method.</summary>
@@ -50,7 +50,30 @@ internal static class MySqlStatements
         WorkStatements.Require(isEnlisted);
         return statements.Traces is null ? ActivitySamplingResult.None : ActivitySamplingResult.AllData;
 
-        bool TryCount(MySqlResource resource) => ReferenceEquals(resource.Tags, tags) && ++resource.Statements > 0;
+        bool TryCount(MySqlResource resource)
+        {
+            if (!ReferenceEquals(resource.Tags, tags))
+            {
+                return false;
+            }
+
+            resource.Statements++;
+            resource.StatementStart = Stopwatch.GetTimestamp();
+            return true;
+        }
+    }
+
+    private static void End(Activity statement)
+    {
+        if (statement.OperationName == Statement
+            && AmbientWork.Current?.Statements is { Traces: { } traces } statements)
+        {
+            foreach (var resource in statements.FindSession<MySqlResource>(statement.GetTagItem("db.connection_id")))
+            {
+                resource.StatementStart = 0;
+                traces.Add(statement, resource);
+            }
+        }
     }
 
     // The driver cancels a statement by a synchronous KILL QUERY on a new connection, whose tags are like any others.

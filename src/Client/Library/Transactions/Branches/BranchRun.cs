@@ -163,10 +163,7 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
     {
         EnlistedRun.NoteBrokenConnection(branch, failure);
         return EnlistedRun.FindPartialCommit(branch, failure)
-            ?? (EnlistedRun.CauseOf(failure) is { } cause
-                && (cause.SqlState == "55P03" || cause.Data["Server Error Code"] is 1205)
-                ? new JoinFailedException(JoinFailure.LockWait, failure)
-                : failure);
+            ?? (LockFailures.IsTimeout(failure) ? new JoinFailedException(JoinFailure.LockWait, failure) : failure);
     }
 
     /// <summary>Checks that the caller's transaction is open, and releases the branch when it ends.</summary>

@@ -59,12 +59,13 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
     /// </summary>
     /// <param name="context">The context.</param>
     /// <param name="own">Its closed connection.</param>
+    /// <param name="source">The data source of that connection; null if it has only a connection string.</param>
     /// <param name="isolation">The level of a new connection.</param>
     /// <param name="token">Cancels the attempt.</param>
     public async Task<LentConnection> LendAsync(
-        INamedContext context, DbConnection own, IsolationLevel isolation, CancellationToken token)
+        INamedContext context, DbConnection own, object? source, IsolationLevel isolation, CancellationToken token)
     {
-        var settings = DriverEnlistment.SettingsOf(own);
+        var settings = (DriverEnlistment.SettingsOf(own), source);
         lock (_lock)
         {
             var fitting = _all.OfType<LentConnection>().Where(each => each.Settings == settings).ToList();
@@ -120,8 +121,8 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
     /// <summary>Returns the exception for a second connection of a caller's open branches to one database.</summary>
     public static InvalidOperationException JoinedInAnotherWay() => new(
         "an earlier call or another context has joined the same database in another way, so this one would not see "
-        + "its rows: with Continues, use one connection string and one context for a database in each call, and only "
-        + "the attribute or only JoinTransactionAsync");
+        + "its rows: with Continues, use one connection string and one context for a database in each call, the same "
+        + "data source in all calls, and only the attribute or only JoinTransactionAsync");
 
     /// <summary>Runs a statement of the branch itself on all connections, between the calls of its work.</summary>
     public Task ExecuteAsync(string statement) => ForAllAsync(each => each.ExecuteAsync(statement));
@@ -160,11 +161,16 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
 
 /// <summary>A connection that a named context borrows from each opening to its closing.</summary>
 /// <param name="connection">A clone of the context's own, which stays closed.</param>
-/// <param name="settings">See <see cref="DriverEnlistment.SettingsOf"/>.</param>
-internal sealed class LentConnection(DbConnection connection, string settings)
+/// <param name="settings">
+/// Its <see cref="DriverEnlistment.SettingsOf"/>, and its data source, which has the initializers and type mappings.
+/// </param>
+internal sealed class LentConnection(DbConnection connection, (string, object?) settings)
     : BranchConnection(connection, new LentRun(connection))
 {
-    public string Settings => settings;
+    public (string Text, object? Source) Settings => settings;
+
+    /// <summary>Whether a context has used the opening of the clone, so that further ones are only imitated.</summary>
+    public bool WasBorrowed { get; set; }
 
     /// <summary>The context that has it in the running work; null if it is free.</summary>
     public INamedContext? User { get; set; }

@@ -67,6 +67,17 @@ internal interface IConnectionResource : IDatabaseResource
     /// </summary>
     string? Reset { get; }
 
+    /// <summary>Whether each opening would have a new session, which no <see cref="Reset"/> can imitate.</summary>
+    bool NeedsNewSession => false;
+
+    SqlDialect Dialect { get; }
+
+    /// <summary>
+    /// Where only the time shows it: whether the running statement may have reached the limit of a lock wait. Null
+    /// without such a statement.
+    /// </summary>
+    bool? MayHaveTimedOut => null;
+
     /// <summary>The statement that runs the pending deferred triggers. Null if the database has none.</summary>
     string? Triggers => null;
 

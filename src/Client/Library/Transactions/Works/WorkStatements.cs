@@ -13,13 +13,21 @@ namespace GrainKeeper.Client.Transactions;
 /// </remarks>
 internal sealed class WorkStatements
 {
-    private static readonly Lazy<bool> _listeners = new(DriverEnlistment.ListenToStatements);
+    private static readonly Lazy<bool> _listeners = new(() =>
+    {
+        LockFailures.Listen();
+        return DriverEnlistment.ListenToStatements();
+    });
+
     private readonly Lock _lock = new();
     private readonly List<TransactionBuilder> _transactions = [];
     private int _running;
 
     /// <summary>Null until the work runs statements that EF Core does not report, or cannot take back.</summary>
     public StatementTraces? Traces { get; private set; }
+
+    /// <summary>Whether a statement that <see cref="Begin"/> has admitted has not ended.</summary>
+    public bool IsBusy => Volatile.Read(ref _running) > 0;
 
     /// <summary>Starts the drivers' listeners. A work may run a statement before it enlists a connection.</summary>
     public static void Listen() => _ = _listeners.Value;
@@ -77,6 +85,28 @@ internal sealed class WorkStatements
             return count;
         }
     }
+
+    /// <summary>Returns the enlisted resources of a kind that meet a condition.</summary>
+    public List<T> FindAll<T>(Predicate<T> holds)
+    {
+        List<T> all = [];
+        lock (_lock)
+        {
+            foreach (var transaction in _transactions)
+            {
+                lock (transaction.Enlisting)
+                {
+                    all.AddRange(transaction.Enlisted?.Resources.OfType<T>() ?? []);
+                }
+            }
+        }
+
+        return all.FindAll(holds);
+    }
+
+    /// <summary>Returns the connection with the session that a trace names; all of a kind if it names none.</summary>
+    public List<T> FindSession<T>(object? session)
+        where T : IConnectionResource => FindAll<T>(each => session is null || each.Session == session.ToString());
 
     /// <summary>
     /// Admits a statement whose driver has reserved its connection, but does not name it. Each running statement must
