@@ -171,6 +171,11 @@ internal sealed partial class RequestPreparer
     {
         if (node.IsSequential)
         {
+            if ((uint)node.Parent.CVersion >= LockNumberLimit && !TryNumberLockEntry(ref node, request))
+            {
+                return ErrorCode.QuotaExceeded;
+            }
+
             node.Path = SequentialNodeName.Append(node.Path.Span, node.Parent.CVersion);
         }
 

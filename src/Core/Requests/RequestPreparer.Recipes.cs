@@ -10,6 +10,12 @@ namespace GrainKeeper.Core.Requests;
 /// <content>The rules for the recipes of GrainKeeper's client: tries, placeholders, and the use of reserves.</content>
 internal sealed partial class RequestPreparer
 {
+    /// <summary>
+    /// The sequence number from which a lock's numbers restart. It is well below the overflow, because a waiter of
+    /// kazoo or Curator would take a later entry with a negative number for its predecessor.
+    /// </summary>
+    private const uint LockNumberLimit = 2_000_000_000;
+
     /// <summary>The placeholder in a reserve that the last prepared request leaves unused; or empty.</summary>
     public ReadOnlyMemory<byte> ReleasedInReserve { get; private set; }
 
@@ -97,6 +103,32 @@ internal sealed partial class RequestPreparer
 
         bool IsRival(ReadOnlySpan<byte> name, NodeKind kind, int next) => name.IndexOf(text) >= 0
             && LockQueue.IsEntry(name, kind == NodeKind.Ephemeral, out var sequence) && unchecked(sequence - next) < 0;
+    }
+
+    /// <summary>
+    /// Handles a sequential create from <see cref="LockNumberLimit"/> on. kazoo and Curator sort numbers as texts, so a
+    /// negative one would overtake the holder. The numbers of a lock therefore restart when its queue is empty. The
+    /// transaction contains the parent's new number, so a replica needs no such rule. Other nodes keep counting.
+    /// </summary>
+    /// <returns>False if the queue is occupied, and the client may not compare numbers by their differences.</returns>
+    private bool TryNumberLockEntry(ref NewNode node, in WriteRequest request)
+    {
+        // Curator gives its prefix to persistent nodes too, such as items. Only kazoo has persistent entries.
+        var prefix = node.Path.Span[(node.Path.Span.LastIndexOf((byte)'/') + 1)..];
+        if (!LockQueue.IsEntry(SequentialNodeName.Append(prefix, 0), isEphemeral: false, out _)
+            || (node.Kind != NodeKind.Ephemeral && !prefix.EndsWith("lock__"u8)))
+        {
+            return true;
+        }
+
+        if (changes.VisitChildren(node.ParentPath.Span, static (name, kind) => !LockQueue.TrySplit(name, out _, out _)))
+        {
+            // The number counts the creates, including those of the remaining children.
+            node.Parent.CVersion = node.Parent.Children;
+            return true;
+        }
+
+        return request.CachesReply || request.IsConditional;
     }
 
     /// <summary>Whether a change exceeds a hard quota, with the reserve of <see cref="ReservePolicy"/>.</summary>
