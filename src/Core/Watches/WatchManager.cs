@@ -128,14 +128,18 @@ internal sealed class WatchManager : ITreeChangeListener
 
     /// <summary>
     /// Resumes one watch of a client that reconnects (setWatches). If the client has missed an event since <paramref name="relativeZxid"/>, it is delivered at once. Otherwise the watch is
-    /// registered. Persistent watches are only registered, as in ZooKeeper.
+    /// registered. Persistent watches are only registered, as in ZooKeeper. An event that ACLs hide is not delivered,
+    /// and its watch is registered, because the client still has it.
     /// </summary>
     /// <param name="tree">The present tree.</param>
     /// <param name="watcher">The watcher.</param>
     /// <param name="relativeZxid">The last zxid that the client has seen.</param>
     /// <param name="path">The path in UTF-8.</param>
     /// <param name="kind">The list of the request that contains the path.</param>
-    public WatchAddResult Resume(DataTree tree, long watcher, Zxid relativeZxid, ReadOnlySpan<byte> path, ResumedWatchKind kind)
+    /// <param name="lastAcl">Returns the last ACL of the node that a path had at that zxid.</param>
+    public WatchAddResult Resume(
+        DataTree tree, long watcher, Zxid relativeZxid, ReadOnlySpan<byte> path, ResumedWatchKind kind,
+        Func<ReadOnlySpan<byte>, AclList> lastAcl)
     {
         var exists = tree.TryFind(path, out var node);
         var missed = kind switch
@@ -148,7 +152,16 @@ internal sealed class WatchManager : ITreeChangeListener
             _ => WatchEventType.None,
         };
 
-        if (missed == WatchEventType.None)
+        if (missed != WatchEventType.None && exists && !_sink.MayRead(watcher, node.Acl))
+        {
+            // A protected node that has taken the name does not hide the deletion of the watched one.
+            var isReplaced = kind != ResumedWatchKind.Exist
+                && relativeZxid > Zxid.Zero && node.Stat.Czxid > relativeZxid.Value;
+            missed = isReplaced ? WatchEventType.NodeDeleted : WatchEventType.None;
+        }
+
+        if (missed == WatchEventType.None
+            || (missed == WatchEventType.NodeDeleted && !_sink.MayRead(watcher, lastAcl(path))))
         {
             return Add(watcher, path, kind switch
             {
@@ -160,8 +173,6 @@ internal sealed class WatchManager : ITreeChangeListener
             });
         }
 
-        // The event is delivered without a check for READ permission, as in ZooKeeper. An exists request reveals the same information without any
-        // permission. Also, withholding the event would lose the watch, because the watch is not registered again.
         _sink.Deliver(watcher, missed, path, WatchEventPosition.After(tree.LastApplied));
         return WatchAddResult.Added;
     }

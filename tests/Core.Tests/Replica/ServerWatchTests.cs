@@ -160,6 +160,47 @@ public class ServerWatchTests
         Assert.Equal(["NodeDataChanged /same", "NodeCreated /still-missing"], again.TakeReceived());
     }
 
+    [Theory]
+    [InlineData("close set", "data", null)]
+    [InlineData("set close", "data", null)]
+    [InlineData("close child", "child", null)]
+    [InlineData("close delete", "data", null)]
+    [InlineData("close delete", "child", null)]
+    [InlineData("delete replace", "exist", null)]
+    [InlineData("close delete replace", "data", null)]
+    [InlineData("delete replace", "data", "NodeDeleted")]
+    [InlineData("delete replace", "child", "NodeDeleted")]
+    [InlineData("close open delete", "data", "NodeDeleted")]
+    [InlineData("set close open", "data", "NodeDataChanged")]
+    public void Reconnected_client_receives_no_missed_event_of_an_unreadable_node(
+        string steps, string watch, string? expected)
+    {
+        var closed = Frames.Acl(Permissions.All & ~Permissions.Read, "world", "anyone");
+        _writer.Create("/n");
+        var seen = _watcher.Exists("/n").Zxid;
+        foreach (var step in steps.Split(' '))
+        {
+            Assert.Equal(ErrorCode.Ok, step switch
+            {
+                "close" => _writer.Error(OpCode.SetAcl, Frames.SetAcl("/n", closed)),
+                "open" => _writer.Error(OpCode.SetAcl, Frames.SetAcl("/n", AclList.Open)),
+                "set" => _writer.Error(OpCode.SetData, Frames.SetData("/n", "1")),
+                "child" => _writer.Error(OpCode.Create, Frames.Create("/n/x")),
+                "delete" => _writer.Error(OpCode.Delete, Frames.PathVersion("/n")),
+                _ => _writer.Error(OpCode.Create, Frames.Create("/n", acl: closed)),
+            });
+        }
+
+        _watcher.Received.Clear();
+        _watcher.SendRaw(Frames.Request(
+            ReservedXid.SetWatches, OpCode.SetWatches, Frames.SetWatches(seen, Of("data"), Of("exist"), Of("child"))));
+
+        Assert.Equal(expected is null ? ["-8:Ok"] : [$"{expected} /n", "-8:Ok"], _watcher.TakeReceived());
+        Assert.Equal(expected is null ? 1 : 0, _ensemble.Follower.Core.Status.Watches);
+
+        string[] Of(string list) => list == watch ? ["/n"] : [];
+    }
+
     [Fact]
     public void Watch_does_not_fire_for_a_client_without_READ_permission()
     {

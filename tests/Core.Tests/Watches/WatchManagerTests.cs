@@ -300,7 +300,7 @@ public class WatchManagerTests
     [InlineData(ResumedWatchKind.PersistentRecursive, "/none", 0, "")]
     internal void Resumed_watch_reports_a_missed_change_immediately_or_is_set_again(ResumedWatchKind kind, string path, int counter, string expected)
     {
-        var result = _watches.Resume(_tree, 1, Zxid.Of(new Epoch(1), (uint)counter), TreeText.Utf8(path), kind);
+        var result = Resume(Zxid.Of(new Epoch(1), (uint)counter), path, kind);
 
         Assert.Equal(WatchAddResult.Added, result);
         Assert.Equal(expected.Length == 0 ? [] : [expected], _recordingWatchSink.TakeEvents());
@@ -315,18 +315,6 @@ public class WatchManagerTests
         Assert.Equal(expected.Length == 0, Contains(1, path, type));
     }
 
-    [Fact]
-    public void Resumed_data_watch_reports_a_missed_change_of_an_unreadable_node()
-    {
-        var acl = new AclList([new AclEntry(Permissions.All, "digest", "bob:x")]);
-        _tree.ApplyNext(TestTransactions.SetAcl("/a", acl, 1));
-        _recordingWatchSink.Readers[acl] = [];
-
-        _watches.Resume(_tree, 1, Zxid.Zero, "/a"u8, ResumedWatchKind.Data);
-
-        Assert.Equal(["1 NodeDataChanged /a"], _recordingWatchSink.TakeEvents());
-    }
-
     [Theory]
     [InlineData(ResumedWatchKind.Persistent, "/a")]
     [InlineData(ResumedWatchKind.PersistentRecursive, "/a")]
@@ -338,7 +326,7 @@ public class WatchManagerTests
         var acl = new AclList([new AclEntry(Permissions.All, "digest", "bob:x")]);
         _recordingWatchSink.Readers[acl] = [];
         _tree.ApplyNext(TestTransactions.Create(_tree, "/a/hidden", acl: acl));
-        _watches.Resume(_tree, 1, Zxid.Zero, Encoding.UTF8.GetBytes(path), kind);
+        Resume(Zxid.Zero, path, kind);
         Assert.Empty(_recordingWatchSink.TakeEvents());
 
         Assert.Empty(After(TestTransactions.SetData("/a/hidden", [2], 1)));
@@ -359,7 +347,7 @@ public class WatchManagerTests
         var zxid = _tree.ApplyNext(TestTransactions.SetData("/a", [2], 1), _watches);
         Assert.Equal(zxid, _recordingWatchSink.LastZxid);
 
-        _watches.Resume(_tree, 1, Zxid.Zero, "/a"u8, ResumedWatchKind.Data);
+        Resume(Zxid.Zero, "/a", ResumedWatchKind.Data);
         Assert.Equal(_tree.LastApplied, _recordingWatchSink.LastZxid);
     }
 
@@ -377,6 +365,9 @@ public class WatchManagerTests
     }
 
     private void Add(long watcher, string path, WatchKind kind) => Assert.Equal(WatchAddResult.Added, _watches.Add(watcher, TreeText.Utf8(path), kind));
+
+    private WatchAddResult Resume(Zxid seen, string path, ResumedWatchKind kind) =>
+        _watches.Resume(_tree, 1, seen, TreeText.Utf8(path), kind, _ => AclList.Open);
 
     private bool Contains(long watcher, string path, WatcherType type) => _watches.Contains(watcher, TreeText.Utf8(path), type);
 

@@ -108,7 +108,7 @@ internal sealed class SeedRun : IDisposable
                 Ask(clientPair, [_maker.MakeAlone()], mayEnd: true);
                 break;
             case < 96:
-                Ask(clientPair, [_maker.SetWatches(_random.Next(_requests + 1))]);
+                SetWatches(clientPair, _random.Next(_requests + 1));
                 break;
             case < 98:
                 Ask(clientPair, [_maker.Plain(Operation.CloseSession)], ends: true);
@@ -161,7 +161,18 @@ internal sealed class SeedRun : IDisposable
         }
         else if (_random.Next(3) > 0)
         {
-            Ask(clientPair, [_maker.SetWatches(seen)]);
+            SetWatches(clientPair, seen);
+        }
+    }
+
+    private void SetWatches(ClientPair clientPair, int seen)
+    {
+        Ask(clientPair, [_maker.SetWatches(seen, Probe)]);
+
+        string Probe(WireRequest request)
+        {
+            clientPair.Both(c => c.Send([request]));
+            return Compare($"{clientPair.Label} asks {request}", clientPair, c => c.ReadAnswers([request]))[^1];
         }
     }
 

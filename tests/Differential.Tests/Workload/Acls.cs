@@ -22,12 +22,17 @@ internal sealed class Acls(Random random)
         ("sasl", "a@b@c"), ("sasl", "a/b/c@d"), ("sasl", "a@b/c"), ("nonsense", "x"), ("", ""), ("super", ""), ("super", "x"), ("World", "anyone"),
     ];
 
+    private readonly HashSet<string> _restricted = [];
+
     public static string DigestOf(string user, string password) =>
         user + ":" + Convert.ToBase64String(SHA1.HashData(Encoding.UTF8.GetBytes(user + ":" + password)));
 
-    /// <summary>Adds an ACL to a record.</summary>
+    /// <summary>Whether a node may ever have had an ACL that does not let all clients read it.</summary>
+    public bool MayHaveRestricted(string path) => _restricted.Contains(path) || char.IsAsciiDigit(path[^1]);
+
+    /// <summary>Adds the ACL of a node to a record.</summary>
     /// <returns>A readable description.</returns>
-    public string Write(IndependentJuteWriter record)
+    public string Write(IndependentJuteWriter record, string path)
     {
         var dice = random.Next(100);
         switch (dice)
@@ -54,6 +59,11 @@ internal sealed class Acls(Random random)
         if (random.Next(4) == 0)
         {
             entries.Add(entries[0]);
+        }
+
+        if (!entries.Exists(e => e is (var permissions, "world", "anyone") && (permissions & 1) != 0))
+        {
+            _restricted.Add(path);
         }
 
         return Write(record, entries);

@@ -64,7 +64,8 @@ internal sealed class RandomRequestGenerator(Random random, Paths paths)
 
     /// <summary>Returns the request with which a reconnected client restores its watches.</summary>
     /// <param name="seen">The number of this seed's transactions that the client has seen.</param>
-    public WireRequest SetWatches(int seen)
+    /// <param name="ask">Sends a request, and returns its answer.</param>
+    public WireRequest SetWatches(int seen, Func<WireRequest, string> ask)
     {
         var both = random.Next(2) == 0;
         var record = new IndependentJuteWriter().Long(seen);
@@ -73,11 +74,26 @@ internal sealed class RandomRequestGenerator(Random random, Paths paths)
         {
             var mode = list switch { 3 => Paths.WatchMode.Persistent, 4 => Paths.WatchMode.Recursive, _ => Paths.WatchMode.Standard };
             var entries = Enumerable.Range(0, random.Next(4)).Select(_ => paths.ToWatch(mode)).ToList();
+            entries.RemoveAll(path => mode == Paths.WatchMode.Standard && MayHideEvent(path, list != 1, ask));
             record.Texts(entries);
             text.Append(" [").AppendJoin(' ', entries).Append(']');
         }
 
         return new WireRequest(-8, both ? Operation.SetWatches2 : Operation.SetWatches, record.ToArray(), text.ToString(), Relative: true);
+    }
+
+    /// <summary>Unlike GrainKeeper, ZooKeeper reports missed events of nodes that the client may not read.</summary>
+    private bool MayHideEvent(string path, bool reportsDeletion, Func<WireRequest, string> ask)
+    {
+        if (!_acls.MayHaveRestricted(path))
+        {
+            return false;
+        }
+
+        var record = new IndependentJuteWriter().Text(path).Bool(false);
+        var answer = ask(new WireRequest(NextXid(), Operation.GetData, record.ToArray(), path));
+        return answer.Contains(" err=-102", StringComparison.Ordinal)
+            || (reportsDeletion && answer.Contains(" err=-101", StringComparison.Ordinal));
     }
 
     private WireRequest Create()
@@ -99,7 +115,7 @@ internal sealed class RandomRequestGenerator(Random random, Paths paths)
             _ => random.Next(6) switch { < 3 => 0, 3 => 1, 4 => 2, _ => 3 },
         };
         record.Text(path).Bytes(Data());
-        var acl = _acls.Write(record);
+        var acl = _acls.Write(record, path);
         record.Int(flags);
         var ttl = string.Empty;
         if (type == Operation.CreateTtl)
@@ -155,7 +171,7 @@ internal sealed class RandomRequestGenerator(Random random, Paths paths)
         }
 
         var record = new IndependentJuteWriter().Text(path);
-        var acl = _acls.Write(record);
+        var acl = _acls.Write(record, path);
         var version = Version();
         record.Int(version);
         return new WireRequest(NextXid(), Operation.SetAcl, record.ToArray(), $"{path} {acl} version={version}");

@@ -5,6 +5,7 @@ using GrainKeeper.Common.Jute;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Common.Tree;
+using GrainKeeper.Common.Watches;
 using GrainKeeper.Common.Wire;
 using GrainKeeper.Core.Inspection;
 using GrainKeeper.Core.Jute;
@@ -517,15 +518,20 @@ internal sealed class ReadProcessor(
 
     private bool Resume(ConnectedClient client, Zxid since, StringVector paths, ResumedWatchKind kind)
     {
+        var lastAcl = LastAcl;
         foreach (var path in paths)
         {
-            if (connections.Watches.Resume(state.Tree, client.Id.Value, since, path, kind) == WatchAddResult.LimitReached)
+            var result = connections.Watches.Resume(state.Tree, client.Id.Value, since, path, kind, lastAcl);
+            if (result == WatchAddResult.LimitReached)
             {
                 return false;
             }
         }
 
         return true;
+
+        AclList LastAcl(ReadOnlySpan<byte> path) =>
+            state.AclHistory.Find(state.Tree, path, WatchEventPosition.After(since), out _).Last;
     }
 
     private void GetEphemerals(ConnectedClient client, ReadOnlySpan<byte> prefix, JuteWriter writer)
