@@ -65,17 +65,17 @@ internal static class ExportCommand
     {
         await context.AdoptFrameLimitAsync(parsed, client, token);
         var without = context.ClientOptions(parsed).Servers.Chroot.Length == 0 && from == "/" ? Reserved : null;
-
-        // The exporter flushes the buffer. Disposing it would close the stream, which belongs to the target.
-        var exporter = new Exporter(client, from, without, new BufferedStream(target.Stream, 256 * 1024))
+        await using var scratch = OutputFile.CreateScratch(target.ScratchDirectory);
+        var exporter = new Exporter(client, from, without, scratch);
+        await ConsoleProgressBar.ShowAsync(context.Terminal, $"export of {from}", async bar =>
         {
-            IsOnScreen = target.IsTerminal,
-        };
+            await exporter.RunAsync(context.Tree(parsed), bar, token);
+            return 0;
+        });
 
-        // A progress bar on the same terminal would mix with the lines.
-        var terminal = target.IsTerminal ? context.Terminal with { ErrorIsScreen = false } : context.Terminal;
-        var end = await ConsoleProgressBar.ShowAsync(
-            terminal, $"export of {from}", bar => exporter.RunAsync(context.Tree(parsed), bar, token));
+        // The writer flushes the buffer. Disposing it would close the stream, which belongs to the target.
+        var writer = new ExportWriter(exporter, new BufferedStream(target.Stream, 256 * 1024), target.IsTerminal);
+        var end = await writer.WriteAsync(client, without is null ? [] : [without], token);
         await context.Terminal.WarnAsync(exporter.Warnings);
         var notKept = Exporter.NotKept(end.Ephemerals, exporter.HasOmittedRecords, await HasQuotasAsync());
         await target.CompleteAsync(token);

@@ -27,6 +27,12 @@ internal static class ExportFormat
         Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping,
         TypeInfoResolver = TransferJsonContext.Default,
     };
+
+    internal static async Task WriteLineAsync<T>(Stream output, T line, CancellationToken token)
+    {
+        await JsonSerializer.SerializeAsync(output, line, Options, token);
+        output.WriteByte((byte)'\n');
+    }
 }
 
 /// <summary>The first line of an export.</summary>
@@ -35,7 +41,7 @@ internal static class ExportFormat
 /// <param name="Tree">The tree.</param>
 /// <param name="From">The root of the exported subtree. The paths of the other lines are relative to it.</param>
 /// <param name="Time">The start of the export, UTC.</param>
-/// <param name="Zxid">The last transaction that the session had seen at that time.</param>
+/// <param name="Zxid">The transaction after which the nodes had this state.</param>
 internal sealed record ExportHeader(string Gk, int Version, string Tree, [property: JsonRequired] string From, string Time, string Zxid);
 
 /// <summary>One node of an export.</summary>

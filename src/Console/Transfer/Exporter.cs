@@ -1,5 +1,4 @@
-using System.Text;
-using System.Text.Json;
+using System.Runtime.CompilerServices;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
@@ -10,35 +9,47 @@ using GrainKeeper.Core.Tree;
 namespace GrainKeeper.Console.Transfer;
 
 /// <summary>
-/// Exports a subtree, parents before their children, one line per node. The nodes are read one after another while other clients may change them: each node is consistent, but different nodes may be
-/// from different moments of the export. Nodes that are deleted during the export are omitted, and so are the records of transactions over programs' own databases. An ACL with a hidden digest ends the export with a <see cref="Commands.UsageException"/>.
+/// Copies a subtree into a temporary file, parents before their children, one line per node with its full path. Other
+/// clients may change the nodes during the copy, so only <see cref="CopyChanges"/> makes it show one moment. It omits
+/// the records of transactions over programs' own databases. An ACL with a hidden digest ends the copy with a
+/// <see cref="Commands.UsageException"/>.
 /// </summary>
-internal sealed class Exporter(GrainKeeperClient client, string from, string? without, Stream output)
+internal sealed class Exporter(GrainKeeperClient client, string from, string? without, FileStream file)
 {
     /// <summary>Maximum number of concurrent reads.</summary>
     private const int Width = 200;
 
-    private static readonly byte[] _lineFeed = "\n"u8.ToArray();
     private readonly Stack<(string Path, bool IsProtected)> _parents = new();
-    private readonly LockNodeFilter _filter = new();
     private long _nodes;
     private long _ephemerals;
     private long _unreadable;
+
+    /// <summary>The first line of the copy.</summary>
+    internal ExportHeader Header { get; private set; } = null!;
+
+    /// <summary>The copy contains all transactions up to this one.</summary>
+    internal long Begun { get; private set; }
+
+    /// <summary>The number of omitted ephemeral nodes.</summary>
+    internal long Ephemerals => _ephemerals;
+
+    /// <summary>The number of nodes that could not be read.</summary>
+    internal long Unreadable => _unreadable;
+
+    /// <summary>Whether some clients may not create children of the parent of the subtree.</summary>
+    internal bool IsBelowProtected { get; private set; }
 
     /// <summary>The path of the first node that could not be read; null when all could be read.</summary>
     internal string? FirstUnreadable { get; private set; }
 
     /// <summary>
-    /// Whether this is the first copy of a backup. It has versions and the <see cref="LockNodes"/>, and skips nodes
-    /// below <c>/zookeeper</c> that the credentials cannot read exactly.
+    /// Whether the copy is for a backup. It then states no open ACL, and skips nodes below <c>/zookeeper</c> that the
+    /// credentials cannot read exactly.
     /// </summary>
     internal bool IsForBackup { get; init; }
 
-    /// <summary>For a backup: the nodes that existed only for locks when they were read.</summary>
+    /// <summary>The nodes that existed only for locks when they were read.</summary>
     internal HashSet<string> LockNodes { get; } = new(StringComparer.Ordinal);
-
-    /// <summary>Whether the output is a screen. Its lines then have more escapes, and the same values.</summary>
-    internal bool IsOnScreen { get; init; }
 
     /// <summary>Whether a node below <c>/zookeeper</c> was skipped.</summary>
     internal bool HasSkippedSystemNodes { get; private set; }
@@ -62,23 +73,47 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
         .. quotas ? ["quotas"] : Array.Empty<string>(),
     ];
 
-    internal async Task<ExportFooter> RunAsync(string tree, ConsoleProgressBar progress, CancellationToken token)
+    internal async Task RunAsync(string tree, ConsoleProgressBar progress, CancellationToken token)
     {
         await client.SyncAsync(from, token);
+        Begun = client.LastZxid;
         var total = await client.GetAllChildrenNumberAsync(from, cancellationToken: token) + 1;
-        await WriteAsync(new ExportHeader(ExportFormat.Header, ExportFormat.Version, tree, from, DateTime.UtcNow.ToString("O"), $"0x{client.LastZxid:x}"), token);
-        await WriteNodesAsync([from], from != "/" && await HasProtectedParentAsync(token), token);
+        var time = DateTime.UtcNow.ToString("O");
+        Header = new(ExportFormat.Header, ExportFormat.Version, tree, from, time, $"0x{Begun:x}");
+        IsBelowProtected = from != "/" && await HasProtectedParentAsync(token);
+
+        // Disposing of the buffer would close the file.
+        var output = new BufferedStream(file, 256 * 1024);
+        await ExportFormat.WriteLineAsync(output, Header, token);
+        await WriteNodesAsync(output, [from], IsBelowProtected, token);
         while (_parents.TryPop(out var parent))
         {
-            await WriteChildrenAsync(parent, () => progress.Report(_nodes + _ephemerals + _unreadable, total), token);
+            await WriteChildrenAsync(output, parent, Report, token);
         }
 
         var end = new ExportFooter(ExportFormat.End, _nodes, _ephemerals, _unreadable);
-        await WriteAsync(end, token);
+        await ExportFormat.WriteLineAsync(output, end, token);
         await output.FlushAsync(token);
         progress.Report(1, 1);
-        return end;
+
+        void Report() => progress.Report(_nodes + _ephemerals + _unreadable, total);
     }
+
+    /// <summary>Returns the nodes that <see cref="RunAsync"/> has copied.</summary>
+    internal async IAsyncEnumerable<ExportNode> ReadCopyAsync([EnumeratorCancellation] CancellationToken token)
+    {
+        file.Seek(0, SeekOrigin.Begin);
+        await using var lines = new BoundedLineReader(file, ExportReader.MaxLineLength);
+        var reader = new ExportReader(lines);
+        await reader.BeginAsync(token);
+        while (await reader.NextAsync(token) is { } node)
+        {
+            yield return node;
+        }
+    }
+
+    /// <summary>Whether the copy keeps only the ACL of a node.</summary>
+    internal bool IsParentOfRecords(string path) => path != from && EnlistedTransactionRecord.IsParent(path);
 
     private async Task<bool> HasProtectedParentAsync(CancellationToken token)
     {
@@ -94,7 +129,7 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
     }
 
     private async Task WriteChildrenAsync(
-        (string Path, bool IsProtected) parent, Action onProgress, CancellationToken token)
+        Stream output, (string Path, bool IsProtected) parent, Action onProgress, CancellationToken token)
     {
         var paths = client.GetChildNamesAsync(parent.Path, cancellationToken: token)
             .Select(n => parent.Path == "/" ? "/" + n : $"{parent.Path}/{n}")
@@ -103,7 +138,7 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
         {
             await foreach (var children in paths.Chunk(Width).WithCancellation(token))
             {
-                await WriteNodesAsync(children, parent.IsProtected, token);
+                await WriteNodesAsync(output, children, parent.IsProtected, token);
                 onProgress();
             }
         }
@@ -123,8 +158,6 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
         return path != without && (!isRecord || IsParentOfRecords(path));
     }
 
-    private bool IsParentOfRecords(string path) => path != from && EnlistedTransactionRecord.IsParent(path);
-
     private bool TrySkip(string path)
     {
         if (IsParentOfRecords(path))
@@ -142,7 +175,7 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
         return isSkipped;
     }
 
-    private async Task WriteNodesAsync(string[] paths, bool isBelowProtected, CancellationToken token)
+    private async Task WriteNodesAsync(Stream output, string[] paths, bool isBelowProtected, CancellationToken token)
     {
         var read = await Task.WhenAll(paths.Select(p => ReadAsync(p, token)));
         var parents = new List<(string Path, bool IsProtected)>();
@@ -159,7 +192,7 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
                 continue;
             }
 
-            var line = ExportNode.Of(Relative(path), node);
+            var line = ExportNode.Of(path, node);
             if (line.HiddenEntry is not null && TrySkip(path))
             {
                 continue;
@@ -179,7 +212,7 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
 
             line = isOnlyAcl ? line with { Data = null, Sequence = 0 } : line;
             ExportAclEntry.RequireDigests(path, line.AclIsStored ? null : line.Acl);
-            await WriteNodeAsync(line, node, token);
+            await WriteNodeAsync(output, line, node, token);
             if (node.Stat.NumChildren > 0 && !isOnlyAcl)
             {
                 parents.Add((path, !node.Acl.AllowsAnyone(Permissions.Create)));
@@ -190,19 +223,16 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
         parents.ForEach(_parents.Push);
     }
 
-    private async Task WriteNodeAsync(ExportNode line, NodeDetails node, CancellationToken token)
+    private async Task WriteNodeAsync(Stream output, ExportNode line, NodeDetails node, CancellationToken token)
     {
-        if (IsForBackup && node.IsOnlyForLocks)
+        if (node.IsOnlyForLocks)
         {
             LockNodes.Add(line.Path);
         }
 
-        line = IsForBackup ? line with { DataVersion = node.Stat.Version, AclVersion = node.Stat.AVersion } : line;
-        foreach (var due in _filter.Pass(line, node.IsOnlyForLocks && !IsForBackup))
-        {
-            await WriteAsync(due, token);
-            _nodes++;
-        }
+        line = line with { DataVersion = node.Stat.Version, AclVersion = node.Stat.AVersion };
+        await ExportFormat.WriteLineAsync(output, line, token);
+        _nodes++;
     }
 
     /// <returns>Null when the node no longer exists, or cannot be read with these credentials.</returns>
@@ -226,22 +256,5 @@ internal sealed class Exporter(GrainKeeperClient client, string from, string? wi
 
             return null;
         }
-    }
-
-    private string Relative(string path) => from == "/" ? path : path.Length == from.Length ? "/" : path[from.Length..];
-
-    private async Task WriteAsync<T>(T line, CancellationToken token)
-    {
-        if (IsOnScreen)
-        {
-            var text = TerminalText.Escape(JsonSerializer.Serialize(line, ExportFormat.Options));
-            await output.WriteAsync(Encoding.UTF8.GetBytes(text), token);
-        }
-        else
-        {
-            await JsonSerializer.SerializeAsync(output, line, ExportFormat.Options, token);
-        }
-
-        await output.WriteAsync(_lineFeed, token);
     }
 }
