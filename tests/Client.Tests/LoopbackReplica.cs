@@ -70,6 +70,9 @@ internal sealed class LoopbackReplica : ReplicaHarness, IServerDialer
     /// <summary>Called after each batch was processed. If it returns false, the connection breaks.</summary>
     internal Func<byte[], bool>? OnProcessed { get; set; }
 
+    /// <summary>Called with a copy of each batch for a client, which it may change.</summary>
+    internal Action<byte[]>? OnReplies { get; set; }
+
     /// <summary>The number of frames received and processed so far, including requests for a session, but not pings.</summary>
     internal int Requests => ReadCount(ref _requests);
 
@@ -366,6 +369,13 @@ internal sealed class LoopbackReplica : ReplicaHarness, IServerDialer
 
     protected override void SendToClient(ConnectionId connection, ReadOnlyMemory<byte> frames)
     {
+        if (OnReplies is { } change)
+        {
+            var copy = frames.ToArray();
+            change(copy);
+            frames = copy;
+        }
+
         if (!DropsReplies)
         {
             _connections.GetValueOrDefault(connection)?.Deliver(frames);

@@ -61,6 +61,42 @@ public sealed class ServerFrameLimitTests : IAsyncLifetime
         Assert.Equal((1, 2_000, 3), (written.Version, written.DataLength, _replica.Dialled.Count));
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Write_in_flight_gets_its_true_outcome_from_a_server_with_a_lower_limit(bool isApplied)
+    {
+        var (session, isLowered) = (_client.SessionId, false);
+        _replica.OnFrames = batch => batch.Length < 5_000 || (!isLowered && (isApplied ? DropReply() : Lower()));
+        _replica.OnProcessed = batch => batch.Length < 5_000 || Lower();
+
+        var large = _client.SetDataAsync("/n", new byte[5_000]);
+        var after = _client.SetDataAsync("/n", new byte[1]);
+        var error = await Record.ExceptionAsync(() => large);
+
+        const string Refusal = "the request of 5022 bytes for /n exceeds the limit of 2000: store less in one node, or "
+            + "raise jute.maxbuffer on all servers";
+        Assert.Equal(isApplied ? null : Refusal, error?.Message);
+        Assert.True(isApplied ? (await large).DataLength == 5_000 : error is BadArgumentsException);
+        Assert.Equal(isApplied ? 2 : 1, (await after).Version);
+        Assert.Equal((session, 2), (_client.SessionId, _replica.Dialled.Count));
+
+        bool DropReply() => _replica.DropsReplies = true;
+
+        bool Lower()
+        {
+            (isLowered, _replica.DropsReplies) = (true, false);
+            _replica.OnReplies = batch =>
+            {
+                if (batch.AsSpan().IndexOf("maxbuffer=1048575"u8) is >= 0 and var at)
+                {
+                    "maxbuffer=0002000"u8.CopyTo(batch.AsSpan(at));
+                }
+            };
+            return false;
+        }
+    }
+
     [Fact]
     public async Task Watches_are_set_again_in_requests_that_every_server_accepts()
     {

@@ -24,6 +24,9 @@ internal sealed class PendingRequest<T>(OpCode type, ReadOnlyMemory<byte> body, 
     /// <summary>Adds the server and state of the read to the result.</summary>
     internal Func<T, ReadSource, T>? Sourced { get; init; }
 
+    /// <summary>Whether it is a <see cref="CheckedWrite"/>, which fails as a single setData does.</summary>
+    internal bool IsCheckedWrite { get; init; }
+
     /// <summary>The code of the answer, once it has arrived.</summary>
     internal ErrorCode Code { get; private set; }
 
@@ -31,10 +34,11 @@ internal sealed class PendingRequest<T>(OpCode type, ReadOnlyMemory<byte> body, 
 
     internal override void Complete(ErrorCode error, ReadSource source, ReadOnlySpan<byte> answer)
     {
+        error = IsCheckedWrite && error == ErrorCode.Ok ? Decode(answer, CheckedWrite.ReadError) : error;
         Code = error = IsConditional && ConditionalCreate.IsIgnored(answer.Length) ? ErrorCode.Unimplemented : error;
         if (error == ErrorCode.Ok)
         {
-            SetResult(error, source, Decode(answer));
+            SetResult(error, source, Decode(answer, decoder));
         }
         else if (error == Accepted || (IsConditional && error == ErrorCode.NotEmpty)
             || (IsInternal && error is ErrorCode.NoNode or ErrorCode.NodeExists or ErrorCode.BadVersion))
@@ -43,7 +47,9 @@ internal sealed class PendingRequest<T>(OpCode type, ReadOnlyMemory<byte> body, 
         }
         else
         {
-            Fail(GrainKeeperException.Of(error, Name, Path));
+            Fail(error == ErrorCode.BadArguments && Refusal is not null
+                ? Refusal
+                : GrainKeeperException.Of(error, Name, Path));
         }
     }
 
@@ -65,12 +71,12 @@ internal sealed class PendingRequest<T>(OpCode type, ReadOnlyMemory<byte> body, 
 
     internal void Cancel(CancellationToken token) => _result.TrySetCanceled(token);
 
-    private T Decode(ReadOnlySpan<byte> answer)
+    private TResult Decode<TResult>(ReadOnlySpan<byte> answer, ReplyDecoder<TResult> decode)
     {
         try
         {
             var reader = new JuteReader(answer);
-            return decoder(ref reader);
+            return decode(ref reader);
         }
         catch (FormatException e)
         {
@@ -85,6 +91,7 @@ internal sealed class PendingRequest<T>(OpCode type, ReadOnlyMemory<byte> body, 
     /// <summary>The name of the operation in the client's interface.</summary>
     private string Name => IsConditional || Type is OpCode.Create2 or OpCode.CreateContainer or OpCode.CreateTtl
         ? "create"
+        : IsCheckedWrite ? "setData"
         : char.ToLowerInvariant(Type.ToString()[0]) + Type.ToString()[1..].TrimEnd('2');
 
     private void SetResult(ErrorCode error, ReadSource source, T value)

@@ -30,6 +30,9 @@ internal abstract class PendingRequest(OpCode type, ReadOnlyMemory<byte> body, s
     /// <summary>How many times it was sent.</summary>
     internal int Sends { get; set; }
 
+    /// <summary>The error for BadArguments, once <see cref="ServerFrameLimit.Substitute"/> was sent for it.</summary>
+    internal Exception? Refusal { get; set; }
+
     /// <summary>The marks of <see cref="FreshReads"/> that its answer confirms.</summary>
     internal long Marks { get; set; }
 

@@ -149,6 +149,7 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                     return null;
                 }
 
+                var isSubstituted = false;
                 if (isLarge && _limit is null)
                 {
                     request = _limit = new ServerFrameLimit(Wake) { IsInternal = true, QueuedAt = now };
@@ -156,7 +157,12 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                 else if (isLarge && ServerFrameLimit.Check(request, _limit!.Bytes, RaiseLimit) is { } refusal)
                 {
                     _waiting.RemoveFirst();
-                    return (request, refusal);
+                    if (!IsNumbered(request))
+                    {
+                        return (request, refusal);
+                    }
+
+                    (request.Refusal, isSubstituted) = (refusal, true);
                 }
                 else if (_window.TakeReceiptBefore(request))
                 {
@@ -186,7 +192,14 @@ internal sealed class RequestQueue(int capacity, TimeSpan maxDelay, TimeProvider
                 _sent.Enqueue(request);
                 var isLinearizable = fresh?.Send(request) == true
                     || request.Consistency == ReadConsistency.Linearizable;
-                frames.Request(request.Xid, request.Type, request.Body.Span, isLinearizable, request.IsRestore);
+                if (isSubstituted)
+                {
+                    frames.Request(request.Xid, OpCode.Delete, ServerFrameLimit.Substitute.Span);
+                }
+                else
+                {
+                    frames.Request(request.Xid, request.Type, request.Body.Span, isLinearizable, request.IsRestore);
+                }
             }
 
             if (_waiting.Count > 0)

@@ -16,6 +16,14 @@ internal sealed class ServerFrameLimit(Action ended) : PendingRequest(OpCode.Get
 {
     internal const int LowestLimit = 1_024;
 
+    /// <summary>
+    /// The body of a delete that is sent with the number of a write which an earlier server has accepted, and this one
+    /// would not. The numbers must have no gap. If the write was carried out, the servers answer with its cached reply.
+    /// Otherwise the invalid path gets BadArguments, and the write can no longer take effect.
+    /// </summary>
+    internal static readonly ReadOnlyMemory<byte> Substitute =
+        RequestBodies.PathVersion("write-above-jute.maxbuffer"u8.ToArray(), -1);
+
     private static readonly ReadOnlyMemory<byte> Read =
         RequestBodies.PathWatch(Encoding.ASCII.GetBytes(SettingsNode.Path), watch: false);
 
@@ -26,9 +34,9 @@ internal sealed class ServerFrameLimit(Action ended) : PendingRequest(OpCode.Get
 
     internal override bool IsCompleted => _bytes > 0;
 
-    /// <summary>Whether a request needs the limit. A write that was sent must not lose its number.</summary>
+    /// <summary>Whether a request needs the limit. One that was sent may have had a server with a higher one.</summary>
     internal static bool AppliesTo(PendingRequest request) => request.Body.Length + RequestHeader.Size > LowestLimit
-        && request is { Sends: 0, Type: not OpCode.MultiRead };
+        && request.Type != OpCode.MultiRead;
 
     /// <summary>Returns the error for a request above a limit, or null.</summary>
     internal static GrainKeeperException? Check(PendingRequest request, int limit, string remedy)
