@@ -5,6 +5,9 @@ namespace GrainKeeper.Common.Tree;
 /// <summary>Decides which children of a lock are its entries: for the leader, the client and <c>gk locks</c>.</summary>
 internal static class LockQueue
 {
+    /// <summary>The kinds of entries of a read-write lock, as Curator names them.</summary>
+    public const string Reader = "__READ__", Writer = "__WRIT__";
+
     private const int Digits = 10;
 
     /// <summary>
@@ -19,6 +22,10 @@ internal static class LockQueue
         && (isEphemeral || prefix.StartsWith("_c_"u8) || IsBarrierName(prefix)
             || prefix.SequenceEqual("lock-"u8) || prefix.EndsWith("lock__"u8)
             || prefix.EndsWith("__READ__"u8) || prefix.EndsWith("__WRIT__"u8));
+
+    /// <summary>Whether an entry is a reader of GrainKeeper, Curator or kazoo. Readers wait for all others.</summary>
+    public static bool IsReader(ReadOnlySpan<byte> name) =>
+        name.IndexOf("__READ__"u8) >= 0 || name.IndexOf("__rlock__"u8) >= 0;
 
     /// <summary>Whether a name or its start is that of a commit barrier, which keeps a holder's place.</summary>
     public static bool IsBarrierName(ReadOnlySpan<byte> name) => name.StartsWith("_tx_"u8);

@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Text;
 using GrainKeeper.Client.Recipes;
+using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Tests.Recipes;
 
@@ -63,6 +64,73 @@ public sealed class CoordinationTests : RecipeTest
         await barrier.OpenAsync();
         await barrier.OpenAsync();
         await SoonAsync(waiting);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Waiter_passes_a_barrier_that_is_closed_again_at_once(bool isDisconnected)
+    {
+        var client = await ConnectAsync(LoopbackReplica.Options("one:1"));
+        var waiter = await ConnectAsync(LoopbackReplica.Options("two:2"));
+        await new DistributedBarrier(client, "/b").CloseAsync();
+        var waiting = new DistributedBarrier(waiter, "/b").WaitAsync();
+        await Eventually.Is(() => Replica.Status.Watches == 1, "a waiting client");
+        await client.SetDataAsync("/b", "a note is no opening");
+        await Eventually.Is(() => Replica.Status.Watches == 1, "the next watch");
+        await waiter.SyncAsync();
+        Assert.False(waiting.IsCompleted);
+
+        Replica.SwitchOff(isDisconnected ? [2] : []);
+        await client.MultiAsync([new TreeOperation.Delete("/b"), TreeOperation.CreateText("/b", "closed")]);
+        Replica.SwitchOn(2);
+
+        await SoonAsync(waiting);
+    }
+
+    [Fact]
+    public async Task Slow_member_leaves_a_double_barrier_although_the_next_round_has_begun()
+    {
+        var fast = await ConnectAsync(LoopbackReplica.Options("one:1"));
+        var slow = await ConnectAsync(LoopbackReplica.Options("two:2"));
+        DistributedDoubleBarrier[] first = [new(fast, "/d", 2), new(slow, "/d", 2)];
+        await SoonAsync(Task.WhenAll(first.Select(member => member.EnterAsync())));
+        var leaving = first[1].LeaveAsync();
+        await Eventually.Is(() => Replica.Status.Ephemerals == 1, "the slow member to leave");
+        await slow.SyncAsync();
+        Assert.False(leaving.IsCompleted);
+
+        Replica.SwitchOff(2);
+        await SoonAsync(first[0].LeaveAsync());
+        DistributedDoubleBarrier[] next = [new(fast, "/d", 2), new(fast, "/d", 2)];
+        await SoonAsync(Task.WhenAll(next.Select(member => member.EnterAsync())));
+        Replica.SwitchOn(2);
+
+        await SoonAsync(leaving);
+        Assert.Equal(2, Replica.Status.Ephemerals);
+    }
+
+    [Theory]
+    [InlineData("0123abcd__lock__", true)]
+    [InlineData("_c_1-lock-", true)]
+    [InlineData("0123abcd__rlock__", false)]
+    public async Task Reader_waits_for_each_earlier_entry_that_is_no_reader(string name, bool waits)
+    {
+        var clients = await ConnectAsync(2);
+        await clients[0].CreateAsync("/l");
+        var other = await clients[0].CreateAsync("/l/" + name, mode: CreateMode.EphemeralSequential);
+
+        var reading = new DistributedReadWriteLock(clients[1], "/l").AcquireReadAsync();
+
+        await Eventually.Is(() => reading.IsCompleted || Replica.Status.Watches == 1, "the reader's decision");
+        if (waits)
+        {
+            await clients[1].SyncAsync();
+            Assert.False(reading.IsCompleted);
+            await clients[0].DeleteAsync(other.Path);
+        }
+
+        await using var held = await SoonAsync(reading);
     }
 
     [Fact]

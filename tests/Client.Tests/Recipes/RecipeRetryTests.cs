@@ -50,7 +50,7 @@ public sealed class RecipeRetryTests : RecipeTest
         var writes = 0;
         Replica.OnFrames = batch =>
         {
-            Replica.DropsReplies = RequestsIn(batch).Contains(OpCode.SetData) && ++writes == 1;
+            Replica.DropsReplies = RequestsIn(batch).Contains(OpCode.Multi) && ++writes == 1;
             return true;
         };
         Replica.OnProcessed = _ => !Replica.DropsReplies;

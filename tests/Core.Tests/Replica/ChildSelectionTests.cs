@@ -36,6 +36,8 @@ public class ChildSelectionTests
     [InlineData("lock-#1 x#2 lock-#3 +lock-#4", "", "lock-#1 x#2 lock-#3 lock-#4")]
     [InlineData("_c_-#1 _c_--000000001 _c_-#2 +_c_-#3", "", "_c_-#1 _c_--000000001 _c_-#2 _c_-#3")]
     [InlineData("+lock-#1", "", "lock-#1")]
+    [InlineData("a__READ__#1 k__rlock__#2 +b__READ__#3", "__WRIT__", "b__READ__#3, 2 omitted")]
+    [InlineData("a__READ__#1 k__lock__#2 +b__READ__#3", "__WRIT__", "a__READ__#1 k__lock__#2 b__READ__#3")]
     public void Entries_that_cannot_change_the_decision_are_only_counted(string children, string rivals, string reply)
     {
         Create("/l", children);

@@ -1,3 +1,4 @@
+using System.Text;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Sessions;
@@ -35,7 +36,10 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
     /// <summary>How often to enter again after a quota has refused the entry.</summary>
     internal int MaxRefusals { get; init; } = 5;
 
-    /// <summary>Only the earlier entries whose names contain this text count.</summary>
+    /// <summary>
+    /// Only the earlier entries whose names contain this text count. <see cref="LockQueue.Writer"/> stands for every
+    /// entry that is no reader, because other libraries have other names for their writers.
+    /// </summary>
     internal string Rivals { get; init; } = string.Empty;
 
     /// <summary>The number of holders. With several, a waiter watches all entries, so only one should wait.</summary>
@@ -288,7 +292,8 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
     private Holding Hold(OwnedNode entry) =>
         new(call.Client, entry) { IsExclusive = Permits == 1 && Rivals.Length == 0 };
 
-    private bool Conflicts(string name) => name.Contains(Rivals, StringComparison.Ordinal);
+    private bool Conflicts(string name) => name.Contains(Rivals, StringComparison.Ordinal)
+        || (Rivals == LockQueue.Writer && !LockQueue.IsReader(Encoding.UTF8.GetBytes(name)));
 
     private bool HasLease()
     {

@@ -90,7 +90,7 @@ internal sealed class CounterWriter(GrainKeeperClient client, string path)
 
         var text = Encoding.UTF8.GetBytes(number.ToString(CultureInfo.InvariantCulture));
         if (sums.Exists(sum => sum.HasValue)
-            && !await call.RetryAsync(() => call.Set(path, text, node.Stat.Version), isRepeatable: false))
+            && !await call.RetryAsync(() => call.Replace(path, text, node.Stat), isRepeatable: false))
         {
             return false;
         }

@@ -28,8 +28,9 @@ public sealed class DistributedCounter(GrainKeeperClient client, string path)
     /// <returns>The new number.</returns>
     /// <exception cref="OverflowException">The sum does not fit into 64 bits; the number is unchanged.</exception>
     /// <exception cref="GrainKeeperException">The session has ended. If <see cref="GrainKeeperException.IsOutcomeUnknown"/> is true, the amount may have been added.</exception>
-    public Task<long> AddAsync(long amount = 1, CancellationToken cancellationToken = default) => RecipeCall.RunAsync(
-        client, "Counter.Add", _path, call => CounterWriter.AddAsync(call, _path, amount), cancellationToken);
+    public Task<long> AddAsync(long amount = 1, CancellationToken cancellationToken = default) =>
+        RecipeCall.WriteAsync(
+            client, "Counter.Add", _path, call => CounterWriter.AddAsync(call, _path, amount), cancellationToken);
 
     private async Task<long> ReadAsync(RecipeCall call) =>
         await call.GetAsync(_path) is { } node and not { Data.IsEmpty: true, Stat.Version: 0 }

@@ -18,6 +18,7 @@ public sealed class DistributedDoubleBarrier
     private readonly string _path;
     private readonly int _members;
     private OwnedNode? _own;
+    private bool _isAdmitted;
 
     /// <summary>Creates a member of a double barrier. Use a new instance each time it is entered.</summary>
     /// <param name="client">The client.</param>
@@ -46,7 +47,7 @@ public sealed class DistributedDoubleBarrier
     /// <summary>Enters the barrier, and waits until all clients have entered.</summary>
     /// <param name="cancellationToken">Cancels the wait, and leaves the barrier again.</param>
     public Task EnterAsync(CancellationToken cancellationToken = default) =>
-        RecipeCall.RunAsync(_client, "DoubleBarrier.Enter", _path, JoinAsync, cancellationToken);
+        RecipeCall.WriteAsync(_client, "DoubleBarrier.Enter", _path, JoinAsync, cancellationToken);
 
     /// <summary>Leaves the barrier, and waits until all clients have left or their sessions have ended.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
@@ -70,6 +71,7 @@ public sealed class DistributedDoubleBarrier
                 var (members, admitted) = await ReadRoundAsync(call, watch: true);
                 if ((entered ??= created) <= admitted)
                 {
+                    _isAdmitted = true;
                     return;
                 }
 
@@ -95,14 +97,18 @@ public sealed class DistributedDoubleBarrier
         await call.WaitAsync(_own?.RemoveAsync() ?? Task.CompletedTask);
         var later = new HashSet<string>(StringComparer.Ordinal);
 
+        // Members that enter after this one has left belong to a later round, even if that has begun already.
+        var left = _isAdmitted ? call.Session.LastZxid : long.MaxValue;
+
         // All clients wait for the same node, the last one by name. When it is deleted, they wait for the next.
-        var (listed, upTo) = (default(SelectedChildren), long.MaxValue);
+        var (listed, upTo) = (default(SelectedChildren), left);
         while ((listed = await call.RetryAsync(() => call.List(Members, ChildSelection.Last(upTo)))) is not null
             && (listed.IsSelection ? listed.Names : listed.Names.Except(later)).Max(StringComparer.Ordinal) is { } name)
         {
-            upTo = long.MaxValue;
+            upTo = left;
             var member = await call.GetAsync($"{Members}/{name}", watch: true);
-            if (member is not null && (await ReadRoundAsync(call, watch: false)).Admitted is var admitted
+            if (member is not null
+                && Math.Min((await ReadRoundAsync(call, watch: false)).Admitted, left) is var admitted
                 && member.Stat.Czxid > admitted)
             {
                 // It waits for the next round, perhaps for this client. The next listing may omit all such members.

@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Sessions;
+using GrainKeeper.Common.Tree;
 
 namespace GrainKeeper.Client.Recipes;
 
@@ -11,8 +12,6 @@ namespace GrainKeeper.Client.Recipes;
 public sealed class DistributedReadWriteLock(GrainKeeperClient client, string path)
 {
     private readonly string _path = Chroot.Node(path);
-    private const string Read = "__READ__";
-    private const string Write = "__WRIT__";
 
     /// <summary>Uses the session of an injected client.</summary>
     /// <inheritdoc cref="DistributedReadWriteLock(GrainKeeperClient, string)"/>
@@ -33,7 +32,8 @@ public sealed class DistributedReadWriteLock(GrainKeeperClient client, string pa
     public Task<Holding> AcquireWriteAsync(CancellationToken cancellationToken = default) => RecipeCall.RunAsync(
         client, "Lock.AcquireWrite", _path, c => Writer(c, _path).AcquireAsync(), cancellationToken);
 
-    internal static Contender Writer(RecipeCall call, string path) => new(call, path, Write);
+    internal static Contender Writer(RecipeCall call, string path) => new(call, path, LockQueue.Writer);
 
-    internal static Contender Reader(RecipeCall call, string path) => new(call, path, Read) { Rivals = Write };
+    internal static Contender Reader(RecipeCall call, string path) =>
+        new(call, path, LockQueue.Reader) { Rivals = LockQueue.Writer };
 }

@@ -51,12 +51,20 @@ internal static class RecipeRequests
         }
     }
 
-    /// <summary>Waits until a node does not exist.</summary>
+    /// <summary>Waits until a node is missing or has been deleted, even if another one has taken its name.</summary>
     internal static async Task WaitForDeletionAsync(this RecipeCall call, string path)
     {
-        while (await call.GetAsync(path, watch: true) is not null)
+        // A reconnect reports a replaced node as changed. Its czxid reveals the deletion, but only within one session:
+        // a restore gives all nodes other zxids.
+        var (czxid, generation) = (0L, default(int?));
+        while (await call.GetAsync(path, watch: true) is { } node
+            && (node.Stat.Czxid == czxid || call.Session.Generation != generation))
         {
-            await call.ChangedAsync();
+            (czxid, generation) = (node.Stat.Czxid, call.Session.Generation);
+            if (await call.DeletedOrChangedAsync())
+            {
+                return;
+            }
         }
     }
 
@@ -154,7 +162,7 @@ internal static class RecipeRequests
 
             // The create keeps a placeholder. Otherwise a new node with a value could take its place and its version.
             await (node is not null && stays
-                ? call.RetryAsync(() => call.Set(path, initial, 0))
+                ? call.RetryAsync(() => call.Replace(path, initial, node.Stat))
                 : call.EnsureAsync(path, data: initial));
             stays = true;
         }
@@ -183,6 +191,11 @@ internal static class RecipeRequests
 
     internal static PendingRequest<bool> Set(this RecipeCall call, string path, ReadOnlySpan<byte> data, int version) =>
         Write(OpCode.SetData, path, RequestBodies.SetData(call.Session.Chroot.ToServer(path), data, version));
+
+    /// <inheritdoc cref="CheckedWrite.Of"/>
+    internal static PendingRequest<bool> Replace(
+        this RecipeCall call, string path, ReadOnlySpan<byte> data, Stat read) =>
+        CheckedWrite.Of(call.Session.Chroot, path, data, read, isInternal: true);
 
     internal static PendingRequest<bool> Delete(this RecipeCall call, string path, int version = -1) =>
         Write(OpCode.Delete, path, RequestBodies.PathVersion(call.Session.Chroot.ToServer(path), version));

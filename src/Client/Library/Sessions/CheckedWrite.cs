@@ -10,7 +10,7 @@ namespace GrainKeeper.Client.Sessions;
 /// </summary>
 internal static class CheckedWrite
 {
-    /// <summary>Returns a setData that fails with BadVersion if the node was written or replaced after a read.</summary>
+    /// <summary>Returns the request. It fails with BadVersion if the node was written or replaced since.</summary>
     internal static PendingRequest<bool> Of(
         Chroot chroot, string path, ReadOnlySpan<byte> data, Stat read, bool isInternal)
     {

@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Text;
 using GrainKeeper.Common;
 using GrainKeeper.Common.Jute;
 using GrainKeeper.Common.Tree;
@@ -97,13 +98,21 @@ internal sealed class ChildSelector(ReplicaState state, bool skipAcl)
     private (long First, long Last)? ReadEntries(int parent, long session, in ChildSelection wanted)
     {
         var (store, first, last) = (Store, long.MaxValue, -1L);
+        var isForReader = Ascii.Equals(wanted.Text, LockQueue.Writer);
         _entries.Clear();
         for (var child = store.FirstChildOf(parent); child != NodeStore.None; child = store[child].NextSibling)
         {
             var name = store.NameOf(child);
             if (LockQueue.IsEntry(name, isEphemeral: false, out var number) && number >= 0)
             {
-                _entries.Add(new(child, number, name.IndexOf(wanted.Text) >= 0, LockQueue.IsBarrierName(name)));
+                // A reader also waits for the exclusive entries of other libraries, whose names lack the text.
+                var isRival = name.IndexOf(wanted.Text) >= 0;
+                if (isForReader && !isRival && !LockQueue.IsReader(name))
+                {
+                    return null;
+                }
+
+                _entries.Add(new(child, number, isRival, LockQueue.IsBarrierName(name)));
                 if (store[child].Czxid >= wanted.From && store[child].Czxid <= wanted.To
                     && new NodeRef(store, child).EphemeralOwner == session)
                 {
