@@ -55,7 +55,11 @@ public sealed class ExternalStoreProcess : IDisposable
         var directory = new TemporaryDirectory();
         var port = LoopbackPorts.Take();
         var user = await UserAsync("mysql", directory);
-        var mysql = Environment.GetEnvironmentVariable("GRAINKEEPER_MYSQLD");
+
+        // Only MariaDB can report another version.
+        var mysql = Array.Exists(options, o => o.StartsWith("--version=", StringComparison.Ordinal))
+            ? null
+            : Environment.GetEnvironmentVariable("GRAINKEEPER_MYSQLD");
         string[] settings =
         [
             "--no-defaults", "--datadir=" + directory.Below("data"), "--innodb-buffer-pool-size=16M",

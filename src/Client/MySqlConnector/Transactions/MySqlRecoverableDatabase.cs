@@ -165,7 +165,8 @@ internal sealed class MySqlRecoverableDatabase(MySqlConnection original) : IReco
     // A failure is reported, but costs only one recovery round a minute.
     private async Task CleanAsync(MySqlConnection connection, XaDatabase database, CancellationToken token)
     {
-        if (_cleaningFailedAt is not { } failedAt || Stopwatch.GetElapsedTime(failedAt) > CleaningPause)
+        if (database.HasTables
+            && (_cleaningFailedAt is not { } failedAt || Stopwatch.GetElapsedTime(failedAt) > CleaningPause))
         {
             _cleaningFailedAt = Stopwatch.GetTimestamp();
             await database.DeleteOldMarkersAsync(connection, token).ConfigureAwait(false);
@@ -189,7 +190,7 @@ internal sealed class MySqlRecoverableDatabase(MySqlConnection original) : IReco
 
             // Read the database each time, because a failover can make its server a replica.
             limit.CancelAfter(Limit);
-            var database = await XaDatabase.ReadAsync(_connection, limit.Token).ConfigureAwait(false);
+            var database = await XaDatabase.ReadForRecoveryAsync(_connection, limit.Token).ConfigureAwait(false);
             return (RequiredId ?? database.Id) == database.Id
                 ? await use(_connection, database, limit.Token).ConfigureAwait(false)
                 : throw new InvalidOperationException("a new connection reaches another database");

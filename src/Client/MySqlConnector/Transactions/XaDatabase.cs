@@ -24,19 +24,27 @@ internal sealed class XaDatabase
         + "ENGINE=InnoDB";
 
     // MariaDB ignores comments for versions of MySQL 8.
-    private const string Query =
-        "SELECT (SELECT name FROM grainkeeper_identity WHERE id = 1), DATABASE(), CONCAT(@@hostname, ':', @@port), "
-        + "@@read_only, UNIX_TIMESTAMP(), 0 /*!80029 + @@xa_detach_on_prepare */, VERSION()";
+    private const string Columns = "DATABASE(), CONCAT(@@hostname, ':', @@port), @@read_only, UNIX_TIMESTAMP(), "
+        + "0 /*!80029 + @@xa_detach_on_prepare */, VERSION()";
+
+    private const string Query = $"SELECT (SELECT name FROM grainkeeper_identity WHERE id = 1), {Columns}";
+
+    // No record has this identity, and databases on different servers do not look like copies.
+    private const string QueryWithoutTables = $"SELECT CONCAT('unused@', @@hostname, ':', @@port), {Columns}";
+
+    private static readonly Version _oldestMariaDb = new(10, 5, 2);
+    private static readonly Version _oldestMySql = new(8, 0, 30);
 
     private readonly string _markers;
     private readonly string _qualifier;
     private readonly long _seconds;
     private readonly bool _isMariaDb;
+    private readonly string _version;
     private readonly long _readAt = Stopwatch.GetTimestamp();
 
     private XaDatabase(string identity, string schema, string server, long seconds, bool detaches, string version)
     {
-        _isMariaDb = version.Contains("MariaDB", StringComparison.Ordinal);
+        (_version, _isMariaDb) = (version, IsMariaDb(version));
         (Id, Server, _seconds, DetachesOnPrepare) = ($"{identity}/{schema}", server, seconds, detaches || _isMariaDb);
         _markers = $"`{schema.Replace("`", "``", StringComparison.Ordinal)}`.grainkeeper_commits";
 
@@ -53,6 +61,9 @@ internal sealed class XaDatabase
     /// <summary>Whether other sessions can finish a branch while the session that prepared it exists.</summary>
     public bool DetachesOnPrepare { get; }
 
+    /// <summary>False only for a result of <see cref="ReadForRecoveryAsync"/>, which can then only list.</summary>
+    public bool HasTables { get; private init; }
+
     /// <summary>When it was read, in seconds by the clock of the database.</summary>
     public long ReadAt => _seconds;
 
@@ -66,22 +77,71 @@ internal sealed class XaDatabase
         return name.Length > 255 ? name[..255] : name;
     }
 
-    /// <summary>Reads the database of a connection, and creates its tables if they are missing.</summary>
+    /// <summary>Reads the database of a connection that enlists, and creates its tables if they are missing.</summary>
     /// <exception cref="InvalidOperationException">The database cannot take part in transactions.</exception>
+    /// <exception cref="NotSupportedException">Its server can lose prepared transactions.</exception>
     public static async Task<XaDatabase> ReadAsync(MySqlConnection connection, CancellationToken token)
+    {
+        var database = await ReadAsItIsAsync(connection, token).ConfigureAwait(false);
+        RequireVersion(database._version);
+        return database.HasTables ? database : await CreateTablesAsync(connection, token).ConfigureAwait(false);
+    }
+
+    /// <summary>
+    /// Like <see cref="ReadAsync"/>, for any version. Creates missing tables only if a branch is prepared, because
+    /// EF Core's EnsureCreated does nothing in a database with a table.
+    /// </summary>
+    public static async Task<XaDatabase> ReadForRecoveryAsync(MySqlConnection connection, CancellationToken token)
+    {
+        var database = await ReadAsItIsAsync(connection, token).ConfigureAwait(false);
+        return database.HasTables || await database.ListAsync(connection, token).ConfigureAwait(false) is []
+            ? database
+            : await CreateTablesAsync(connection, token).ConfigureAwait(false);
+    }
+
+    /// <summary>Throws if a result of <c>VERSION()</c> is too old. Admits a text that it cannot parse.</summary>
+    public static void RequireVersion(string text)
+    {
+        // MariaDB's greeting has this prefix, which a proxy may pass on.
+        var isMariaDb = IsMariaDb(text);
+        var number = text.AsSpan(isMariaDb && text.StartsWith("5.5.5-1", StringComparison.Ordinal) ? 6 : 0);
+        number = number.IndexOfAnyExcept("0123456789.") is >= 0 and var end ? number[..end] : number;
+        var (name, oldest) = isMariaDb ? ("MariaDB", _oldestMariaDb) : ("MySQL", _oldestMySql);
+        if (Version.TryParse(number.TrimEnd('.'), out var version) && version.Build >= 0 && version < oldest)
+        {
+            throw new NotSupportedException(
+                $"{name} {version} can lose prepared transactions, which would leave half of a commit: "
+                + $"upgrade the server to {name} {oldest} or later");
+        }
+    }
+
+    private static bool IsMariaDb(string version) => version.Contains("MariaDB", StringComparison.Ordinal);
+
+    private static async Task<XaDatabase> ReadAsItIsAsync(MySqlConnection connection, CancellationToken token)
     {
         if (connection.Database.Length == 0)
         {
             throw new InvalidOperationException("the connection has no database: add Database=… to its settings");
         }
 
-        if (await TryReadAsync(connection, token).ConfigureAwait(false) is { } database)
-        {
-            return database;
-        }
+        return await TryReadAsync(connection, token).ConfigureAwait(false)
+            ?? (await QueryAsync(connection, hasTables: false, token).ConfigureAwait(false))!;
+    }
 
-        await PrimaryConnection.RequireWritableAsync(connection, token).ConfigureAwait(false);
+    private static async Task<XaDatabase?> QueryAsync(
+        MySqlConnection connection, bool hasTables, CancellationToken token)
+    {
+        var query = hasTables ? Query : QueryWithoutTables;
+        var row = (await XaCommands.QueryAsync(connection, query, token).ConfigureAwait(false))[0];
+        PrimaryConnection.RequireWritable(row[3]);
+        var seconds = long.Parse(row[4]!, CultureInfo.InvariantCulture);
+        return row[0] is { } identity
+            ? new(identity, row[1]!, row[2]!, seconds, row[5] == "1", row[6]!) { HasTables = hasTables }
+            : null;
+    }
 
+    private static async Task<XaDatabase> CreateTablesAsync(MySqlConnection connection, CancellationToken token)
+    {
         // Use another session, because CREATE TABLE commits an open transaction.
         var separate = await PrimaryConnection.OpenAsync(connection, token).ConfigureAwait(false);
         await using var end = separate.ConfigureAwait(false);
@@ -105,10 +165,7 @@ internal sealed class XaDatabase
     {
         try
         {
-            var row = (await XaCommands.QueryAsync(connection, Query, token).ConfigureAwait(false))[0];
-            PrimaryConnection.RequireWritable(row[3]);
-            var seconds = long.Parse(row[4]!, CultureInfo.InvariantCulture);
-            return row[0] is { } identity ? new(identity, row[1]!, row[2]!, seconds, row[5] == "1", row[6]!) : null;
+            return await QueryAsync(connection, hasTables: true, token).ConfigureAwait(false);
         }
         catch (MySqlException e) when (e.ErrorCode == MySqlErrorCode.NoSuchTable)
         {
