@@ -78,7 +78,7 @@ internal class BranchConnection(IAsyncDisposable context, EnlistedRun run)
     /// Returns the connection of a prepared branch to its pool, as soon as the request no longer uses it, and another
     /// session is ready to finish the branch. The branch must not begin to finish until this ends. Never throws.
     /// </summary>
-    /// <param name="decided">Ends the wait for these conditions.</param>
+    /// <param name="decided">Ends the wait for these conditions, unless they are met.</param>
     public async Task ReturnAsync(Task decided)
     {
         if (_unused is { } unused && await Task.WhenAny(unused, decided).OnPool() == decided)
@@ -86,7 +86,9 @@ internal class BranchConnection(IAsyncDisposable context, EnlistedRun run)
             await AvoidRequestAsync(unused).OnPool();
         }
 
-        if (_lease is not { } lease || decided.IsCompleted)
+        // A decision that has come first does not keep the session: its fence would be sent, and need a rollback.
+        if (_lease is not { } lease || _lateRequest is not null || _unused?.IsCompleted != true
+            || (decided.IsCompleted && lease.Resource.UsesSessionToDetach))
         {
             return;
         }
@@ -100,7 +102,7 @@ internal class BranchConnection(IAsyncDisposable context, EnlistedRun run)
         }
 
         var opening = lease.Pool.OpenAsync(lease.Source);
-        if (await Task.WhenAny(decided, opening).OnPool() == decided || !await opening.OnPool()
+        if (await Task.WhenAny(opening, decided).OnPool() == decided || !await opening.OnPool()
             || !await lease.Resource.TryDetachAsync(lease.Pool).OnPool())
         {
             return;

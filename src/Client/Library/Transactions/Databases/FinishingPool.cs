@@ -41,6 +41,9 @@ internal sealed class FinishingPool : IDisposable
     /// <summary>Whether branches wait for a session. Others then finish sooner in their own.</summary>
     public bool IsBusy => Volatile.Read(ref _users) > Size;
 
+    /// <summary>Completes when the latest opening of a session has ended.</summary>
+    public Task Opened => Volatile.Read(ref _opening);
+
     private bool IsEmpty => Volatile.Read(ref _sessions) == 0;
 
     /// <summary>Returns whether the pool has a session, and opens the first one if necessary. Never throws.</summary>

@@ -12,6 +12,18 @@ internal sealed class FinishingPools : IDisposable
     /// <summary>How long a pool outlives its last branch.</summary>
     public TimeSpan IdleTime { get; set; } = TimeSpan.FromMinutes(1);
 
+    /// <summary>Completes when the sessions that are opening have opened, or have failed to.</summary>
+    public Task Opened
+    {
+        get
+        {
+            lock (_lock)
+            {
+                return Task.WhenAll(_pools.Values.Select(entry => entry.Pool.Opened));
+            }
+        }
+    }
+
     /// <summary>Returns the pool for a source, which lasts until <see cref="Return"/>.</summary>
     public FinishingPool Rent(IFinishingSource source)
     {
