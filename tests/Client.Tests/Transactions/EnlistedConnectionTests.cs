@@ -692,7 +692,9 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         const int Attempts = 5;
         await shop.CreateRoleAsync("refused", "secret");
         var count = 0;
-        var builder = new NpgsqlDataSourceBuilder(shop.TextOfPrimary("refused"));
+
+        // Npgsql 11 would repeat each refused login without TLS.
+        var builder = new NpgsqlDataSourceBuilder(shop.TextOfPrimary("refused") + ";SSL Mode=Disable");
         builder.UsePasswordProvider(_ => $"{++count}", (_, _) => ValueTask.FromResult($"{++count}"));
         await using var source = builder.Build();
         await using var database = new NpgsqlRecoverableDatabase(source);

@@ -82,6 +82,7 @@ public sealed class EnlistmentContractTests(ShopDatabases shop, ShopWorkers work
             await connection.OpenAsync();
             await ShopDatabases.RunAsync(connection, "SELECT 1");
             var (aborting, wasClosed) = (Thread.CurrentThread, false);
+            Exception? refusal = null;
             using var listener = new ActivityListener
             {
                 ShouldListenTo = source => source.Name == "Npgsql",
@@ -89,7 +90,7 @@ public sealed class EnlistmentContractTests(ShopDatabases shop, ShopWorkers work
                 {
                     if (options.Name == "COPY FROM" && Thread.CurrentThread == aborting)
                     {
-                        connection.Close();
+                        refusal = Record.Exception(connection.Close);
                         wasClosed = true;
                     }
 
@@ -100,7 +101,10 @@ public sealed class EnlistmentContractTests(ShopDatabases shop, ShopWorkers work
 
             Transaction.Current!.Rollback();
 
+            // Npgsql 11 resets the session when it closes, and refuses that while the session is busy.
             Assert.True(wasClosed);
+            Assert.Equal(
+                ScopeSessions.IsNeeded ? typeof(NpgsqlOperationInProgressException) : null, refusal?.GetType());
         }
 
         await connection.OpenAsync();

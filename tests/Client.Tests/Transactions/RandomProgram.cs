@@ -255,7 +255,9 @@ internal sealed class RandomProgram(
         foreach (var connection in _connections.OrderBy(_ => _random.Next()))
         {
             // A timeout uses the connection on another thread, and Npgsql may refuse to close it at that moment.
-            await (_hasTimeout ? TryAsync("disposal", connection.CloseAsync) : Task.CompletedTask);
+            await (_hasTimeout
+                ? Eventually.Is(() => TryAsync("disposal", connection.CloseAsync), "the end of the abort")
+                : Task.CompletedTask);
             await connection.DisposeAsync();
         }
     }

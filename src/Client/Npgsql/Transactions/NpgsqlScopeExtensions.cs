@@ -36,6 +36,7 @@ public static class NpgsqlScopeExtensions
     /// </param>
     /// <param name="cancellationToken">Cancels the attempt.</param>
     /// <exception cref="InvalidOperationException">No scope is active, another resource already controls its commit, or the client has no session.</exception>
+    /// <exception cref="NotSupportedException">This version of Npgsql is newer than the tested ones.</exception>
     /// <exception cref="NpgsqlException">A database is not available.</exception>
     public static Task EnlistScopeAsync(
         this ITransactions transactions,
@@ -84,12 +85,15 @@ public static class NpgsqlScopeExtensions
             throw new ArgumentException("name the connections that the scope uses", nameof(connections));
         }
 
+        TestedLibrary.Npgsql.Require(typeof(NpgsqlConnection));
         var outer = ScopeCommitter.Find(scope);
+        var sessions = outer?.Sessions ?? ScopeSessions.Of(scope);
         var committer = outer ?? new ScopeCommitter(
             scope,
             (transactions as TransactionClient)?.Coordinate(null, new TransactionSettings())
                 ?? throw new InvalidOperationException(
-                    "only the transactions of a GrainKeeperClient can control a scope"));
+                    "only the transactions of a GrainKeeperClient can control a scope"),
+            sessions);
         var isPromoted = outer is not null;
         try
         {
@@ -149,14 +153,17 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     // The thread that has begun to prepare; 0 before that. While it runs, the program does not use the connections.
     private volatile int _preparingThread;
 
-    public ScopeCommitter(Transaction transaction, ProgramCommitHost coordinator)
+    public ScopeCommitter(Transaction transaction, ProgramCommitHost coordinator, ScopeSessions? sessions = null)
     {
-        (_transaction, _coordinator) = (transaction.Clone(), coordinator);
+        (_transaction, _coordinator, Sessions) = (transaction.Clone(), coordinator, sessions);
         coordinator.CheckPrepared = CheckOtherSessionsAsync;
     }
 
     /// <summary>What the guard has seen.</summary>
     public ScopeStatements Statements => _named.Statements;
+
+    /// <summary>Null unless <see cref="ScopeSessions.IsNeeded"/>.</summary>
+    public ScopeSessions? Sessions { get; }
 
     /// <summary>Why the scope must not commit; otherwise null.</summary>
     public string? Objection { get; set; }
@@ -192,7 +199,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     public async Task AddAsync(NpgsqlConnection connection, CancellationToken cancellationToken)
     {
         var enlistsItself = ScopeSettings.Of(connection).EnlistsItself;
-        var observed = new ScopeConnection(connection, _transaction, enlistsItself);
+        var observed = new ScopeConnection(connection, _transaction, enlistsItself) { All = Sessions };
         if (!_connections.TryAdd(connection, observed))
         {
             return;
@@ -349,6 +356,7 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
     {
         _preparingThread = Environment.CurrentManagedThreadId;
         ForEach(_connections.Values, c => c.Detach());
+        Sessions?.BeforePreparing();
         if (_coordinator.Required.Paths.Count > 0)
         {
             // The decision reports a failure.

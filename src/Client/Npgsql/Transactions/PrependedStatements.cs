@@ -7,7 +7,7 @@ namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
 /// The statements that Npgsql sends before the next command of a session, as it does with its own BEGIN and SAVEPOINT.
-/// It discards them when the connection closes. This needs five of its internals, without which each statement takes
+/// It discards them when the connection closes. This needs six of its internals, without which each statement takes
 /// its own round trip. Like the connection, it is not thread-safe.
 /// </summary>
 /// <remarks>
@@ -28,8 +28,16 @@ internal sealed class PrependedStatements
     private static readonly object? _idle = FindStatus("Idle");
     private static readonly object? _pending = FindStatus("Pending");
     private static readonly object? _running = FindStatus("InTransactionBlock");
-    private static readonly MethodInfo? _occupy =
-        _connector?.PropertyType.GetMethod("StartUserAction", Internal, [typeof(CancellationToken), typeof(bool)]);
+    private static readonly PropertyInfo? _buffer = FindProperty("WriteBuffer");
+    private static readonly MethodInfo? _unsent = _buffer?.PropertyType.GetMethod("GetContents", Internal, []);
+
+    // Npgsql 11 has added a timeout.
+    private static readonly MethodInfo? _occupy = FindOccupy(typeof(CancellationToken), typeof(bool))
+        ?? FindOccupy(typeof(CancellationToken), typeof(bool), typeof(TimeSpan?));
+
+    private static readonly object?[] _occupyArguments = _occupy?.GetParameters().Length == 2
+        ? [CancellationToken.None, true]
+        : [CancellationToken.None, true, null];
 
     private static readonly MethodInfo? _write = _connector?.PropertyType
         .GetMethod("WriteQuery", Internal, [typeof(string), typeof(bool), typeof(CancellationToken)]);
@@ -48,15 +56,10 @@ internal sealed class PrependedStatements
         : _idle is null || _pending is null || _running is null ? "NpgsqlConnector.TransactionStatus"
         : _occupy?.ReturnType.IsAssignableTo(typeof(IDisposable)) != true ? "NpgsqlConnector.StartUserAction"
         : _write?.ReturnType != typeof(Task) ? "NpgsqlConnector.WriteQuery"
+        : _unsent?.ReturnType != typeof(byte[]) ? "NpgsqlWriteBuffer.GetContents"
         : null;
 
-    public bool IsEmpty => Responses == 0;
-
-    private int Responses
-    {
-        get => (int)_responses!.GetValue(_session)!;
-        set => _responses!.SetValue(_session, value);
-    }
+    public bool IsEmpty => ResponsesOf(_session) == 0;
 
     /// <summary>Logs a missing hook, at the first call with a logger.</summary>
     public static void WarnOnce(ILogger? logger)
@@ -77,11 +80,33 @@ internal sealed class PrependedStatements
             ? new(connection, session)
             : null;
 
+    /// <summary>Returns the session of an open connection, for the following methods. They need all hooks.</summary>
+    public static object? SessionOf(NpgsqlConnection connection) => _connector!.GetValue(connection);
+
+    /// <summary>Whether the server has reported that a session has no transaction, and none was begun since.</summary>
+    public static bool IsIdle(object session) => _idle!.Equals(_status!.GetValue(session));
+
+    /// <summary>Whether Npgsql has discarded the BEGIN of an occupied session that has sent nothing since.</summary>
+    public static bool HasLostBegin(object session) => _pending!.Equals(_status!.GetValue(session))
+        && ((byte[])Call(_unsent!, _buffer!.GetValue(session)!)).AsSpan().IndexOf("BEGIN"u8) < 0;
+
+    /// <summary>Prepends a BEGIN in an occupied session that waits for no response.</summary>
+    public static void Begin(object session, string begin)
+    {
+        if (TryWrite(session, begin))
+        {
+            _status!.SetValue(session, _pending);
+        }
+    }
+
+    /// <summary>Excludes statements and keepalives, which would use the same buffer.</summary>
+    public static IDisposable Occupy(object session) => (IDisposable)Call(_occupy!, session, _occupyArguments);
+
     /// <inheritdoc cref="IConnectionResource.TryPrepend"/>
     public bool TryAdd(string statements)
     {
-        using var occupied = Occupy();
-        return TryWrite(statements);
+        using var occupied = Occupy(_session);
+        return TryWrite(_session, statements);
     }
 
     /// <summary>
@@ -90,18 +115,18 @@ internal sealed class PrependedStatements
     /// </summary>
     public void BeginIfIdle(string begin)
     {
-        if (_connection.State == ConnectionState.Open && _idle!.Equals(_status!.GetValue(_session)) && TryWrite(begin))
+        if (_connection.State == ConnectionState.Open && IsIdle(_session))
         {
-            _status.SetValue(_session, _pending);
+            Begin(_session, begin);
         }
     }
 
     /// <summary>Like <see cref="BeginIfIdle"/>, for a caller that does not occupy the connection.</summary>
     public void OccupyAndBeginIfIdle(string begin)
     {
-        if (_connection.FullState == ConnectionState.Open && _idle!.Equals(_status!.GetValue(_session)))
+        if (_connection.FullState == ConnectionState.Open && IsIdle(_session))
         {
-            using var occupied = Occupy();
+            using var occupied = Occupy(_session);
             BeginIfIdle(begin);
         }
     }
@@ -112,23 +137,25 @@ internal sealed class PrependedStatements
     private static object? FindStatus(string name) =>
         _status?.PropertyType is { IsEnum: true } type && Enum.TryParse(type, name, out var status) ? status : null;
 
-    // A keepalive would use the same buffer.
-    private IDisposable Occupy() => (IDisposable)Call(_occupy!, CancellationToken.None, true);
+    private static MethodInfo? FindOccupy(params Type[] parameters) =>
+        _connector?.PropertyType.GetMethod("StartUserAction", Internal, parameters);
 
-    private bool TryWrite(string statements)
+    private static int ResponsesOf(object session) => (int)_responses!.GetValue(session)!;
+
+    private static bool TryWrite(object session, string statements)
     {
         // Each statement completes, and then the server is ready.
-        var responses = Responses + statements.AsSpan().Count(';') + 2;
+        var responses = ResponsesOf(session) + statements.AsSpan().Count(';') + 2;
         if (responses > MaxResponses)
         {
             return false;
         }
 
-        ((Task)Call(_write!, statements, false, CancellationToken.None)).GetAwaiter().GetResult();
-        Responses = responses;
+        ((Task)Call(_write!, session, statements, false, CancellationToken.None)).GetAwaiter().GetResult();
+        _responses!.SetValue(session, responses);
         return true;
     }
 
-    private object Call(MethodInfo method, params object[] arguments) =>
-        method.Invoke(_session, BindingFlags.DoNotWrapExceptions, null, arguments, null)!;
+    private static object Call(MethodInfo method, object target, params object?[] arguments) =>
+        method.Invoke(target, BindingFlags.DoNotWrapExceptions, null, arguments, null)!;
 }

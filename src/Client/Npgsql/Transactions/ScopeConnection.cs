@@ -39,6 +39,9 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     private (string Database, int Session) _session;
     private bool _isParked;
 
+    /// <inheritdoc cref="ScopeCommitter.Sessions"/>
+    public ScopeSessions? All { get; init; }
+
     /// <summary>The backend process ids of all sessions that the connection had in the scope.</summary>
     public int[] Sessions
     {
@@ -295,6 +298,7 @@ internal sealed class ScopeConnection(NpgsqlConnection connection, Transaction s
     {
         // Has no effect if Npgsql has enlisted the connection. It does not with Enlist=false.
         connection.EnlistTransaction(scope);
+        All?.AfterOpening(connection);
         lock (_lock)
         {
             _sessions.Add(connection.ProcessID);

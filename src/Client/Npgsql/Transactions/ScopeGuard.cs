@@ -57,7 +57,7 @@ internal static class ScopeGuard
         {
             logger.LogWarning(
                 "Npgsql's metrics are disabled or renamed, so scopes commit more slowly, and observe only traced "
-                + "statements: enable metrics (MetricsSupport), and use Npgsql 10 or upgrade GrainKeeper");
+                + "statements: enable metrics (MetricsSupport), and use Npgsql 10 or 11, or upgrade GrainKeeper");
         }
     }
 
@@ -161,6 +161,10 @@ internal static class ScopeGuard
             _admitted = change > 0 ? Admit(pool) : null;
             _admitted?.AddCommand(pool);
             AddRunning(change);
+            if (change > 0)
+            {
+                RestoreBegins();
+            }
         }
         else if (change > 0 && _finishing is { Ended.IsCompleted: false } finishing)
         {
@@ -225,6 +229,11 @@ internal static class ScopeGuard
             AddRunning(1);
         }
 
+        if (isCopy || admitted is null)
+        {
+            RestoreBegins();
+        }
+
         return isObserved || hidden.Any(s => isCopy || s.IsBusy)
             ? ActivitySamplingResult.AllData
             : ActivitySamplingResult.None;
@@ -286,6 +295,15 @@ internal static class ScopeGuard
         foreach (var transaction in _entered.Value ?? [])
         {
             ScopeCommitter.Find(transaction)?.Statements.AddRunning(change);
+        }
+    }
+
+    private static void RestoreBegins()
+    {
+        if (ScopeSessions.IsNeeded)
+        {
+            TryFind()?.Sessions?.BeforeStatement();
+            Array.ForEach(FindHidden(), hidden => hidden.Sessions?.BeforeStatement());
         }
     }
 

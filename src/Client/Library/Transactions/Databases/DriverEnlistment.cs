@@ -11,6 +11,10 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed record DriverEnlistment(
     TransactionBuilder Transaction, DbConnection Connection, IsolationLevel Isolation, bool NeedsLocal)
 {
+    /// <summary>The connection. No enlistment exists for an untested version of its driver.</summary>
+    public DbConnection Connection { get; } =
+        FindUntested(Connection) is { } obstacle ? throw new NotSupportedException(obstacle) : Connection;
+
     /// <summary>Whether the program has passed a closed connection, so that its session may be ended.</summary>
     public bool OwnsSession { get; init; }
 
@@ -48,10 +52,17 @@ internal sealed record DriverEnlistment(
     public static string? FindObstacle(DbConnection connection) => DriverOf(connection) is null
         ? $"{connection.GetType()} cannot be enlisted: use Npgsql with the package GrainKeeper.Client.Npgsql, or "
             + "MySqlConnector with GrainKeeper.Client.MySqlConnector"
-        : null;
+        : FindUntested(connection);
 
     public Task<DbTransaction?> RunAsync(CancellationToken token) =>
         DriverOf(Connection)?.EnlistAsync(this, token) ?? throw new NotSupportedException(FindObstacle(Connection));
+
+    private static string? FindUntested(DbConnection? connection) => connection?.GetType() switch
+    {
+        { Namespace: "Npgsql" } type => TestedLibrary.Npgsql.FindObstacle(type),
+        { Namespace: "MySqlConnector" } type => TestedLibrary.MySqlConnector.FindObstacle(type),
+        _ => null,
+    };
 
     private static IDatabaseDriver? DriverOf(DbConnection connection) => connection.GetType().Namespace switch
     {
