@@ -30,8 +30,11 @@ build() {
   return $status
 }
 
-# run_project KIND NAME: runs a project's tests of $tier. Prints failures at the end, so that outputs are not mixed.
+# run_project KIND NAME [TESTS]: runs a project's tests of $tier.
+# Prints failures at the end, so that outputs are not mixed.
 run_project() {
+  local filter=$filter
+  [ $# -eq 2 ] || filter="($filter)&$(grep -v '^#' "tests/$2/filter" | tr -d '\n')"
   local kind=$1 name=$2 from=$SECONDS log=$results/$2.$tier.log status TIMEFORMAT='%U %S' worked
   { time { (
     if [ "$kind" = computes ]; then
@@ -41,7 +44,7 @@ run_project() {
       # These projects start servers that run only for seconds. Recompiling frequently called methods would take two fifths of their processor time.
       export DOTNET_TC_CallCountingDelayMs=2000
     fi
-    exec tests/watchdog "$log" "${runner[@]}" test "tests/$name/bin/Release/net10.0/GrainKeeper.$name.dll" \
+    exec tests/watchdog "$log" "${runner[@]}" test "tests/$name/bin/Release/net10.0/GrainKeeper.${3:-$name}.dll" \
       --filter "$filter" --logger "trx;LogFileName=$name.$tier.trx" --results-directory "$results" \
       --logger 'console;verbosity=normal' -- xUnit.ReporterSwitch=verbose
   ) 2>&1 </dev/null; }; } 2>"$results/$name.time"
@@ -63,7 +66,7 @@ work() {
   local list job
   for list in "$@"; do
     while job=$(flock "$results/next" sh -c 'head -n 1 "$0"; sed -i 1d "$0"' "$list") && [ -n "$job" ]; do
-      # shellcheck disable=SC2086 # two words
+      # shellcheck disable=SC2086 # two or three words
       run_project $job
     done
   done
@@ -74,6 +77,7 @@ work() {
 #     serves NAME      starts servers that need most of a processor, and measures their times
 #     waits NAME       needs less than three quarters of a processor
 #     long NAME        only for ./test --long
+#     KIND NAME TESTS  only in the full tier: runs the tests that NAME/filter selects from TESTS, with NAME's packages
 # Beside one project that serves, one that waits runs. The projects that compute take the time that these two leave on two processors, with a lower priority. The packages are checked first.
 run_tier() {
   local tier=$1 kind from=$SECONDS filter='Tier!=Full&Depth!=Long' runner=(dotnet)
@@ -86,7 +90,8 @@ run_tier() {
     runner=("${unprivileged[@]}" dotnet)
   fi
   for kind in computes serves waits; do
-    grep "^$kind " tests/projects.txt >"$results/$kind"
+    awk -v kind="$kind" -v tier="$tier" '$1 == kind && (NF == 2 || tier == "full")' tests/projects.txt \
+      >"$results/$kind"
   done
   work "$results/serves" "$results/waits" "$results/computes" &
   work "$results/waits" "$results/serves" "$results/computes" &

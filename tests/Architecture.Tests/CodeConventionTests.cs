@@ -67,7 +67,8 @@ public sealed partial class CodeConventionTests
     [Fact]
     public void Every_test_project_is_run_by_the_tests_command()
     {
-        var run = File.ReadLines(Path.Combine(Repository.Root, "tests", "projects.txt")).Select(l => l.Split(' ')[^1]).Order();
+        var run = File.ReadLines(Path.Combine(Repository.Root, "tests", "projects.txt"))
+            .Select(l => l.Split(' ')).Where(words => words.Length == 2).Select(words => words[1]).Order();
         var there = Directory.EnumerateDirectories(Path.Combine(Repository.Root, "tests"), "*.Tests").Select(Path.GetFileName).Order();
         Assert.Equal(there, run);
     }
