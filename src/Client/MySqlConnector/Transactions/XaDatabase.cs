@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Diagnostics;
 using System.Globalization;
 using System.Security.Cryptography;
@@ -32,6 +33,7 @@ internal sealed class XaDatabase
     // No record has this identity, and databases on different servers do not look like copies.
     private const string QueryWithoutTables = $"SELECT CONCAT('unused@', @@hostname, ':', @@port), {Columns}";
 
+    private static readonly SearchValues<char> _ofNumbers = SearchValues.Create("0123456789.");
     private static readonly Version _oldestMariaDb = new(10, 5, 2);
     private static readonly Version _oldestMySql = new(8, 0, 30);
 
@@ -105,7 +107,7 @@ internal sealed class XaDatabase
         // MariaDB's greeting has this prefix, which a proxy may pass on.
         var isMariaDb = IsMariaDb(text);
         var number = text.AsSpan(isMariaDb && text.StartsWith("5.5.5-1", StringComparison.Ordinal) ? 6 : 0);
-        number = number.IndexOfAnyExcept("0123456789.") is >= 0 and var end ? number[..end] : number;
+        number = number.IndexOfAnyExcept(_ofNumbers) is >= 0 and var end ? number[..end] : number;
         var (name, oldest) = isMariaDb ? ("MariaDB", _oldestMariaDb) : ("MySQL", _oldestMySql);
         if (Version.TryParse(number.TrimEnd('.'), out var version) && version.Build >= 0 && version < oldest)
         {
