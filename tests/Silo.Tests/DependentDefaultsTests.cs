@@ -5,6 +5,7 @@ namespace GrainKeeper.Silo.Tests;
 /// <summary>Tests the defaults and refusals that preserve the protections of a ZooKeeper configuration.</summary>
 public sealed class DependentDefaultsTests : IDisposable
 {
+    private const string Gateway = "gateway.portUnification";
     private const string Secret = "secret=0123456789abcdef";
 
     private readonly TemporaryConfiguration _file = TemporaryConfiguration.With(string.Empty);
@@ -65,6 +66,10 @@ public sealed class DependentDefaultsTests : IDisposable
     [InlineData("ssl.ocsp=true ssl.quorum.crl=true", "ssl.ocsp", "set ssl.crl=true", "ssl.crl=true")]
     [InlineData("ssl.quorum.ocsp=true ssl.crl=true", "ssl.quorum.ocsp", "set ssl.quorum.crl", "ssl.quorum.crl=true")]
     [InlineData("enforce.auth.enabled=true", "enforce.auth.enabled", "x509 or sasl", "enforce.auth.schemes=x509")]
+    [InlineData("clientPort=2181 clientPortAddress=::1", Gateway, "set secureClientPort", Gateway + "=true")]
+    [InlineData("server.1=a:11:12;localhost:2181", Gateway, "only on loopback", "server.1=[::1]:1:2;[::1]:3")]
+    [InlineData("server.1=0.0.0.0:11:12;127.0.0.1:2181", Gateway, "only on loopback", "server.1=0.0.0.0:11:12")]
+    [InlineData("clientPort=2181 clientPortAddress=127.0.0.1", Gateway, "machines", "clientPortAddress=10.1.2.3")]
     [InlineData("db.autocreate=never", "db.autocreate", "write one of these words", "db.autocreate=no")]
     [InlineData("datadir.autocreate=false dataDir=DIR/missing", "dataDir", "mount its volume", "dataDir=DIR")]
     [InlineData("datadir.autocreate=false dataDir=DIR dataLogDir=DIR/logs", "dataLogDir", "mount", "dataLogDir=DIR")]

@@ -42,7 +42,9 @@ public sealed class ServerListTests
     [Fact]
     public void Client_port_is_taken_from_servers_own_line()
     {
-        using var temporaryConfiguration = new TemporaryConfiguration("dataDir=/data\nserver.1=a:1:2;127.0.0.1:2181\nserver.2=b:1:2;2182\nserver.3=c:1:2\n");
+        using var temporaryConfiguration = new TemporaryConfiguration(
+            "dataDir=/data\nserver.1=a:1:2;127.0.0.1:2181\nserver.2=b:1:2;2182\nserver.3=c:1:2\n"
+            + "gateway.portUnification=true\n");
         Assert.Equal((2181, "127.0.0.1"), (temporaryConfiguration.Load(id: 1).Clients.ClientPort, temporaryConfiguration.Load(id: 1).Clients.ClientAddress));
         Assert.Equal((2182, null), (temporaryConfiguration.Load(id: 2).Clients.ClientPort, temporaryConfiguration.Load(id: 2).Clients.ClientAddress));
         Assert.Null(temporaryConfiguration.Load(id: 3).Clients.ClientPort);

@@ -25,6 +25,9 @@ internal sealed class DependentDefaults(SettingSet settings, string origin)
     public bool IsPlainPortLocal => !IsPlainPortClosed
         && ClientKeys.IsLoopback(_values.Text("clientPortAddress") ?? OwnLine?.Split(';').ElementAtOrDefault(1));
 
+    /// <summary>Whether other machines reach the gateway port, although they cannot reach the plain port.</summary>
+    public bool IsOnlyGatewayRemote => IsPlainPortLocal && OwnLine is { } own && !ClientKeys.IsLoopback(own);
+
     /// <summary>Whether the server has a port with TLS, and the operator has not chosen a plain gateway.</summary>
     public bool MayRequireTls => ClientKeys.SecurePort.Read(_values) > 0
         && !(_values.Has(TlsKeys.GatewayPortUnification) && TlsKeys.GatewayPortUnification.Read(_values));
@@ -44,8 +47,7 @@ internal sealed class DependentDefaults(SettingSet settings, string origin)
             tls.RequireTlsAtGateway();
             tls.RequireCertificates();
         }
-        else if (tls is { MayRequireTls: true, IsPlainPortLocal: true, OwnLine: { } own }
-            && !ClientKeys.IsLoopback(own))
+        else if (tls is { MayRequireTls: true, IsOnlyGatewayRemote: true })
         {
             tls.RequireTlsAtGateway();
             tls.HideRemoteReads();

@@ -22,6 +22,17 @@ internal static class RequiredProtections
                 "set secretFile on all servers (docs/use/security.md#the-secret), or set sslQuorum=true");
         }
 
+        // With a secureClientPort, this key has a default.
+        if (!values.Has(TlsKeys.GatewayPortUnification)
+            && new DependentDefaults(values.Settings, string.Empty).IsOnlyGatewayRemote)
+        {
+            values.Error(
+                TlsKeys.GatewayPortUnification,
+                "the client port listens only on loopback, but the gateway port would serve nodes to other machines",
+                "set secureClientPort, so that the gateway requires TLS, or accept this with "
+                    + "gateway.portUnification=true (docs/use/security.md#the-gateway-port)");
+        }
+
         foreach (var (ocsp, instead) in Revocation)
         {
             if (ocsp.IsOn(values) && !instead.ChecksRevocation(values))
