@@ -158,15 +158,19 @@ public sealed class CertificateExpiryTests : IDisposable
     }
 
     [Theory]
-    [InlineData(false)]
-    [InlineData(true)]
+    [InlineData(false, false)]
+    [InlineData(true, false)]
+    [InlineData(false, true)]
+    [InlineData(true, true)]
     [Trait("Tier", "Full")]
-    public async Task Connection_to_another_ensemble_uses_the_last_usable_certificate(bool isZooKeeper)
+    public async Task Connection_to_another_ensemble_uses_the_last_usable_certificate(bool isZooKeeper, bool hasRoles)
     {
         await File.WriteAllTextAsync(Own, Pem("CN=own", -9, 9));
         await File.WriteAllTextAsync(Trust, Pem("CN=localhost", -9, 9));
-        var migration = new QuorumTls(new(Own, null, Trust, null, VerifyHostNames: true), _loaded);
-        await using var pair = new RemoteEnsemble(new(Own, null, Trust, null, ClientCertificateRule.Need), _loaded);
+        var (common, roles) = hasRoles ? (Trust, new RoleStores(new(Own, null), new(Own, null))) : (Own, default);
+        var migration = new QuorumTls(new(common, null, Trust, null, VerifyHostNames: true) { Roles = roles }, _loaded);
+        await using var pair =
+            new RemoteEnsemble(new(common, null, Trust, null, ClientCertificateRule.Need) { Roles = roles }, _loaded);
         var other = new SslServerAuthenticationOptions
         {
             ServerCertificateContext = PeerCertificates.Load(new(Trust, null, Trust, null, false)).Own.Chain,

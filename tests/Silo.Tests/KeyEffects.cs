@@ -117,6 +117,11 @@ internal static class KeyEffects
         "ssl.quorum.hostnameVerification", "secureClientPort", "ssl.keyStore.location", "ssl.keyStore.password", "ssl.keyStore.passwordPath",
         "ssl.trustStore.location", "ssl.trustStore.password", "ssl.trustStore.passwordPath", "ssl.clientAuth", "gateway.portUnification", "sasl.jaasFile", "java.security.auth.login.config",
         "sasl.serverconfig", "SASLAuthenticationProvider.superPassword", "kerberos.removeHostFromPrincipal", "kerberos.removeRealmFromPrincipal", "sessionRequireClientSASLAuth", "enforce.auth.enabled", "enforce.auth.schemes", "clustering", "clustering.connectionString",
+        "ssl.client.keyStore.location", "ssl.client.keyStore.password", "ssl.client.keyStore.passwordPath",
+        "ssl.server.trustStore.location", "ssl.server.trustStore.password", "ssl.server.trustStore.passwordPath",
+        "ssl.quorum.client.keyStore.location", "ssl.quorum.client.keyStore.password",
+        "ssl.quorum.client.keyStore.passwordPath", "ssl.quorum.server.trustStore.location",
+        "ssl.quorum.server.trustStore.password", "ssl.quorum.server.trustStore.passwordPath",
         "ssl.crl", "ssl.ciphersuites", "ssl.quorum.crl", "ssl.quorum.ciphersuites", "datadir.autocreate",
         "server.N", "weight.N", "group.N", "superUser.N", "transactions.postgres.NAME", "transactions.postgres.NAME.file", "transactions.postgres.NAME.allow", "transactions.postgres.NAME.logTree",
     };

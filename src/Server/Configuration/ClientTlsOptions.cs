@@ -16,6 +16,8 @@ public sealed record ClientTlsOptions(
     /// <summary>Revocation checks and cipher suites. By default there are no restrictions.</summary>
     public TlsRestrictions Restrictions { get; init; }
 
+    internal RoleStores Roles { get; init; }
+
     /// <summary>Returns a description with the file names, but without passwords.</summary>
     public override string ToString() => $"TLS with {CertificateFile}, client certificates {ClientCertificate}";
 }

@@ -89,7 +89,8 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             "Use a separate authority for `ssl.quorum.keyStore` and `ssl.quorum.trustStore`, or that of `gk certs`",
             f => f.ClientAuthorities.SelectMany(a => new[] { a.Subject, a.Issuer })
                 .Intersect(f.ServerAuthorities.Select(a => a.Subject))
-                .Any(subject => !subject.StartsWith("CN=GrainKeeper authority ", StringComparison.Ordinal))),
+                .Any(subject => !subject.StartsWith("CN=GrainKeeper authority ", StringComparison.Ordinal)
+                    || f.Server.PeerTls?.Roles.ClientKeys is not null)),
         new(
             "admitted-clients",
             "every client that reaches a port is served; `digest` and `ip` authenticate anyone",
@@ -254,11 +255,11 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
             .Select(password => Encoding.UTF8.GetBytes($"{user}:{password}"))
             .Any(proof => new AccessPolicy(options).Authenticate(Credentials.None, "digest", proof)?.IsSuper == true);
 
-    private static X509Certificate2Collection AuthoritiesIn(string? trustFile, string? password)
+    private static X509Certificate2Collection AuthoritiesIn(TlsFiles files)
     {
         try
         {
-            return new TrustStore(trustFile, password, default).Authorities;
+            return new TrustStore(files.Trust, files.TrustPassword, default).Authorities;
         }
         catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
         {
@@ -290,11 +291,11 @@ internal sealed class ProductionChecklist(ServerConfiguration configuration) : I
     {
         public X509Certificate2Collection ClientAuthorities =>
             Server.Clients.Tls is { ClientCertificate: not ClientCertificateRule.None } tls
-                ? AuthoritiesIn(tls.TrustFile, tls.TrustPassword)
+                ? AuthoritiesIn(TlsFiles.Of(tls))
                 : [];
 
         public X509Certificate2Collection ServerAuthorities =>
-            AuthoritiesIn(Server.PeerTls?.TrustFile, Server.PeerTls?.TrustPassword);
+            Server.PeerTls is { } tls ? AuthoritiesIn(TlsFiles.Of(tls)) : [];
 
         public bool HasPlainPort =>
             Server.Clients.ClientPort is not null && !ClientKeys.IsLoopback(Server.Clients.ClientAddress);

@@ -134,6 +134,7 @@ internal static class MembershipExtensions
             PeerTlsMiddleware? made = null;
             PeerTlsMiddleware Middleware(IServiceProvider services) => made ??= new PeerTlsMiddleware(
                 services.GetRequiredService<ServerCertificates>().Open(TlsFiles.Of(tls)),
+                services.GetRequiredService<ServerCertificates>().Open(TlsFiles.ToDial(tls)),
                 ensemble,
                 services.GetRequiredService<PeerTracker>(),
                 tls.VerifyHostNames,

@@ -13,7 +13,13 @@ using Microsoft.AspNetCore.Connections;
 namespace GrainKeeper.Silo.Membership;
 
 /// <summary>Applies mutual TLS to all connections between silos, including hello connections.</summary>
-internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> files, EnsembleDirectory ensemble, PeerTracker peers, bool verifyHost, ILogger<PeerTlsMiddleware> log)
+internal sealed class PeerTlsMiddleware(
+    CertificateReloader<PeerCertificates> inbound,
+    CertificateReloader<PeerCertificates> outbound,
+    EnsembleDirectory ensemble,
+    PeerTracker peers,
+    bool verifyHost,
+    ILogger<PeerTlsMiddleware> log)
 {
     private const string ServerUse = "1.3.6.1.5.5.7.3.1";
     private const string AnyUse = "2.5.29.37.0";
@@ -33,14 +39,14 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
     public async Task InboundAsync(ConnectionContext context, ConnectionDelegate next)
     {
         string? problem = null;
-        var certificates = files.Current;
+        var certificates = inbound.Current;
         await using var tls = new TlsLayer(context);
-        using var watch = new RevocationWatch(() => files.Current.Trust, context, log);
+        using var watch = new RevocationWatch(() => inbound.Current.Trust, context, log);
         var options = new SslServerAuthenticationOptions { ServerCertificateContext = certificates.Own.Chain, ClientCertificateRequired = true, AllowTlsResume = false, CertificateChainPolicy = CertificateValidator.CreateHandshakePolicy() };
         options.CipherSuitesPolicy = certificates.CipherSuites;
         options.RemoteCertificateValidationCallback = (_, certificate, chain, _) =>
             (problem = ProblemOf(certificates, certificate, chain, hosts: null, watch)
-                ?? FindWrongPurpose(certificates.Own.Certificate, (X509Certificate2)certificate!)) is null;
+                ?? FindWrongPurpose(outbound.Current.Own.Certificate, (X509Certificate2)certificate!)) is null;
         await AuthenticateAsync(context, tls, (s, token) => s.AuthenticateAsServerAsync(options, token), () => problem);
         context.Items[Shown] = Fingerprint(tls.RemoteCertificate!);
         await next(context);
@@ -49,10 +55,10 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
     public async Task OutboundAsync(ConnectionContext context, ConnectionDelegate next)
     {
         string? problem = null;
-        var certificates = files.Current;
+        var certificates = outbound.Current;
         var (hosts, known) = TargetOf(context);
         await using var tls = new TlsLayer(context);
-        using var watch = new RevocationWatch(() => files.Current.Trust, context, log);
+        using var watch = new RevocationWatch(() => outbound.Current.Trust, context, log);
         var options = certificates.HandshakeWith(hosts[0]);
         options.RemoteCertificateValidationCallback = (_, certificate, chain, _) =>
         {
@@ -94,7 +100,7 @@ internal sealed class PeerTlsMiddleware(CertificateReloader<PeerCertificates> fi
 
     /// <summary>
     /// Refuses a client's certificate, because clients and servers often share an authority, and a plain silo
-    /// proves no secret for grain calls. An ensemble whose servers have such certificates themselves continues to work.
+    /// proves no secret for grain calls. An ensemble whose servers dial with such certificates continues to work.
     /// </summary>
     private static string? FindWrongPurpose(X509Certificate2 own, X509Certificate2 shown)
     {

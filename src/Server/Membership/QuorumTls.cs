@@ -12,7 +12,7 @@ namespace GrainKeeper.Silo.Membership;
 /// </summary>
 internal sealed class QuorumTls(PeerTlsOptions options, ServerCertificates loaded) : IQuorumTls
 {
-    private readonly Func<PeerCertificates> _files = loaded.OpenForOtherEnsemble(TlsFiles.Of(options));
+    private readonly Func<PeerCertificates> _files = loaded.OpenForOtherEnsemble(TlsFiles.ToDial(options));
     private readonly bool _verifiesHost = options.VerifyHostNames;
 
     /// <inheritdoc/>

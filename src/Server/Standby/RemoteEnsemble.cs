@@ -61,8 +61,8 @@ internal sealed class RemoteEnsemble(ClientTlsOptions? tls, ServerCertificates l
     }
 
     private static TlsFiles FilesOf(ClientTlsOptions tls) => tls.TrustFile is null
-        ? TlsFiles.Of(tls) with { Trust = tls.CertificateFile, TrustPassword = tls.CertificatePassword }
-        : TlsFiles.Of(tls);
+        ? TlsFiles.ToDial(tls) with { Trust = tls.CertificateFile, TrustPassword = tls.CertificatePassword }
+        : TlsFiles.ToDial(tls);
 
     private async Task<ReadOnlyMemory<byte>> SendAsync(
         StandbyEnsemble ensemble, StandbyServer server, string tree, ReadOnlyMemory<byte> question, Action? receiving)

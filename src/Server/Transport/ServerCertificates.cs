@@ -63,10 +63,15 @@ internal sealed class TrustSource(ServerConfiguration configuration, ServerCerti
     public (TrustSummary[] Stores, ProductionFinding[] Findings) Inspect()
     {
         var ofAdmin = configuration.Admin.Tls is { } admin ? TlsFiles.Of(admin) : null;
+        var (clients, peers) = (configuration.Clients.Tls, configuration.PeerTls);
         (string Key, TlsFiles? Files)[] ports =
         [
-            ("ssl.trustStore", configuration.Clients.Tls is { } clients ? TlsFiles.Of(clients) : null),
-            ("ssl.quorum.trustStore", configuration.PeerTls is { } peers ? TlsFiles.Of(peers) : ofAdmin),
+            ("ssl.trustStore", clients is null ? null
+                : clients.Roles.ServerTrust is null ? TlsFiles.Of(clients) : TlsFiles.ToDial(clients)),
+            ("ssl.server.trustStore", clients?.Roles.ServerTrust is null ? null : TlsFiles.Of(clients)),
+            ("ssl.quorum.trustStore", peers is null ? ofAdmin
+                : peers.Roles.ServerTrust is null ? TlsFiles.Of(peers) : TlsFiles.ToDial(peers)),
+            ("ssl.quorum.server.trustStore", peers?.Roles.ServerTrust is null ? null : TlsFiles.Of(peers)),
         ];
 
         // The item "certificates" reports a file that cannot be loaded.

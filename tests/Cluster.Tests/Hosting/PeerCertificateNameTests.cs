@@ -139,8 +139,12 @@ public sealed class PeerCertificateNameTests : IAsyncLifetime, IDisposable
         return refused is null;
     }
 
-    private PeerTlsMiddleware Middleware(string name) => new(
-        new CertificateReloader<PeerCertificates>(() => CertificateFilesOf(name), [], TimeProvider.System, NullLogger.Instance), _ensemble, _peers, verifyHost: true, NullLogger<PeerTlsMiddleware>.Instance);
+    private PeerTlsMiddleware Middleware(string name)
+    {
+        var files = new CertificateReloader<PeerCertificates>(
+            () => CertificateFilesOf(name), [], TimeProvider.System, NullLogger.Instance);
+        return new(files, files, _ensemble, _peers, verifyHost: true, NullLogger<PeerTlsMiddleware>.Instance);
+    }
 
     private PeerCertificates CertificateFilesOf(string name)
     {

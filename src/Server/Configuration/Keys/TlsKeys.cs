@@ -17,6 +17,8 @@ internal static class TlsKeys
     private static readonly CertificateKeys ClientAuthorities = new(
         "ssl.trustStore", isOwn: false, "root or intermediate authorities trusted for clients");
 
+    private static readonly RoleStoreKeys ClientRoles = new("ssl");
+
     private static readonly EnumKey<ClientCertificateRule> ClientAuth = new(
         "ssl.clientAuth", ClientCertificateRule.Need, "client certificates: not requested, optional, required");
 
@@ -49,6 +51,8 @@ internal static class TlsKeys
     public static readonly CertificateKeys PeerAuthorities = new(
         "ssl.quorum.trustStore", isOwn: false, "root or intermediate authorities trusted for servers");
 
+    private static readonly RoleStoreKeys PeerRoles = new("ssl.quorum");
+
     private static readonly BooleanKey VerifiesHosts = new("ssl.quorum.hostnameVerification", true, "certificates must contain the host of the server line");
 
     public static readonly TlsRestrictionKeys ClientRestrictions = new("ssl");
@@ -58,14 +62,17 @@ internal static class TlsKeys
     public static readonly KeyTable OfClients = new(
         "TLS with clients",
         [
-            .. ClientPortCertificate.All, .. ClientAuthorities.All, ClientAuth, .. ClientRestrictions.All,
-            GatewayPortUnification, SuperCertificate,
+            .. ClientPortCertificate.All, .. ClientAuthorities.All, .. ClientRoles.All, ClientAuth,
+            .. ClientRestrictions.All, GatewayPortUnification, SuperCertificate,
         ],
         ReadClientTls);
 
     public static readonly KeyTable OfServers = new(
         "TLS between servers",
-        [SslQuorum, .. PeerCertificate.All, .. PeerAuthorities.All, VerifiesHosts, .. PeerRestrictions.All],
+        [
+            SslQuorum, .. PeerCertificate.All, .. PeerAuthorities.All, .. PeerRoles.All, VerifiesHosts,
+            .. PeerRestrictions.All,
+        ],
         ReadPeerTls);
 
     private static ServerConfiguration ReadClientTls(ServerConfiguration configuration, ValueReader values)
@@ -91,13 +98,15 @@ internal static class TlsKeys
         var (certificate, password) = ClientPortCertificate.Read(values, "secureClientPort");
 
         // A witness votes without this trust store, so a damaged list causes only a warning there.
+        var needsLists = ClientRestrictions.ChecksRevocation(values)
+            && configuration.FindSelf()?.Role != MemberRole.Witness;
+        var needsTrust = rule != ClientCertificateRule.None && !values.Has(ClientRoles.ServerTrust.Location);
         var (trust, trustPassword) = ClientAuthorities.Read(
-            values,
-            rule == ClientCertificateRule.None ? null : "secureClientPort, unless ssl.clientAuth=none",
-            ClientRestrictions.ChecksRevocation(values) && configuration.FindSelf()?.Role != MemberRole.Witness);
+            values, needsTrust ? "secureClientPort, unless ssl.clientAuth=none" : null, needsLists);
         var tls = new ClientTlsOptions(certificate ?? string.Empty, password, trust, trustPassword, rule)
         {
             Restrictions = ClientRestrictions.Read(values, certificate, password),
+            Roles = ClientRoles.Read(values, needsLists),
         };
         return configuration with
         {
@@ -109,11 +118,9 @@ internal static class TlsKeys
     {
         if (!SslQuorum.Read(values))
         {
-            if (!AdminKeys.HasTls(values))
-            {
-                WarnOf(values, OfServers.Keys.Except([SslQuorum]), "sslQuorum=true", "set sslQuorum=true on all servers, or remove the line");
-            }
-
+            // As in ZooKeeper, the admin port uses only the common stores.
+            var unused = AdminKeys.HasTls(values) ? PeerRoles.All : OfServers.Keys.Except([SslQuorum]);
+            WarnOf(values, unused, "sslQuorum=true", "set sslQuorum=true on all servers, or remove the line");
             return configuration;
         }
 
@@ -125,7 +132,8 @@ internal static class TlsKeys
         var tls = new PeerTlsOptions(
             certificate ?? string.Empty, password, trust ?? string.Empty, trustPassword, VerifiesHosts.Read(values));
         var restrictions = PeerRestrictions.Read(values, certificate, password);
-        return configuration with { PeerTls = tls with { Restrictions = restrictions } };
+        var roles = PeerRoles.Read(values, needsLists);
+        return configuration with { PeerTls = tls with { Restrictions = restrictions, Roles = roles } };
     }
 
     private static void WarnOf(ValueReader values, IEnumerable<ConfigurationKey> keys, string missing, string remedy)
@@ -134,6 +142,28 @@ internal static class TlsKeys
         {
             values.Warn(configurationKey, "has no effect without " + missing, remedy);
         }
+    }
+}
+
+/// <summary>The keys of <see cref="RoleStores"/>.</summary>
+internal sealed class RoleStoreKeys(string prefix)
+{
+    public CertificateKeys ClientKeys { get; } =
+        new(prefix + ".client.keyStore", isOwn: true, "replaces `keyStore` for outgoing connections");
+
+    public CertificateKeys ServerTrust { get; } =
+        new(prefix + ".server.trustStore", isOwn: false, "replaces `trustStore` for incoming connections");
+
+    public ConfigurationKey[] All => [.. ClientKeys.All, .. ServerTrust.All];
+
+    public RoleStores Read(ValueReader values, bool needsLists) =>
+        new(Read(values, ClientKeys, needsLists: false), Read(values, ServerTrust, needsLists));
+
+    private static StoreFile? Read(ValueReader values, CertificateKeys store, bool needsLists)
+    {
+        // With only a password, the common store would silently take the place of the intended one.
+        var neededWith = Array.Find(store.All, key => values.Has(key))?.Name;
+        return store.Read(values, neededWith, needsLists) is ({ } file, var password) ? new(file, password) : null;
     }
 }
 

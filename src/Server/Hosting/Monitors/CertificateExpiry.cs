@@ -28,12 +28,12 @@ internal sealed record CertificateExpiry(
     public bool IsRevoked { get; private init; }
 
     /// <summary>The TLS files of all ports of a server.</summary>
-    public static IEnumerable<TlsFiles> FilesOf(ServerConfiguration configuration) => new[]
+    public static IEnumerable<TlsFiles> FilesOf(ServerConfiguration configuration) => new TlsFiles[][]
     {
-        configuration.Clients.Tls is { } clients ? TlsFiles.Of(clients) : null,
-        configuration.PeerTls is { } peers ? TlsFiles.Of(peers) : null,
-        configuration.Admin.Tls is { } admin ? TlsFiles.Of(admin) : null,
-    }.OfType<TlsFiles>().Distinct();
+        configuration.Clients.Tls is { } clients ? [TlsFiles.Of(clients), TlsFiles.ToDial(clients)] : [],
+        configuration.PeerTls is { } peers ? [TlsFiles.Of(peers), TlsFiles.ToDial(peers)] : [],
+        configuration.Admin.Tls is { } admin ? [TlsFiles.Of(admin)] : [],
+    }.SelectMany(files => files).Distinct();
 
     /// <summary>Examines loaded files. An authority or list is left out if its file also has its successor.</summary>
     public static CertificateReport Examine(TlsFiles files, PeerCertificates loaded)
@@ -144,19 +144,35 @@ internal sealed record CertificateExpiry(
 /// <summary>The validities in the files of a port, and the problems of its trust store.</summary>
 internal sealed record CertificateReport(List<CertificateExpiry> Expiries, Problem[] Problems);
 
-/// <summary>The certificate file and the trust store of a port.</summary>
+/// <summary>The certificate file and the trust store of a port, or of outgoing connections.</summary>
 internal sealed record TlsFiles(
     string Certificate, string? Password, string? Trust, string? TrustPassword, TlsRestrictions Restrictions)
 {
-    public static TlsFiles Of(ClientTlsOptions tls) =>
-        new(tls.CertificateFile, tls.CertificatePassword, tls.TrustFile, tls.TrustPassword, tls.Restrictions);
+    public static TlsFiles Of(ClientTlsOptions tls) => Common(tls).WithTrust(tls.Roles.ServerTrust);
 
-    public static TlsFiles Of(PeerTlsOptions tls) =>
-        new(tls.CertificateFile, tls.CertificatePassword, tls.TrustFile, tls.TrustPassword, tls.Restrictions);
+    public static TlsFiles Of(PeerTlsOptions tls) => Common(tls).WithTrust(tls.Roles.ServerTrust);
+
+    /// <summary>Returns the files for connections to the client ports of another ensemble.</summary>
+    public static TlsFiles ToDial(ClientTlsOptions tls) => Common(tls).WithCertificate(tls.Roles.ClientKeys);
+
+    /// <summary>Returns the files for connections to other servers.</summary>
+    public static TlsFiles ToDial(PeerTlsOptions tls) => Common(tls).WithCertificate(tls.Roles.ClientKeys);
 
     public static TlsFiles Of(AdminTlsOptions tls) =>
         new(tls.CertificateFile, tls.CertificatePassword, tls.TrustFile, tls.TrustPassword, tls.Restrictions);
 
     /// <summary>Returns no password.</summary>
     public override string ToString() => Certificate;
+
+    private static TlsFiles Common(ClientTlsOptions tls) =>
+        new(tls.CertificateFile, tls.CertificatePassword, tls.TrustFile, tls.TrustPassword, tls.Restrictions);
+
+    private static TlsFiles Common(PeerTlsOptions tls) =>
+        new(tls.CertificateFile, tls.CertificatePassword, tls.TrustFile, tls.TrustPassword, tls.Restrictions);
+
+    private TlsFiles WithTrust(StoreFile? store) =>
+        store is null ? this : this with { Trust = store.Path, TrustPassword = store.Password };
+
+    private TlsFiles WithCertificate(StoreFile? store) =>
+        store is null ? this : this with { Certificate = store.Path, Password = store.Password };
 }
