@@ -28,7 +28,7 @@ public static class GrainTransactionHosting
         ArgumentNullException.ThrowIfNull(silo);
         if (recover is not null)
         {
-            silo.Services.AddSingleton(recover);
+            silo.Services.AddGrainKeeperTransactions(recover);
         }
 
         if (TryAddCaller(silo.Services))
@@ -39,7 +39,9 @@ public static class GrainTransactionHosting
             Decorate<ITransactionClient, JoiningTransactionClient>(silo.Services);
             WorkerCalls.Add(silo.Services);
             silo.Services.AddSingleton(CreateInquiry).AddSingleton<SiloEnlistment>();
-            silo.Services.AddGrainKeeperTransactions(Recover);
+            
+            // The worker of the grains calls them, so it starts after the silo.
+            silo.Services.AddWorkers(new RecoveryRegistration(Recover), startsFirst: false);
         }
 
         return silo;
@@ -84,6 +86,7 @@ public static class GrainTransactionHosting
 
         services.AddSingleton(provider => new GrainTransactions(provider));
         services.AddSingleton<IOutgoingGrainCallFilter, EnlistmentFilter>();
+        services.AddSingleton<IConfigurationValidator, TransactionClientValidator>();
         TransactionWork.HasEnlistedGrains = () => JoiningTransactionClient.IsInEnlistedTransaction;
         services.AddSingleton<IGeneralizedCodec, ClientExceptionCodec>();
         return true;
@@ -103,9 +106,5 @@ public static class GrainTransactionHosting
         {
             Abort = (xid, token) => WorkerCalls.AbortAsync(xid, grains.Factory).WaitAsync(DeliveryTimeout, token),
         });
-        foreach (var recover in services.GetServices<Action<TransactionRecoveryOptions>>())
-        {
-            recover(options);
-        }
     }
 }

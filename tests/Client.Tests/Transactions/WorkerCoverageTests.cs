@@ -13,6 +13,8 @@ namespace GrainKeeper.Client.Tests.Transactions;
 /// <summary>Tests how a host treats databases that none of its workers recovers.</summary>
 public sealed class WorkerCoverageTests : RecipeTest
 {
+    private const string Servers = "one:1";
+
     private readonly FakeLogger _logger = new();
 
     private IEnumerable<string> Warnings =>
@@ -163,6 +165,54 @@ public sealed class WorkerCoverageTests : RecipeTest
     }
 
     [Fact]
+    public async Task Keyed_client_prepares_only_in_the_databases_of_its_own_workers()
+    {
+        var (orders, stock) = (Db("orders"), Db("stock"));
+        using var host = Build([orders], services => services
+            .AddKeyedGrainKeeperClient("sales", settings => settings.Servers = Servers)
+            .AddKeyedGrainKeeperClient("other", settings => settings.Servers = Servers)
+            .AddGrainKeeperTransactions("sales", (_, o) => o.Recover(stock)));
+        await host.StartAsync();
+        var sales = host.Services.GetRequiredKeyedService<GrainKeeperClient>("sales");
+        var other = host.Services.GetRequiredKeyedService<GrainKeeperClient>("other");
+
+        await CommitAsync(sales, stock);
+        var error = await Assert.ThrowsAsync<CommitAbortedException>(() => CommitAsync(sales, orders));
+        await Assert.ThrowsAsync<CommitAbortedException>(() => CommitAsync(other, stock));
+        await Assert.ThrowsAsync<CommitAbortedException>(() => CommitAsync(ClientOf(host), stock));
+
+        Assert.Contains("to AddGrainKeeperTransactions(\"sales\", …)", error.Message, StringComparison.Ordinal);
+        Assert.Equal(["roll back"], orders.Calls);
+        Assert.Equal(["prepare", "commit", "roll back", "roll back"], stock.Calls);
+        await host.StopAsync();
+    }
+
+    [Theory]
+    [InlineData(null)]
+    [InlineData("sales")]
+    public async Task Worker_finishes_a_transaction_while_an_earlier_service_waits_for_it(string? key)
+    {
+        var (client, record) = (await ConnectAsync(), new EnlistedTransactionRecord { Databases = [new("db", "a")] });
+        var id = await client.EnlistedTransactions.CreateAsync(record);
+        await client.MultiAsync(RecordStore.Commit(id, record));
+        var database = Db("a");
+        database.Prepared = [(id + "/1", TimeSpan.FromMinutes(1))];
+        using var host = Build(null, services =>
+        {
+            services.AddHostedService(_ => new Migration(database));
+            _ = key is null
+                ? services.AddGrainKeeperTransactions(o => o.Recover(database))
+                : services.AddKeyedGrainKeeperClient(key, settings => settings.Servers = Servers)
+                    .AddGrainKeeperTransactions(key, (_, o) => o.Recover(database));
+        });
+
+        await host.StartAsync();
+        await host.StopAsync();
+
+        Assert.Equal(["commit", "dispose"], database.Calls);
+    }
+
+    [Fact]
     public async Task Worker_names_once_the_transaction_that_waits_for_a_former_identity()
     {
         var clock = new AdvanceableTimeProvider();
@@ -203,7 +253,6 @@ public sealed class WorkerCoverageTests : RecipeTest
     /// <summary>Builds a host whose client reaches the replica. With null, it registers only that client.</summary>
     private IHost Build(Database[]? recovered, Action<IServiceCollection>? configure = null)
     {
-        const string Servers = "one:1";
         var builder = Host.CreateEmptyApplicationBuilder(null);
         builder.Services.AddGrainKeeperClient(settings => settings.Servers = Servers)
             .AddKeyedSingleton<Func<GrainKeeperClientOptions, GrainKeeperClient>>(
@@ -211,6 +260,23 @@ public sealed class WorkerCoverageTests : RecipeTest
         _ = recovered is null ? null : builder.Services.AddGrainKeeperTransactions(o => o.Recover(recovered));
         configure?.Invoke(builder.Services);
         return builder.Build();
+    }
+
+    /// <summary>Waits for the locks of a prepared transaction, in the first phase of a host's start.</summary>
+    private sealed class Migration(Database database) : IHostedLifecycleService
+    {
+        public Task StartingAsync(CancellationToken cancellationToken) =>
+            Eventually.Is(() => database.Prepared is [], "the end of the prepared transaction");
+
+        public Task StartAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+        public Task StartedAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+        public Task StoppingAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+        public Task StopAsync(CancellationToken cancellationToken) => Task.CompletedTask;
+
+        public Task StoppedAsync(CancellationToken cancellationToken) => Task.CompletedTask;
     }
 
     private sealed class Database(string name, Task answering) : ITransactionResource, IRecoverableDatabase

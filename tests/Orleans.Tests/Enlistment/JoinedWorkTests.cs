@@ -216,15 +216,14 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Later_UseTransactions_is_reported_and_grain_calls_still_join()
+    public async Task Earlier_UseTransactions_is_admitted_and_grain_calls_join()
     {
-        await using var bank = await StartAsync(silo => silo.UseGrainKeeperTransactions().UseTransactions());
+        await using var bank = await StartAsync(silo => silo.UseTransactions().UseGrainKeeperTransactions());
         var purse = bank.Silo.GetRequiredService<IGrainFactory>().GetGrain<IPurse>("ann");
 
         await RunAsync(CallerOf(bank), _ => purse.AddTwice());
 
         Assert.Equal(3, await purse.Read());
-        Assert.Single(bank.Log.Problems, line => line.Contains("UseTransactions was called", StringComparison.Ordinal));
     }
 
     [Fact]

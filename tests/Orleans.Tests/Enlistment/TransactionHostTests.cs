@@ -39,4 +39,23 @@ public sealed class TransactionHostTests(GrainKeeperFixture keeper)
         await Eventually.Is(() => log.Contains("orders at present") && log.Contains("stock at present"), log.ToString);
         await host.StopAsync();
     }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    [Trait("Tier", "Full")]
+    public async Task Later_UseTransactions_prevents_the_start(bool isSilo)
+    {
+        var (builder, port) = (Host.CreateEmptyApplicationBuilder(null), LoopbackPorts.Take());
+        builder.Services.AddGrainKeeperClient(keeper.Configure);
+        _ = isSilo
+            ? builder.UseOrleans(s => s.UseLocalhostClustering(port, 0).UseGrainKeeperTransactions().UseTransactions())
+            : builder.UseOrleansClient(
+                c => c.UseLocalhostClustering(port).UseGrainKeeperTransactions().UseTransactions());
+        using var host = builder.Build();
+
+        var error = await Assert.ThrowsAsync<OrleansConfigurationException>(() => host.StartAsync());
+
+        Assert.Matches("^UseTransactions was called after UseGrainKeeperTransactions.*remove that call", error.Message);
+    }
 }

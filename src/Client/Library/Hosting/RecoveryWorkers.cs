@@ -9,7 +9,8 @@ namespace GrainKeeper.Client.Hosting;
 
 /// <summary>
 /// The recovery workers of a host, which prepares transactions only in their databases. <c>AddGrainKeeperClient</c> and
-/// <c>AddGrainKeeperTransactions</c> register it as a service. Thread-safe.
+/// <c>AddGrainKeeperTransactions</c> register it as a service. A keyed client has its own, with the same key.
+/// Thread-safe.
 /// </summary>
 public sealed class RecoveryWorkers : IAsyncDisposable, IDisposable
 {
@@ -21,18 +22,20 @@ public sealed class RecoveryWorkers : IAsyncDisposable, IDisposable
     private readonly HashSet<object> _started = [];
     private readonly List<Task> _loops = [];
     private readonly IServiceProvider _services;
+    private readonly string? _clientKey;
     private readonly GrainKeeperClient? _session;
     private readonly RecoveryRegistration[] _registered;
     private readonly bool _areEnabled;
     private RecoveryWorker? _recovery;
     private bool _isStopped;
 
-    private RecoveryWorkers(IServiceProvider services)
+    private RecoveryWorkers(IServiceProvider services, string? clientKey)
     {
-        (_services, _registered) = (services, [.. services.GetServices<RecoveryRegistration>()]);
+        (_services, _clientKey) = (services, clientKey);
+        _registered = [.. services.GetServices<RecoveryRegistration>().Where(each => each.ClientKey == clientKey)];
 
         // A program's wrapper of the host's client need not reveal it.
-        _session = services.GetService<IGrainKeeperClient>()?.Unwrap() ?? services.GetService<GrainKeeperClient>();
+        _session = Find<IGrainKeeperClient>()?.Unwrap() ?? Find<GrainKeeperClient>();
         _session?.Workers.StartWorkers = StartRegistered;
         _areEnabled = TransactionSwitch.IsOn(services);
         _session?.Workers.DisabledBy = _areEnabled ? null : TransactionSwitch.Key;
@@ -65,11 +68,17 @@ public sealed class RecoveryWorkers : IAsyncDisposable, IDisposable
     async ValueTask IAsyncDisposable.DisposeAsync() =>
         await EndLoops().WaitAsync(DisposalWait).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
 
-    internal static void Register(IServiceCollection services)
+    internal static void Register(IServiceCollection services, string? clientKey)
     {
         TransactionSwitch.Register(services);
-        services.TryAddSingleton(provider => new RecoveryWorkers(provider));
+        services.TryAdd(clientKey is null
+            ? ServiceDescriptor.Singleton(provider => new RecoveryWorkers(provider, null))
+            : ServiceDescriptor.KeyedSingleton(clientKey, (provider, _) => new RecoveryWorkers(provider, clientKey)));
     }
+
+    internal static RecoveryWorkers Of(IServiceProvider services, string? clientKey) => clientKey is null
+        ? services.GetRequiredService<RecoveryWorkers>()
+        : services.GetRequiredKeyedService<RecoveryWorkers>(clientKey);
 
     internal void StartRegistered() => Array.ForEach(_registered, Start);
 
@@ -110,11 +119,15 @@ public sealed class RecoveryWorkers : IAsyncDisposable, IDisposable
 
     private RecoveryWorker CreateRecovery()
     {
-        var client = _services.GetService<IGrainKeeperClient>() ?? throw new InvalidOperationException(
-            "AddGrainKeeperTransactions needs a client: call AddGrainKeeperClient too");
+        var client = Find<IGrainKeeperClient>() ?? throw new InvalidOperationException(
+            "AddGrainKeeperTransactions needs a client: call "
+            + (_clientKey is null ? "AddGrainKeeperClient" : $"AddKeyedGrainKeeperClient(\"{_clientKey}\", …)")
+            + " too");
         var logger = _services.GetService<ILogger<TransactionRecoveryService>>() ?? (ILogger)NullLogger.Instance;
         return new(client, TimeProvider.System, logger) { Coverage = _session?.Workers ?? new() };
     }
+
+    private T? Find<T>() => _clientKey is null ? _services.GetService<T>() : _services.GetKeyedService<T>(_clientKey);
 
     private Task EndLoops()
     {

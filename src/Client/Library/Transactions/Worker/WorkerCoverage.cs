@@ -32,6 +32,9 @@ internal sealed class WorkerCoverage
     /// <summary>Starts the host's workers unless they run. Null without a host: each prepare is admitted.</summary>
     public Action? StartWorkers { get; set; }
 
+    /// <summary>The client's key among the services of its host, or null.</summary>
+    public string? ClientKey { get; set; }
+
     /// <summary>The setting because of which the host runs no workers, or null.</summary>
     public string? DisabledBy { get; set; }
 
@@ -170,7 +173,10 @@ internal sealed class WorkerCoverage
         token.ThrowIfCancellationRequested();
         throw new InvalidOperationException(
             $"this host runs no recovery worker for {resource.Name}, so a crash could leave half of a commit: pass "
-            + "that database to AddGrainKeeperTransactions, or to RecoveryWorkers.Add while the host runs"
+            + (ClientKey is null
+                ? "that database to AddGrainKeeperTransactions, or to RecoveryWorkers.Add while the host runs"
+                : $"that database to AddGrainKeeperTransactions(\"{ClientKey}\", …), because a keyed client needs its "
+                    + "own workers")
             + (silent is [] ? null : $". The workers for {string.Join(", ", silent)} have not answered within "
                 + $"{AnswerWait.TotalSeconds:0} s: see the host's log"));
     }
