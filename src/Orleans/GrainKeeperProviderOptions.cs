@@ -8,8 +8,10 @@ namespace GrainKeeper.Orleans;
 public abstract class GrainKeeperProviderOptions
 {
     /// <summary>
-    /// The servers, TLS and credentials. Providers with the same settings share one session. If <see cref="GrainKeeperClientSettings.Servers"/> is empty, the provider uses the first of these: the session of another provider
-    /// of the host that sets it, the host's <see cref="IGrainKeeperClient"/>, the configuration section <c>GrainKeeper</c>.
+    /// The servers, TLS and credentials. Providers with the same settings share one session. If
+    /// <see cref="GrainKeeperClientSettings.Servers"/> is empty, set nothing else here. The provider then uses the
+    /// session of another provider, the host's <see cref="IGrainKeeperClient"/>, or the configuration section
+    /// <c>GrainKeeper</c>. The host does not start if these differ in their servers or credentials.
     /// </summary>
     public GrainKeeperClientSettings Client { get; } = new();
 
@@ -26,4 +28,10 @@ public abstract class GrainKeeperProviderOptions
     /// all permissions for the session's authenticated identities. A session without any uses the client's default.
     /// </summary>
     public AclList? Acl { get; set; }
+
+    /// <summary>The provider's name, if it has one.</summary>
+    internal string Name { get; set; } = string.Empty;
+
+    /// <summary>Names these options in errors.</summary>
+    internal string Label => Name.Length == 0 ? GetType().Name : $"{GetType().Name} '{Name}'";
 }

@@ -17,13 +17,14 @@ public sealed class OptionsTests
 {
     [Fact]
     [Trait("Tier", "Full")]
-    public async Task Providers_share_a_client_unless_configured_for_other_servers()
+    public async Task Providers_share_a_client_unless_they_have_other_settings()
     {
         using var host = Build(silo => silo
             .AddGrainKeeperGrainStorageAsDefault()
             .UseGrainKeeperClustering("localhost:1")
             .UseGrainKeeperReminders((GrainKeeperReminderOptions o) => o.Client.Servers = "localhost:1")
-            .AddGrainKeeperGrainDirectory("other", (GrainKeeperGrainDirectoryOptions o) => o.Client.Servers = "localhost:2")
+            .AddGrainKeeperGrainDirectory("other", (GrainKeeperGrainDirectoryOptions o) =>
+                (o.Client.Servers, o.Client.MaxFrame) = ("localhost:1", 2_000_000))
             .AddGrainKeeperGrainStorage("keyed", (GrainKeeperGrainStorageOptions o) => o.ServiceKey = "key"));
         var clients = host.Services.GetRequiredService<SharedClients>();
         var shared = ClientOf<GrainKeeperClusteringOptions>(string.Empty);
@@ -62,11 +63,12 @@ public sealed class OptionsTests
         Assert.Equal(("localhost:1/app", "digest:user:password"), (clustering.Client.Servers, Assert.Single(clustering.Client.Credentials)));
         var storage = host.Services.OptionsOf<GrainKeeperGrainStorageOptions>("Default");
         Assert.Equal((true, true), (storage.DeleteStateOnClear, storage.EnforceSingleActivation));
-        Assert.Equal("/elsewhere", host.Services.OptionsOf<GrainKeeperGrainDirectoryOptions>("Default").Root);
+        Assert.Equal("/elsewhere", host.Services.OptionsOf<GrainKeeperGrainDirectoryOptions>("default").Root);
         Assert.StartsWith("GrainKeeper", host.Services.GetRequiredService<IMembershipTable>().GetType().Name, StringComparison.Ordinal);
         Assert.StartsWith("GrainKeeper", host.Services.GetRequiredService<IReminderTable>().GetType().Name, StringComparison.Ordinal);
         Assert.StartsWith("GrainKeeper", host.Services.GetRequiredService<IGrainStorage>().GetType().Name, StringComparison.Ordinal);
-        Assert.StartsWith("GrainKeeper", host.Services.GetRequiredKeyedService<IGrainDirectory>("Default").GetType().Name, StringComparison.Ordinal);
+        var directory = host.Services.GetRequiredKeyedService<IGrainDirectory>("default");
+        Assert.StartsWith("GrainKeeper", directory.GetType().Name, StringComparison.Ordinal);
         await ((IAsyncDisposable)host).DisposeAsync();
     }
 
@@ -101,26 +103,6 @@ public sealed class OptionsTests
         await ((IAsyncDisposable)host).DisposeAsync();
     }
 
-    [Fact]
-    public async Task Client_settings_of_provider_without_servers_are_reported_as_ineffective()
-    {
-        using var log = new RecordingLoggerProvider();
-        using var host = Build(silo => silo
-            .UseGrainKeeperClustering((GrainKeeperClusteringOptions o) => (o.Client.Servers, o.Client.MaxFrame) = ("localhost:1", 2_000_000))
-            .AddGrainKeeperGrainStorageAsDefault((GrainKeeperGrainStorageOptions o) => o.Client.MaxFrame = 3_000_000)
-            .UseGrainKeeperReminders()
-            .ConfigureLogging(logging => logging.AddProvider(log).AddFilter("Orleans", LogLevel.None)));
-        var clients = host.Services.GetRequiredService<SharedClients>();
-        Assert.Equal(2_000_000, clients.OfService(host.Services.OptionsOf<GrainKeeperReminderOptions>(string.Empty)).MaxRequestSize);
-        Assert.Empty(log.Problems);
-        Assert.Equal(2_000_000, clients.OfService(host.Services.OptionsOf<GrainKeeperGrainStorageOptions>("Default")).MaxRequestSize);
-        Assert.Equal(
-            "The Client settings of GrainKeeperGrainStorageOptions have no effect, because Client.Servers is empty "
-                + "there: change them where the servers are set",
-            Assert.Single(log.Problems));
-        await ((IAsyncDisposable)host).DisposeAsync();
-    }
-
     [Theory]
     [InlineData("localhost:x", "/orleans", "'x' in 'localhost:x' is not a port")]
     [InlineData("localhost:1", "orleans", "must begin with a slash")]
@@ -141,7 +123,10 @@ public sealed class OptionsTests
     {
         using var host = Build(silo =>
         {
-            silo.UseGrainKeeperClustering("localhost:1").AddGrainKeeperGrainStorage("strict", (GrainKeeperGrainStorageOptions o) => o.EnforceSingleActivation = true);
+            silo.UseGrainKeeperClustering("localhost:1").AddGrainKeeperGrainStorage(
+                "strict",
+                (GrainKeeperGrainStorageOptions o) =>
+                    (o.Client.Servers, o.EnforceSingleActivation) = ("localhost:1", true));
             if (directory is not null)
             {
                 silo.AddGrainKeeperGrainDirectory((GrainKeeperGrainDirectoryOptions o) => o.Client.Servers = directory);

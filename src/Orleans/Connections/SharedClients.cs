@@ -99,6 +99,14 @@ internal sealed class SharedClients(IServiceProvider services, IEnumerable<Regis
 
     private (IGrainKeeperClient Client, int LargestRequest) ClientOf(GrainKeeperProviderOptions options)
     {
+        if (!NamesServers(options) && JsonSerializer.Serialize(options.Client) != _unchanged)
+        {
+            throw new OrleansConfigurationException(
+                $"The Client settings of {options.Label} have no effect, because "
+                + (string.IsNullOrEmpty(options.ServiceKey) ? "Client.Servers is empty" : "it has a ServiceKey")
+                + ": remove the settings to keep your present states, or put them where the servers are set");
+        }
+
         var registered = services.GetRequiredService<IOptionsMonitor<GrainKeeperClientSettings>>();
         if (!string.IsNullOrEmpty(options.ServiceKey))
         {
@@ -107,36 +115,60 @@ internal sealed class SharedClients(IServiceProvider services, IEnumerable<Regis
             return (keyed, registered.Get(options.ServiceKey).MaxFrame);
         }
 
-        if (options.Client.Servers.Length == 0 && JsonSerializer.Serialize(options.Client) != _unchanged)
-        {
-            loggers.CreateLogger<SharedClients>().LogWarning("The Client settings of {Options} have no effect, because Client.Servers is empty there: change them where the servers are set", options.GetType().Name);
-        }
-
-        if ((Named(options) ?? providers.Select(p => Named(p.Options(services))).FirstOrDefault(s => s is not null)) is { } settings)
-        {
-            return (Shared(settings), settings.MaxFrame);
-        }
-
-        if (services.GetService<IGrainKeeperClient>() is { } client)
-        {
-            return (client, registered.CurrentValue.MaxFrame);
-        }
-
-        settings = new GrainKeeperClientSettings();
-        if (services.GetService<IConfiguration>() is { } configuration)
-        {
-            settings.Read(configuration.GetSection(GrainKeeperClientHosting.DefaultSection));
-        }
-
-        GrainKeeperClientHosting.UseOwnServer(settings, services);
-        return settings.Servers.Length > 0
-            ? (Shared(settings), settings.MaxFrame)
-            : throw new OrleansConfigurationException(
-                $"No GrainKeeper servers are configured: call UseGrainKeeperClustering(\"host1:3888,host2:3888\"), set Client.Servers in the options, or \"{GrainKeeperClientHosting.DefaultSection}\": {{ \"Servers\": … }} in the configuration");
+        var settings = NamesServers(options)
+            ? options.Client
+            : ServerSource.Choose(options, [.. FindSources(registered)]).Settings;
+        return settings is null
+            ? (services.GetRequiredService<IGrainKeeperClient>(), registered.CurrentValue.MaxFrame)
+            : (Shared(settings), settings.MaxFrame);
     }
 
-    private static GrainKeeperClientSettings? Named(GrainKeeperProviderOptions options) =>
-        options.Client.Servers.Length > 0 && string.IsNullOrEmpty(options.ServiceKey) ? options.Client : null;
+    /// <summary>Returns all settings that a provider without its own servers could use.</summary>
+    private IEnumerable<ServerSource> FindSources(IOptionsMonitor<GrainKeeperClientSettings> registered)
+    {
+        const string Section = GrainKeeperClientHosting.DefaultSection;
+        foreach (var other in providers.Select(p => p.Options(services)).Where(NamesServers))
+        {
+            yield return new(other.Label, other.Client, Check(other.Client));
+        }
+
+        var client = services.GetService<IGrainKeeperClient>();
+        var session = client?.Unwrap() ?? services.GetService<GrainKeeperClient>();
+        if (client is not null && session?.Session.Options.Servers.ToString() != MissingServers.Placeholder)
+        {
+            yield return new("the host's client", null, session?.Session.Options);
+        }
+
+        // The host's client has read the section, and the program may have overridden its values.
+        if (client is not null && Section.Equals(registered.CurrentValue.Section, StringComparison.OrdinalIgnoreCase))
+        {
+            yield break;
+        }
+
+        var settings = new GrainKeeperClientSettings();
+        if (services.GetService<IConfiguration>() is { } configuration)
+        {
+            settings.Read(configuration.GetSection(Section));
+        }
+
+        var name = settings.Servers.Length > 0 ? $"the section {Section}" : "the host's own server";
+        if (client is null)
+        {
+            GrainKeeperClientHosting.UseOwnServer(settings, services);
+        }
+
+        if (settings.Servers.Length > 0)
+        {
+            yield return new(name, settings, Check(settings));
+        }
+        else if (client is null && (settings.Credentials.Count > 0 || settings.TlsCertificateFile is not null))
+        {
+            yield return new($"the section {Section} (credentials without Servers)", settings, null);
+        }
+    }
+
+    private static bool NamesServers(GrainKeeperProviderOptions options) =>
+        options.Client.Servers.Length > 0 && string.IsNullOrEmpty(options.ServiceKey);
 
     private GrainKeeperClient Shared(GrainKeeperClientSettings settings)
     {
@@ -184,8 +216,8 @@ internal static class ProviderServiceCollectionExtensions
     public static void AddProvider<TOptions>(this IServiceCollection services, string name, Action<OptionsBuilder<TOptions>>? configure)
         where TOptions : GrainKeeperProviderOptions
     {
-        configure?.Invoke(services.AddOptions<TOptions>(name));
-        services.AddOptions();
+        var options = services.AddOptions<TOptions>(name).Configure(o => o.Name = name);
+        configure?.Invoke(options);
         services.AddSingleton(new RegisteredProvider(p => p.OptionsOf<TOptions>(name)));
         services.TryAddSingleton<SharedClients>();
         services.TryAddEnumerable(ServiceDescriptor.Singleton<IGeneralizedCodec, ClientExceptionCodec>());

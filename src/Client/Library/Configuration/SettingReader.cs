@@ -158,6 +158,18 @@ internal sealed class SettingReader
     /// <param name="problem">The error and the correct form. The text must not contain secrets.</param>
     public void Refuse(string key, string problem) => _problems.Add($"{(Path is null ? key : ConfigurationPath.Combine(Path, key))} {problem}");
 
+    /// <summary>Adds an error for each of some keys that has a value.</summary>
+    public void RefuseAny(IEnumerable<string> keys, string problem)
+    {
+        foreach (var key in keys)
+        {
+            if (_section.GetSection(key).AsEnumerable().Any(part => !string.IsNullOrWhiteSpace(part.Value)))
+            {
+                Refuse(key, problem);
+            }
+        }
+    }
+
     /// <summary>Throws if the reader has collected errors.</summary>
     /// <typeparam name="TOptions">The type of the options.</typeparam>
     /// <exception cref="OptionsValidationException">At least one value is invalid; the message contains all errors.</exception>
