@@ -2,8 +2,13 @@ using System.Net;
 using System.Net.Security;
 using System.Net.Sockets;
 using System.Security.Cryptography.X509Certificates;
+using System.Text;
 using System.Text.RegularExpressions;
+using GrainKeeper.Client;
+using GrainKeeper.Client.Hosting;
+using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Console.Tests;
@@ -47,6 +52,26 @@ public sealed partial class FirstEnsembleTests(FirstEnsemble ensemble) : IClassF
         await ensemble.FindsAsync("shared-certificate (tree root: /shop/");
         await ensemble.ExpectAsync("shop", "setAcl /shop auth::cdrwa -R --yes", r => r is (0, _, ""));
         await ensemble.PassesAsync();
+    }
+
+    [Fact]
+    public async Task Host_with_the_settings_of_the_page_writes_below_the_subtree_of_its_team()
+    {
+        var json = new StringBuilder(Repository.Read("docs/use/production.md").Split("```json")[1].Split("```")[0])
+            .Replace("a.example", "127.0.0.1").Replace("b.example", "127.0.0.2").Replace("c.example", "127.0.0.3")
+            .Replace(":3888", $":{ensemble.Port + 1}")
+            .Replace("../certs", Path.GetDirectoryName(ensemble.CertificateOf("ca")));
+        var builder = Host.CreateEmptyApplicationBuilder(null);
+        builder.Configuration.AddJsonStream(new MemoryStream(Encoding.UTF8.GetBytes($"{json}")));
+        builder.AddGrainKeeperClient();
+        using var host = builder.Build();
+        await host.StartAsync();
+
+        await host.Services.GetRequiredService<IGrainKeeperClient>().CreateAsync("/hosted", "ours");
+
+        await ensemble.ExpectAsync("shop", "get /shop/hosted", result => result is (0, "ours\n", ""));
+        Assert.Equal(1, (await ensemble.RunAsync("billing", "get /shop/hosted")).Code);
+        await host.StopAsync();
     }
 
     [Fact]

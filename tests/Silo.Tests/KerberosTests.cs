@@ -48,6 +48,22 @@ public sealed class KerberosTests
     public void Kerberos_names_lose_host_and_realm_only_as_configured_and_in_own_realm(string principal, bool host, bool realm, string name) =>
         Assert.Equal(name, new KerberosSettings(Principal, "keytab", host, realm).NameOf(principal));
 
+    [Fact]
+    public void JAAS_file_of_the_manual_selects_its_principal_and_keytab()
+    {
+        using var temporaryConfiguration = TemporaryConfiguration.With("sasl.jaasFile=${DIR}/jaas.conf\n");
+        var printed = Repository.Read("docs/use/security.md").Split("Server {")
+            .Single(block => block.Contains(Module, StringComparison.Ordinal)).Split(';')[0];
+
+        var configuration = Load(temporaryConfiguration, printed
+            .Replace("/etc/grainkeeper/zookeeper.keytab", "KEYTAB", StringComparison.Ordinal)
+            .Replace("zk1.example.com", "host.example.com", StringComparison.Ordinal));
+
+        Assert.Equal(
+            new KerberosSettings(Principal, Path.Combine(temporaryConfiguration.Directory, "keytab"), false, false),
+            configuration.Clients.Sasl!.Kerberos);
+    }
+
     private static ServerConfiguration Load(TemporaryConfiguration temporaryConfiguration, string modules)
     {
         var (jaas, keytab) = (Path.Combine(temporaryConfiguration.Directory, "jaas.conf"), Path.Combine(temporaryConfiguration.Directory, "keytab"));

@@ -33,6 +33,20 @@ public sealed class SaslTests
     }
 
     [Fact]
+    public void Users_of_the_manuals_JAAS_file_can_authenticate()
+    {
+        using var temporaryConfiguration = TemporaryConfiguration.With("sasl.jaasFile=${DIR}/jaas.conf\n");
+        var printed = Repository.Read("docs/use/security.md").Split("\n\n")
+            .Single(block => block.Contains("DigestLoginModule", StringComparison.Ordinal));
+
+        var configuration = Load(temporaryConfiguration, printed);
+
+        Assert.Equal(
+            ["kafka", "super"],
+            ProvenBy(configuration, ("kafka", "another"), ("super", "a-password"), ("kafka", "a-password")));
+    }
+
+    [Fact]
     public void JAAS_section_and_super_user_password_are_configurable()
     {
         using var temporaryConfiguration = TemporaryConfiguration.With("sasl.jaasFile=${DIR}/jaas.conf\nzookeeper.sasl.serverconfig=Other\n");
