@@ -93,7 +93,7 @@ public sealed class MySqlAdmissionTests(ShopDatabases shop, GrainKeeperTestServe
         await using (var program = new MySqlConnection(text))
         {
             await program.OpenAsync();
-            var database = await XaDatabase.ReadForRecoveryAsync(program, default);
+            var database = await XaDatabase.ReadForRecoveryAsync(program, isForList: true, default);
             await program.ExecuteAsync(
                 $"XA START {database.XidOf(branch)}; INSERT INTO taken VALUES (1); {database.Prepare(branch)}");
         }

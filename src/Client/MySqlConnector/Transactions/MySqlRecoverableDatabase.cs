@@ -48,7 +48,8 @@ internal sealed class MySqlRecoverableDatabase(MySqlConnection original) : IReco
                 .Select(b => (b, Stopwatch.GetElapsedTime(_listed[b].Since, now)));
             return new PreparedTransactions(database.Id, [.. found]) { Server = database.Server };
         },
-        cancellationToken);
+        cancellationToken,
+        isForList: true);
 
     public Task CommitAsync(string branch, CancellationToken cancellationToken) =>
         FinishAsync("COMMIT", branch, cancellationToken);
@@ -175,7 +176,9 @@ internal sealed class MySqlRecoverableDatabase(MySqlConnection original) : IReco
     }
 
     private async Task<T> UseAsync<T>(
-        Func<MySqlConnection, XaDatabase, CancellationToken, Task<T>> use, CancellationToken cancellationToken)
+        Func<MySqlConnection, XaDatabase, CancellationToken, Task<T>> use,
+        CancellationToken cancellationToken,
+        bool isForList = false)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         try
@@ -190,7 +193,8 @@ internal sealed class MySqlRecoverableDatabase(MySqlConnection original) : IReco
 
             // Read the database each time, because a failover can make its server a replica.
             limit.CancelAfter(Limit);
-            var database = await XaDatabase.ReadForRecoveryAsync(_connection, limit.Token).ConfigureAwait(false);
+            var database = await XaDatabase.ReadForRecoveryAsync(_connection, isForList, limit.Token)
+                .ConfigureAwait(false);
             return (RequiredId ?? database.Id) == database.Id
                 ? await use(_connection, database, limit.Token).ConfigureAwait(false)
                 : throw new InvalidOperationException("a new connection reaches another database");

@@ -90,13 +90,15 @@ internal sealed class XaDatabase
     }
 
     /// <summary>
-    /// Like <see cref="ReadAsync"/>, for any version. Creates missing tables only if a branch is prepared, because
-    /// EF Core's EnsureCreated does nothing in a database with a table.
+    /// Like <see cref="ReadAsync"/>, for any version. A list creates missing tables only if a branch is prepared,
+    /// because EF Core's EnsureCreated does nothing in a database with a table.
     /// </summary>
-    public static async Task<XaDatabase> ReadForRecoveryAsync(MySqlConnection connection, CancellationToken token)
+    public static async Task<XaDatabase> ReadForRecoveryAsync(
+        MySqlConnection connection, bool isForList, CancellationToken token)
     {
         var database = await ReadAsItIsAsync(connection, token).ConfigureAwait(false);
-        return database.HasTables || await database.ListAsync(connection, token).ConfigureAwait(false) is []
+        return database.HasTables
+            || (isForList && await database.ListAsync(connection, token).ConfigureAwait(false) is [])
             ? database
             : await CreateTablesAsync(connection, token).ConfigureAwait(false);
     }
