@@ -126,7 +126,8 @@ public sealed class JoinedStatementTests(ShopDatabases shop, GrainKeeperTestServ
     {
         await using var service = new ConfiguredService(shop, server, isMySql: false);
         var source = service.Postgres(string.Empty, builder => builder.ConfigureTracing(tracing => tracing
-            .ConfigureCopyOperationSpanNameProvider(_ => "export").ConfigureCommandSpanNameProvider(_ => "COPY rows")));
+            .ConfigureCopyOperationSpanNameProvider(_ => "export")
+            .ConfigureCommandSpanNameProvider(_ => isOwn ? null : "COPY rows")));
         await service.StartAsync(() => source, async database =>
         {
             await database.OpenConnectionAsync();
