@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Transactions;
 
 namespace GrainKeeper.Client.Tests.Transactions;

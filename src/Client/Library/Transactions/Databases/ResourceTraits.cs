@@ -1,4 +1,5 @@
 using System.Data.Common;
+using GrainKeeper.Client.Recipes;
 
 namespace GrainKeeper.Client.Transactions;
 

@@ -1,11 +1,6 @@
-namespace GrainKeeper.Client.Transactions;
+using GrainKeeper.Client.Recipes;
 
-/// <summary>Decides how a database quotes text, and what it takes for a comment.</summary>
-internal enum SqlDialect
-{
-    Postgres,
-    MySql,
-}
+namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
 /// Finds SQL that changes a setting of its session: a statement <c>SET</c>, or a call of <c>set_config</c>. It skips
