@@ -53,6 +53,10 @@ public sealed class TestedLibraryTests(ShopDatabases shop, GrainKeeperTestServer
     [InlineData("MySqlConnector", "work")]
     [InlineData("MySqlConnector", "branch")]
     [InlineData("MySqlConnector", "context")]
+    [InlineData("EF Core", "context")]
+    [InlineData("EF Core", "plain context")]
+    [InlineData("EF Core", "named context")]
+    [InlineData("EF Core", "context of a branch")]
     public async Task Later_major_version_is_refused_and_a_later_minor_version_commits(string name, string way)
     {
         await using var service = ServiceFor(name);
@@ -74,6 +78,7 @@ public sealed class TestedLibraryTests(ShopDatabases shop, GrainKeeperTestServer
     [Theory]
     [InlineData("Npgsql")]
     [InlineData("MySqlConnector")]
+    [InlineData("EF Core")]
     public async Task Host_with_a_joining_endpoint_does_not_start(string name)
     {
         await using var service = ServiceFor(name);
