@@ -173,7 +173,8 @@ internal sealed partial class RequestPreparer
         {
             if ((uint)node.Parent.CVersion >= LockNumberLimit && !TryNumberLockEntry(ref node, request))
             {
-                return ErrorCode.QuotaExceeded;
+                // QuotaExceeded is unknown to older versions of kazoo, and would end their connection's thread.
+                return ErrorCode.SystemError;
             }
 
             node.Path = SequentialNodeName.Append(node.Path.Span, node.Parent.CVersion);

@@ -133,6 +133,34 @@ public sealed class CoordinationTests : RecipeTest
         await using var held = await SoonAsync(reading);
     }
 
+    [Theory]
+    [InlineData(0)]
+    [InlineData(128)]
+    public async Task Lock_that_is_never_free_passes_on_across_the_overflow_with_rising_tokens(int cachedReplies)
+    {
+        Replica.ReplyCacheSize = cachedReplies;
+        var client = await ConnectAsync(LoopbackReplica.Options() with { MaxWritesInFlight = cachedReplies });
+        var (report, names) = (new DistributedLock(client, "/l"), new List<string>());
+        await client.CreateAsync("/l");
+        await client.RaiseSequenceAsync("/l", 1_999_999_999, CancellationToken.None);
+        var held = await report.AcquireAsync();
+        await client.RaiseSequenceAsync("/l", int.MaxValue, CancellationToken.None);
+
+        foreach (var isFree in new[] { false, false, true })
+        {
+            var (token, next) = (held.FencingToken, isFree ? null : report.AcquireAsync());
+            await Eventually.Is(() => isFree || Replica.Status.Ephemerals == 2, "a waiter");
+            await client.SyncAsync();
+            Assert.False(next?.IsCompleted ?? false);
+            await held.DisposeAsync();
+            held = await SoonAsync(next ?? report.AcquireAsync());
+            Assert.True(held.FencingToken > token);
+            names.Add(held.Path.Split("-lock-")[1]);
+        }
+
+        Assert.Equal(["2147483647", "-2147483648", "0000000000"], names);
+    }
+
     [Fact]
     public async Task Members_of_a_double_barrier_enter_and_leave_together()
     {

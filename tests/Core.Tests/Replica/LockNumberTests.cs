@@ -55,10 +55,10 @@ public class LockNumberTests
         _foreign.Create("/l/" + holder);
         Raise(int.MaxValue);
 
-        Assert.Equal(ErrorCode.QuotaExceeded, Enter("k__lock__"));
+        Assert.Equal(ErrorCode.SystemError, Enter("k__lock__"));
         string[] entries = [EnterOwn(1), EnterOwn(2)];
         Assert.Equal(["/l/_c_2-lock-2147483647", "/l/_c_2-lock--2147483648"], entries);
-        Assert.Equal(ErrorCode.QuotaExceeded, Enter("_c_3-lock-"));
+        Assert.Equal(ErrorCode.SystemError, Enter("_c_3-lock-"));
 
         foreach (var entry in entries.Append("/l/" + holder))
         {

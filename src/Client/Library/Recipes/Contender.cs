@@ -120,6 +120,12 @@ internal sealed class Contender(RecipeCall call, string parent, string kind = "l
                 // The leader frees the reserve soon after each release.
                 await (_refusals++ == 0 ? Task.CompletedTask : call.BackOffAsync());
             }
+            catch (GrainKeeperException e)
+                when (e.Code == ErrorCode.SystemError && _refusals == 0 && call.Session.Options.MaxWritesInFlight == 0)
+            {
+                // Without cached replies, only a conditional create shows that this client orders overflowed numbers.
+                _refusals++;
+            }
             catch (GrainKeeperException e) when (call.MayRetry(e))
             {
                 // A try would take its own earlier entry for a holder.
