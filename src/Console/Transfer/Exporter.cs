@@ -3,7 +3,6 @@ using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Sessions;
 using GrainKeeper.Common.AtomicCommit.Programs;
-using GrainKeeper.Console.Commands;
 using GrainKeeper.Core.Tree;
 
 namespace GrainKeeper.Console.Transfer;
