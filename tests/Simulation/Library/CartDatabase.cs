@@ -1,6 +1,7 @@
 using System.Data;
 using System.Data.Common;
 using System.Diagnostics.CodeAnalysis;
+using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Transactions;
 
 namespace GrainKeeper.Simulation.Library;
@@ -225,6 +226,8 @@ internal sealed class CartConnection : DbConnection
         public bool IsBranch => true;
 
         public string? Reset => null;
+
+        public SqlDialect Dialect => SqlDialect.Postgres;
 
         public bool MayHaveCommitted => false;
 
