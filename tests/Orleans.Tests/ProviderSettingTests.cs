@@ -147,6 +147,7 @@ public sealed class ProviderSettingTests(GrainKeeperFixture fixture)
     [Theory]
     [InlineData($"{Clustering}Credentials:0={Password}", $"Credentials has no effect here: move it into {Clustering}C")]
     [InlineData($"{States}Servers=localhost:2", $"{States}Servers has no effect here: move it into {States}Client")]
+    [InlineData($"{States}Client:Servers=localhost:1 {States}Client:RenewSession=false", "always renews its session")]
     [InlineData($"{States}tlsTrustFile=ca.pem", $"{States}TlsTrustFile has no effect here")]
     [InlineData($"{Clustering}Client:Root=/other", "Client:Root has no effect here: move it into Orleans:Clustering")]
     [InlineData($"{States}Client:DeleteStateOnClear=true", "Client:DeleteStateOnClear has no effect here")]

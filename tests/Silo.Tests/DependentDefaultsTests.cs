@@ -70,6 +70,7 @@ public sealed class DependentDefaultsTests : IDisposable
     [InlineData("server.1=a:11:12;localhost:2181", Gateway, "only on loopback", "server.1=[::1]:1:2;[::1]:3")]
     [InlineData("server.1=0.0.0.0:11:12;127.0.0.1:2181", Gateway, "only on loopback", "server.1=0.0.0.0:11:12")]
     [InlineData("clientPort=2181 clientPortAddress=127.0.0.1", Gateway, "machines", "clientPortAddress=10.1.2.3")]
+    [InlineData("server.1=[::1]:1:2;[::1]:3 quorumListenOnAllIPs=true", Gateway, "machines", "quorumListenOnAllIPs=no")]
     [InlineData("db.autocreate=never", "db.autocreate", "write one of these words", "db.autocreate=no")]
     [InlineData("datadir.autocreate=false dataDir=DIR/missing", "dataDir", "mount its volume", "dataDir=DIR")]
     [InlineData("datadir.autocreate=false dataDir=DIR dataLogDir=DIR/logs", "dataLogDir", "mount", "dataLogDir=DIR")]

@@ -107,6 +107,13 @@ internal sealed class SharedClients(IServiceProvider services, IEnumerable<Regis
                 + ": remove the settings to keep your present states, or put them where the servers are set");
         }
 
+        if (!options.Client.RenewSession)
+        {
+            throw new OrleansConfigurationException(
+                $"Client.RenewSession of {options.Label} has no effect, because a provider always renews its session: "
+                + "remove the setting");
+        }
+
         var registered = services.GetRequiredService<IOptionsMonitor<GrainKeeperClientSettings>>();
         if (!string.IsNullOrEmpty(options.ServiceKey))
         {

@@ -60,12 +60,14 @@ internal static class EnsembleKeys
         ],
         Read);
 
+    public static readonly BooleanKey ListenOnAll = KeyFactories.Server.Switch(
+        "quorumListenOnAllIPs", c => c.ListenOnAllAddresses, "silo and gateway ports listen on all addresses",
+        (c, on) => c with { ListenOnAllAddresses = on });
+
     public static readonly KeyTable Addresses = new(
         "Addresses between servers",
         [
-            KeyFactories.Server.Switch(
-                "quorumListenOnAllIPs", c => c.ListenOnAllAddresses, "silo and gateway ports listen on all addresses",
-                (c, on) => c with { ListenOnAllAddresses = on }),
+            ListenOnAll,
             KeyFactories.Server.Switch(
                 "gateway.followClientPort", c => c.GatewayFollowsClientPort,
                 "without server lines, the gateway listens on all addresses if `clientPort` does",
