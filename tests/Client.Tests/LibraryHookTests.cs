@@ -19,7 +19,7 @@ public sealed class LibraryHookTests
         var error = Assert.Throws<NotSupportedException>(
             () => RollbackObserver.RequireSupport(hasLogger, logsRollback));
 
-        Assert.EndsWith("use MySqlConnector 2.6, upgrade GrainKeeper, or call EnlistAsync", error.Message);
+        Assert.EndsWith("use MySqlConnector 2.6, or upgrade GrainKeeper", error.Message);
     }
 
     [Theory]

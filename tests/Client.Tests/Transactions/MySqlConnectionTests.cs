@@ -90,6 +90,26 @@ public sealed class MySqlConnectionTests(ShopDatabases shop) : RecipeTest
         Assert.False(await _server.IsTakenAsync(_order));
     }
 
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Connection_cannot_be_reset_until_its_transaction_has_ended(bool commits)
+    {
+        await using var stock = _server.Stock.CreateConnection();
+        await using (var transaction = Begin(await ConnectAsync()))
+        {
+            await transaction.EnlistAsync(stock);
+            var error = await Assert.ThrowsAsync<InvalidOperationException>(
+                () => stock.ResetConnectionAsync().AsTask());
+            Assert.EndsWith("before or after the transaction", error.Message, StringComparison.Ordinal);
+            await TakeAsync(stock, _order);
+            await (commits ? transaction.CommitAsync() : Task.CompletedTask);
+        }
+
+        await stock.ResetConnectionAsync();
+        Assert.Equal(commits, await _server.IsTakenAsync(_order));
+    }
+
     [Fact]
     public async Task Prepared_branch_commits_although_the_program_cancels_and_the_pool_reuses_its_connection()
     {

@@ -6,15 +6,8 @@ namespace GrainKeeper.Client.Transactions;
 /// <summary><see cref="IDatabaseDriver"/> finds this class by its name.</summary>
 internal sealed class MySqlDriver : IDatabaseDriver
 {
-    public async Task<DbTransaction?> EnlistAsync(DriverEnlistment request, CancellationToken token)
-    {
-        if (request.NeedsLocal)
-        {
-            RollbackObserver.RequireSupport();
-        }
-
-        return await MySqlTransactionExtensions.BeginAsync(request, token).ConfigureAwait(false);
-    }
+    public async Task<DbTransaction?> EnlistAsync(DriverEnlistment request, CancellationToken token) =>
+        await MySqlTransactionExtensions.BeginAsync(request, token).ConfigureAwait(false);
 
     public string SettingsOf(DbConnection connection)
     {

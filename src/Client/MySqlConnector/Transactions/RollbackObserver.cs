@@ -6,20 +6,21 @@ namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
 /// Reports that MySqlConnector is about to send <c>ROLLBACK</c> for a transaction object: the program rolls it back,
-/// disposes of it, or closes its connection. The class is sealed and has no event, but it logs this step.
+/// disposes of it, or closes its connection. A reset of the session rolls back too. The classes are sealed and have no
+/// events for these steps, but they log them.
 /// </summary>
-internal sealed class RollbackObserver(ILogger original, Action beforeRollback) : ILogger
+internal sealed class RollbackObserver(ILogger original, string step, Action beforeRollback) : ILogger
 {
     private const string RollingBack = "RollingBackTransaction";
-    private static readonly FieldInfo? _logger =
-        typeof(MySqlTransaction).GetField("m_logger", BindingFlags.Instance | BindingFlags.NonPublic);
+    private const string Resetting = "ResettingConnection";
+    private static readonly FieldInfo? _logger = LoggerOf(typeof(MySqlTransaction));
+    private static readonly FieldInfo? _connectionLogger = LoggerOf(typeof(MySqlConnection));
+    private static readonly bool _hasEvents = IsLogged(RollingBack) && IsLogged(Resetting);
 
-    // An event has the name of the method that logs it.
-    private static readonly MethodInfo? _event = Type.GetType("MySqlConnector.Logging.Log, MySqlConnector")
-        ?.GetMethod(RollingBack, BindingFlags.Static | BindingFlags.Public | BindingFlags.NonPublic);
+    private ILogger Original => original;
 
     /// <exception cref="NotSupportedException">This version of the driver lacks the logger or the event.</exception>
-    public static void RequireSupport() => RequireSupport(_logger?.FieldType == typeof(ILogger), _event is not null);
+    public static void RequireSupport() => RequireSupport(_logger is not null && _connectionLogger is not null, _hasEvents);
 
     /// <inheritdoc cref="RequireSupport()"/>
     public static void RequireSupport(bool hasLogger, bool logsRollback)
@@ -27,14 +28,18 @@ internal sealed class RollbackObserver(ILogger original, Action beforeRollback) 
         if (!hasLogger || !logsRollback)
         {
             throw new NotSupportedException(
-                "with this version of MySqlConnector, GrainKeeper cannot notice the rollback of a MySqlTransaction: "
-                + "use MySqlConnector 2.6, upgrade GrainKeeper, or call EnlistAsync");
+                "with this version of MySqlConnector, GrainKeeper cannot notice a rollback or a reset: use "
+                + "MySqlConnector 2.6, or upgrade GrainKeeper");
         }
     }
 
     /// <summary>Observes an object. Call <see cref="RequireSupport()"/> first.</summary>
     public static void Attach(MySqlTransaction transaction, Action beforeRollback) =>
-        _logger!.SetValue(transaction, new RollbackObserver((ILogger)_logger.GetValue(transaction)!, beforeRollback));
+        Attach(_logger!, transaction, RollingBack, beforeRollback);
+
+    /// <summary>Observes <c>ResetConnectionAsync</c>, in the place of the connection's earlier observer.</summary>
+    public static void Attach(MySqlConnection connection, Action beforeReset) =>
+        Attach(_connectionLogger!, connection, Resetting, beforeReset);
 
     public IDisposable? BeginScope<TState>(TState state)
         where TState : notnull => original.BeginScope(state);
@@ -53,9 +58,23 @@ internal sealed class RollbackObserver(ILogger original, Action beforeRollback) 
             original.Log(logLevel, eventId, state, exception, formatter);
         }
 
-        if (eventId.Name == RollingBack)
+        if (eventId.Name == step)
         {
             beforeRollback();
         }
+    }
+
+    private static FieldInfo? LoggerOf(Type type) =>
+        type.GetField("m_logger", BindingFlags.Instance | BindingFlags.NonPublic) is { } field
+        && field.FieldType == typeof(ILogger) ? field : null;
+
+    // An event has the name of the method that logs it.
+    private static bool IsLogged(string step) => Type.GetType("MySqlConnector.Logging.Log, MySqlConnector")
+        ?.GetMethod(step, BindingFlags.Static | BindingFlags.Public | BindingFlags.NonPublic) is not null;
+
+    private static void Attach(FieldInfo field, object owner, string step, Action before)
+    {
+        var logger = (ILogger)field.GetValue(owner)!;
+        field.SetValue(owner, new RollbackObserver((logger as RollbackObserver)?.Original ?? logger, step, before));
     }
 }
