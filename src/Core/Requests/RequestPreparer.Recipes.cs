@@ -16,6 +16,12 @@ internal sealed partial class RequestPreparer
     /// </summary>
     private const uint LockNumberLimit = 2_000_000_000;
 
+    /// <summary>
+    /// From this number on, an occupied queue admits no entry, so that it drains. If the numbers wrapped to 0, kazoo
+    /// would be admitted again, and would ignore holders with short negative numbers.
+    /// </summary>
+    private const uint LockDrainNumber = 4_000_000_000;
+
     /// <summary>The placeholder in a reserve that the last prepared request leaves unused; or empty.</summary>
     public ReadOnlyMemory<byte> ReleasedInReserve { get; private set; }
 
@@ -110,7 +116,7 @@ internal sealed partial class RequestPreparer
     /// negative one would overtake the holder. The numbers of a lock therefore restart when its queue is empty. The
     /// transaction contains the parent's new number, so a replica needs no such rule. Other nodes keep counting.
     /// </summary>
-    /// <returns>False if the queue is occupied, and the client may not compare numbers by their differences.</returns>
+    /// <returns>False if the entry must be refused until the queue is empty.</returns>
     private bool TryNumberLockEntry(ref NewNode node, in WriteRequest request)
     {
         // Curator gives its prefix to persistent nodes too, such as items. Only kazoo has persistent entries.
@@ -128,7 +134,8 @@ internal sealed partial class RequestPreparer
             return true;
         }
 
-        return request.CachesReply || request.IsConditional;
+        // Only GrainKeeper's client compares numbers by their differences.
+        return (request.CachesReply || request.IsConditional) && (uint)node.Parent.CVersion < LockDrainNumber;
     }
 
     /// <summary>Whether a change exceeds a hard quota, with the reserve of <see cref="ReservePolicy"/>.</summary>

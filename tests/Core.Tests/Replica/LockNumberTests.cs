@@ -74,6 +74,23 @@ public class LockNumberTests
             own.Write(number, OpCode.Create, Frames.Create("/l/_c_2-lock-", flags: Ephemeral))!.Path;
     }
 
+    [Fact]
+    public void Lock_that_is_never_free_drains_before_its_numbers_wrap()
+    {
+        var own = new TestClient(_ensemble.Follower, keptResults: 8).Connect();
+        var create = Frames.Create("/l/_c_2-lock-", flags: Ephemeral);
+        _foreign.Create("/l/_c_1-lock--294967300");
+        Raise(unchecked((int)3_999_999_999));
+
+        var last = own.Write(1, OpCode.Create, create)!.Path;
+        Assert.Equal("/l/_c_2-lock--294967297", last);
+        Assert.Equal(ErrorCode.SystemError, own.Write(2, OpCode.Create, create)!.Error);
+
+        Assert.Equal(ErrorCode.Ok, _foreign.Error(OpCode.Delete, Frames.PathVersion("/l/_c_1-lock--294967300")));
+        Assert.Equal(ErrorCode.Ok, _foreign.Error(OpCode.Delete, Frames.PathVersion(last)));
+        Assert.Equal("/l/_c_2-lock-0000000000", own.Write(3, OpCode.Create, create)!.Path);
+    }
+
     private void Raise(int number)
     {
         var create = Frames.Bytes(w =>
