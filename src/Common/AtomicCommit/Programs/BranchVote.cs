@@ -74,6 +74,9 @@ internal enum VoteRefusal
     /// <summary>The service has another open branch for this caller.</summary>
     Misdirected,
 
+    /// <summary>A call below an open branch has missed another. See <see cref="VoteLedger.HasUnseenCall"/>.</summary>
+    Unseen,
+
     /// <summary>The call that contains them has ended.</summary>
     AfterCall,
 

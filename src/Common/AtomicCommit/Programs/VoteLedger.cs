@@ -7,9 +7,11 @@ namespace GrainKeeper.Common.AtomicCommit.Programs;
 /// </summary>
 internal sealed class VoteLedger
 {
+    private const int OwnRequest = -1;
     private readonly List<BranchVote> _counted = [];
     private readonly List<BranchVote> _countedCalls = [];
     private readonly List<string> _dropped = [];
+    private string[] _ownKeys = [];
     private bool _isClosed;
 
     /// <summary>The requests, and the calls of open branches.</summary>
@@ -114,15 +116,8 @@ internal sealed class VoteLedger
     /// <param name="ownKeys">The keys of the caller's own connections, which count as one more request.</param>
     public bool HasUnseenCall(IEnumerable<string> ownKeys)
     {
-        const int Own = -1;
-        var prepared = _counted.SelectMany(vote => vote.FindUses().Where(use => use.Follows)
-            .Select(use => (use.Key, vote.Request, IsOpen: false)));
-        var open = _countedCalls.Select(vote => (vote.Call!.Key, vote.Request, IsOpen: true));
-
-        // The calls of an open branch see each other.
-        return ownKeys.Select(key => (Key: key, Request: Own, IsOpen: false)).Concat(prepared).Concat(open)
-            .GroupBy(use => use.Key)
-            .Any(uses => uses.Any(use => !use.IsOpen) && uses.Any(use => use.Request != uses.First().Request));
+        _ownKeys = [.. ownKeys];
+        return HasConflict();
     }
 
     /// <summary>Checks the votes with which an open branch has prepared. All but the first must be verified.</summary>
@@ -137,8 +132,10 @@ internal sealed class VoteLedger
             return VoteRefusal.TooMany;
         }
 
-        _counted.AddRange(votes);
-        return null;
+        // The open branch has compared the calls below it with each other, so here they count as one request.
+        var request = OwnRequest - 1 - _counted.Count;
+        _counted.AddRange(votes.Select(vote => vote with { Request = request }));
+        return votes.Count > 1 && HasConflict() ? VoteRefusal.Unseen : null;
     }
 
     /// <summary>
@@ -150,6 +147,18 @@ internal sealed class VoteLedger
         string[] records = _dropped is [] ? [] : [.. _dropped.Distinct()];
         _dropped.Clear();
         return records;
+    }
+
+    private bool HasConflict()
+    {
+        var prepared = _counted.Where(vote => !Calls.Known.Contains(vote.Record)).SelectMany(vote => vote.FindUses()
+            .Where(use => use.Follows).Select(use => (use.Key, vote.Request, IsOpen: false)));
+        var open = _countedCalls.Select(vote => (vote.Call!.Key, vote.Request, IsOpen: true));
+
+        // The calls of an open branch see each other.
+        return _ownKeys.Select(key => (Key: key, Request: OwnRequest, IsOpen: false)).Concat(prepared).Concat(open)
+            .GroupBy(use => use.Key)
+            .Any(uses => uses.Any(use => !use.IsOpen) && uses.Any(use => use.Request != uses.First().Request));
     }
 
     private VoteRefusal? Add(CallVotes call, IReadOnlyList<BranchVote> votes)

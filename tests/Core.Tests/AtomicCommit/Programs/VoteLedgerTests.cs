@@ -6,6 +6,7 @@ namespace GrainKeeper.Core.Tests.AtomicCommit.Programs;
 public sealed class VoteLedgerTests
 {
     private readonly VoteLedger _ledger = new();
+    private int _branches;
 
     [Fact]
     public void Votes_count_when_their_call_returns_and_are_dropped_when_it_fails()
@@ -195,29 +196,48 @@ public sealed class VoteLedgerTests
     [InlineData("stock/orleans:a;stock/orleans:a", "", false)]
     public void Two_requests_must_not_use_a_database_of_one_service_unseen(string requests, string own, bool isUnseen)
     {
-        var branches = 0;
         foreach (var (index, request) in requests.Split(';').Index())
         {
             Assert.Null(_ledger.Count([.. request.Split(',').Select(each => VoteOf(each, index + 1))]));
         }
 
         Assert.Equal(isUnseen, _ledger.HasUnseenCall(own is "" ? [] : [KeyOf(own)]));
+    }
 
-        static string KeyOf(string use) => OpenCall.KeyOf(use.Split('/')[0], use.Split('/')[1]);
-
-        BranchVote VoteOf(string text, int request)
+    [Theory]
+    [InlineData("stock/1", true)]
+    [InlineData("shop/1", true)]
+    [InlineData("stock/1!", false)]
+    [InlineData("stock/2,stock/2", false)]
+    public void Calls_below_an_open_branch_are_compared_when_it_prepares(string below, bool isUnseen)
+    {
+        foreach (var (index, use) in "cart/1~;cart/1~;stock/1".Split(';').Index())
         {
-            var use = text.TrimEnd('!', '~');
-            var record = new EnlistedTransactionRecord
-            {
-                Program = use.Split('/')[0],
-                Databases = [new("name", use.Split('/')[1])],
-                Follows = !text.EndsWith('!'),
-            };
-            return text.EndsWith('~')
-                ? new("open", []) { Request = request, Call = new(KeyOf(use), request) }
-                : new($"branch-{++branches}", record.Encode()) { Request = request };
+            var call = _ledger.Begin(null)!;
+            Assert.Equal((null, null), (_ledger.Receive(call, [VoteOf(use, index + 1)], []), _ledger.Return(call)));
         }
+
+        Assert.False(_ledger.HasUnseenCall([KeyOf("shop/1")]));
+        var refusal = _ledger.CountPrepared(
+            [VoteOf("cart/1", 0) with { Record = "open" }, .. below.Split(',').Select(use => VoteOf(use, 0))]);
+
+        Assert.Equal(isUnseen ? VoteRefusal.Unseen : null, refusal);
+    }
+
+    private static string KeyOf(string use) => OpenCall.KeyOf(use.Split('/')[0], use.Split('/')[1]);
+
+    private BranchVote VoteOf(string text, int request)
+    {
+        var use = text.TrimEnd('!', '~');
+        var record = new EnlistedTransactionRecord
+        {
+            Program = use.Split('/')[0],
+            Databases = [new("name", use.Split('/')[1])],
+            Follows = !text.EndsWith('!'),
+        };
+        return text.EndsWith('~')
+            ? new("open", []) { Request = request, Call = new(KeyOf(use), request) }
+            : new($"branch-{++_branches}", record.Encode()) { Request = request };
     }
 
     private BranchVote[] Response(string text) =>

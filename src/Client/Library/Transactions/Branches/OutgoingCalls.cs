@@ -255,6 +255,7 @@ internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationT
                 VoteRefusal.AfterCall => new InvalidOperationException(
                     "the response has arrived after its call: await all requests in the call"),
                 VoteRefusal.Misdirected => new JoinFailedException(JoinFailure.Misdirected),
+                VoteRefusal.Unseen => new JoinFailedException(JoinFailure.Separate),
                 VoteRefusal.TooMany => BranchVote.TooMany(),
                 _ => BranchVote.Malformed(),
             };
