@@ -106,7 +106,7 @@ public sealed class JoinedOpeningTests(ShopDatabases shop, GrainKeeperTestServer
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
-    public async Task Context_that_changes_its_data_source_gets_another_session(bool isMySql)
+    public async Task Context_that_changes_only_its_data_source_is_refused(bool isMySql)
     {
         await using var service = Create(isMySql);
         var sources = Array.ConvertAll(["a", "b"], (string tenant) => isMySql
@@ -119,7 +119,7 @@ public sealed class JoinedOpeningTests(ShopDatabases shop, GrainKeeperTestServer
             return first + await service.ReadTenantAsync(database);
         });
 
-        await service.ExpectAsync("ab");
+        await service.ExpectRefusalAsync(SameSource, "ab");
     }
 
     [Fact]

@@ -65,7 +65,7 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
     public async Task<LentConnection> LendAsync(
         INamedContext context, DbConnection own, object? source, IsolationLevel isolation, CancellationToken token)
     {
-        var settings = (DriverEnlistment.SettingsOf(own), source);
+        var settings = (Text: DriverEnlistment.SettingsOf(own), source);
         lock (_lock)
         {
             var fitting = _all.OfType<LentConnection>().Where(each => each.Settings == settings).ToList();
@@ -73,6 +73,17 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
             {
                 known.User = context;
                 return known;
+            }
+
+            // Either may choose a tenant, so they cannot share a session. But a second one could miss the first's rows.
+            if (_all.OfType<LentConnection>().Any(each =>
+                each.Settings.Text == settings.Text && (each.User is null || each.User == context)))
+            {
+                var refusal = new InvalidOperationException(
+                    "an earlier context or call of the transaction has the same connection string, but another data "
+                    + "source, so this one could miss its rows: use the same data source in all calls and contexts. If "
+                    + "they need not see each other, give each source its own Application Name");
+                throw AmbientWork.Current?.Refuse(refusal) ?? refusal;
             }
         }
 
@@ -121,8 +132,8 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
     /// <summary>Returns the exception for a second connection of a caller's open branches to one database.</summary>
     public static InvalidOperationException JoinedInAnotherWay() => new(
         "an earlier call or another context has joined the same database in another way, so this one would not see "
-        + "its rows: with Continues, use one connection string and one context for a database in each call, the same "
-        + "data source in all calls, and only the attribute or only JoinTransactionAsync");
+        + "its rows: with Continues, use one connection string and one context for a database in each call, and only "
+        + "the attribute or only JoinTransactionAsync");
 
     /// <summary>Runs a statement of the branch itself on all connections, between the calls of its work.</summary>
     public Task ExecuteAsync(string statement) => ForAllAsync(each => each.ExecuteAsync(statement));
