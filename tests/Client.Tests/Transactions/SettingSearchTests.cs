@@ -62,6 +62,8 @@ public sealed class SettingSearchTests
     [InlineData("DO $$ BEGIN IF true THEN EXECUTE 'SET ROLE ' || 'a'; END IF; END $$", true, true)]
     [InlineData("DO 'BEGIN PERFORM ''--''; SET ROLE a; END'", true, true)]
     [InlineData("DO $$ BEGIN UPDATE line SET item = 'paid; set aside'; END $$", false, true)]
+    [InlineData("DO $$ BEGIN EXECUTE 'UPDATE ' || quote_ident('t') || ' SET n = 1'; END $$", false, false)]
+    [InlineData("DO $$ BEGIN EXECUTE 'SELECT 1; ' || 'SET ROLE a'; END $$", true, true)]
     [InlineData("PREPARE s FROM 'SET @a = 1'; EXECUTE s", true, true)]
     [InlineData("DO 1; SELECT 'paid; set aside'", false, false)]
     public void Only_a_setting_that_outlasts_its_statement_counts(string sql, bool inPostgres, bool inMySql) =>

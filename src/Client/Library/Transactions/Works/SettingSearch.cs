@@ -59,16 +59,20 @@ internal ref struct SettingSearch
 
     private static bool IsLetter(char c) => char.IsAsciiLetterOrDigit(c) || c is '_' or > '\x7f';
 
-    private bool Run()
+    /// <param name="isFirst">Whether the text begins with a statement, instead of continuing one.</param>
+    private bool Run(bool isFirst = true)
     {
-        var (isFound, isFirst, runsText) = (false, true, false);
+        var (isFound, runsText, continues) = (false, false, false);
         for (var token = Next(out var text); !token.IsEmpty; token = Next(out text))
         {
             // These statements run their literals.
             runsText = token is not ";" && (runsText || (isFirst && Is(token, "DO", "EXECUTE", "PREPARE")));
             isFound |= (isFirst && Is(token, "SET") && Lasts())
                 || (Is(token, "set_config") && Peek() is "(")
-                || (runsText && !text.IsEmpty && FindsIn(text, token[^1]));
+                || (runsText && !text.IsEmpty && FindsIn(text, token[^1], !continues));
+
+            // A later literal is appended to the earlier ones, or is their argument.
+            continues = runsText && (text.IsEmpty ? continues : !text.TrimEnd().EndsWith(';'));
 
             // The words precede a statement in a block, or in SET STATEMENT.
             isFirst = token is ";" || Is(token, "BEGIN", "ATOMIC", "THEN", "ELSE", "LOOP", "FOR");
@@ -77,12 +81,12 @@ internal ref struct SettingSearch
         return isFound;
     }
 
-    private readonly bool FindsIn(ReadOnlySpan<char> text, char quote)
+    private readonly bool FindsIn(ReadOnlySpan<char> text, char quote, bool isFirst)
     {
         var sql = quote == '$'
             ? text
             : text.ToString().Replace($"{quote}{quote}", $"{quote}", StringComparison.Ordinal);
-        return _depth == MaxDepth || new SettingSearch(sql, _isMySql, _escaping, _depth + 1).Run();
+        return _depth == MaxDepth || new SettingSearch(sql, _isMySql, _escaping, _depth + 1).Run(isFirst);
     }
 
     /// <summary>Follows a <c>SET</c>. Returns whether that outlasts its statement and the commit.</summary>
