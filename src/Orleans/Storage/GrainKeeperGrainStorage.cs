@@ -1,4 +1,5 @@
 using GrainKeeper.Common.Transactions;
+using GrainKeeper.Client.Transactions;
 using GrainKeeper.Orleans.Nodes;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;
@@ -56,6 +57,14 @@ internal sealed class GrainKeeperGrainStorage(
         var writer = WriterOf<T>(stateName, grainId);
         var data = Serialize(stateName, grainId, grainState.State, writer, nodes.MaxRequestSize);
         var key = EntryKey.Of(grainId, stateName);
+
+        // A JournaledGrain repeats a failed write for ever. So its event is stored, and then the work fails.
+        if (typeof(T).Namespace?.StartsWith("Orleans.EventSourcing.", StringComparison.Ordinal) == true
+            && AmbientWork.RefuseWrite($"the events of grain {grainId}") is not null)
+        {
+            AmbientWork.Leave();
+        }
+
         var written = grainState.ETag is null
             ? await _table.CreateAsync(key, data, writer)
             : EntryETag.Parse(grainState.ETag) is { } seen ? await _table.ReplaceAsync(key, seen, data, writer) : null;

@@ -52,6 +52,26 @@ public sealed class NodeWritesInWorkTests(GrainKeeperTestServer server) : IClass
     }
 
     [Fact]
+    public async Task Work_commits_an_earlier_transaction_only_separately()
+    {
+        await using var client = await GrainKeeperClient.ConnectAsync(server.ConnectString);
+        var earlier = (await client.Transactions.BeginAsync()).Tree("root", TreeOperation.CreateText("/earlier", "a"));
+        await using var transaction = await client.Transactions.BeginAsync();
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(
+            () => transaction.CallAsync(() => Record.ExceptionAsync(() => earlier.CommitAsync())));
+
+        Assert.StartsWith($"the commit of transaction {earlier.Id} would not", error.Message, StringComparison.Ordinal);
+        Assert.Null(await client.ExistsAsync("/earlier"));
+        await transaction.CallAsync(async () =>
+        {
+            using var separately = TransactionWork.Separately();
+            await earlier.CommitAsync();
+        });
+        Assert.Equal("a", await client.GetTextAsync("/earlier"));
+    }
+
+    [Fact]
     public async Task Work_may_read_release_a_lock_and_write_with_its_commit_while_other_flows_write()
     {
         await using var client = await GrainKeeperClient.ConnectAsync(server.ConnectString);
