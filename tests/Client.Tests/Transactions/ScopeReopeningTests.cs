@@ -46,6 +46,42 @@ public sealed class ScopeReopeningTests(ShopDatabases shop) : RecipeTest
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
+    public async Task Write_follows_the_scope_after_a_command_that_has_sent_nothing(bool completes)
+    {
+        var (client, order) = (await ConnectAsync(), shop.NextOrder());
+        await using var source = NpgsqlDataSource.Create(shop.Orders.ConnectionString + ";Password=secret");
+        await using var orders = source.CreateConnection();
+        await using var stock = shop.Stock.CreateConnection();
+        await DescribeAsync();
+        using (var scope = new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+        {
+            await client.Transactions.EnlistScopeAsync([orders, stock]);
+            await DescribeAsync();
+
+            await using var other = await source.OpenConnectionAsync();
+            await InsertAsync(other, "command", order);
+            await stock.ExecuteAsync($"INSERT INTO taken VALUES ({order})");
+            if (completes)
+            {
+                scope.Complete();
+            }
+        }
+
+        Assert.Equal(((completes, completes), 0), (await shop.FindAsync(order), await shop.CountPreparedAsync()));
+
+        // Once the statement is prepared, the driver knows its columns.
+        async Task DescribeAsync()
+        {
+            await using var own = await source.OpenConnectionAsync();
+            await using var command = new NpgsqlCommand("SELECT 1", own);
+            await command.PrepareAsync();
+            await (await command.ExecuteReaderAsync(System.Data.CommandBehavior.SchemaOnly)).DisposeAsync();
+        }
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
     public async Task Scope_commits_beside_a_connection_without_any_statement(bool isPassed)
     {
         var (client, order) = (await ConnectAsync(), shop.NextOrder());

@@ -86,8 +86,11 @@ internal sealed class PrependedStatements
     /// <summary>Whether the server has reported that a session has no transaction, and none was begun since.</summary>
     public static bool IsIdle(object session) => _idle!.Equals(_status!.GetValue(session));
 
+    /// <summary>Whether the server has not yet answered the BEGIN of a session.</summary>
+    public static bool IsPending(object session) => _pending!.Equals(_status!.GetValue(session));
+
     /// <summary>Whether Npgsql has discarded the BEGIN of an occupied session that has sent nothing since.</summary>
-    public static bool HasLostBegin(object session) => _pending!.Equals(_status!.GetValue(session))
+    public static bool HasLostBegin(object session) => IsPending(session)
         && ((byte[])Call(_unsent!, _buffer!.GetValue(session)!)).AsSpan().IndexOf("BEGIN"u8) < 0;
 
     /// <summary>Prepends a BEGIN in an occupied session that waits for no response.</summary>

@@ -27,6 +27,7 @@ internal sealed class ScopeSessions
         .GetType("Npgsql.VolatileResourceManager")?.GetField("_connector", Internal);
 
     private static readonly FieldInfo? _command = _session?.FieldType.GetField("_currentCommand", Internal);
+    private static readonly PropertyInfo? _connection = _session?.FieldType.GetProperty("Connection", Internal);
     private static readonly PropertyInfo? _state = _session?.FieldType.GetProperty("State", Internal);
     private static readonly object? _copying =
         _state?.PropertyType is { IsEnum: true } type && Enum.TryParse(type, "Copy", out var state) ? state : null;
@@ -59,6 +60,7 @@ internal sealed class ScopeSessions
         _manager is null ? "the enlistments of Transaction"
         : _session is null ? "VolatileResourceManager._connector"
         : _command is null ? "NpgsqlConnector._currentCommand"
+        : _connection?.PropertyType != typeof(NpgsqlConnection) ? "NpgsqlConnector.Connection"
         : _copying is null ? "NpgsqlConnector.State"
         : PrependedStatements.MissingHook;
 
@@ -94,6 +96,7 @@ internal sealed class ScopeSessions
                 {
                     BeginIfLost(session);
                     _used.Add(session);
+                    ObserveClosing(session);
                 }
             }
         }
@@ -122,6 +125,25 @@ internal sealed class ScopeSessions
                 && manager.GetType() == _session!.DeclaringType && _session.GetValue(manager) is { } session)
             {
                 yield return (manager, session);
+            }
+        }
+    }
+
+    // A command may send nothing, such as a prepared one with SchemaOnly. The closing then still discards the BEGIN.
+    private void ObserveClosing(object session)
+    {
+        var connection = (NpgsqlConnection?)_connection!.GetValue(session);
+        connection?.StateChange += Observe;
+
+        void Observe(object sender, System.Data.StateChangeEventArgs change)
+        {
+            if (change.CurrentState == System.Data.ConnectionState.Closed)
+            {
+                connection.StateChange -= Observe;
+                lock (_lock)
+                {
+                    _ = PrependedStatements.IsPending(session) && _used.Remove(session);
+                }
             }
         }
     }
