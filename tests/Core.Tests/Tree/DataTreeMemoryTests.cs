@@ -91,21 +91,21 @@ public class DataTreeMemoryTests(ITestOutputHelper output)
         var paths = Paths();
         var reserved = tree.ReservedBytes;
         var data = tree.DataBytes;
-        var before = GC.GetTotalMemory(forceFullCollection: true);
-        for (var round = 0; round < 3; round++)
+        var grown = MeasureGrowth(() =>
         {
-            for (var i = 0; i < Nodes / 4; i++)
+            for (var round = 0; round < 3; round++)
             {
-                tree.ApplyNext(TestTransactions.Delete(Encoding.UTF8.GetString(paths[i])));
-            }
+                for (var i = 0; i < Nodes / 4; i++)
+                {
+                    tree.ApplyNext(TestTransactions.Delete(Encoding.UTF8.GetString(paths[i])));
+                }
 
-            for (var i = 0; i < Nodes / 4; i++)
-            {
-                tree.ApplyNext(TestTransactions.Create(tree, Encoding.UTF8.GetString(paths[i]), new byte[128]));
+                for (var i = 0; i < Nodes / 4; i++)
+                {
+                    tree.ApplyNext(TestTransactions.Create(tree, Encoding.UTF8.GetString(paths[i]), new byte[128]));
+                }
             }
-        }
-
-        var grown = GC.GetTotalMemory(forceFullCollection: true) - before;
+        });
         Assert.Equal(reserved, tree.ReservedBytes);
         Assert.Equal(data, tree.DataBytes);
         Assert.InRange(grown, -5_000_000, 1_000_000);
@@ -189,6 +189,20 @@ public class DataTreeMemoryTests(ITestOutputHelper output)
         // A correct estimate reserves two entries of four bytes for each node. A wrong estimate may reserve at most eight times as much.
         var max = factor > 1 ? 64 : 9;
         Assert.InRange(prepared.ReservedBytes - plain.ReservedBytes, 0, (long)max * Nodes);
+    }
+
+    /// <summary>Repeats a run during which the process has released the memory of earlier tests.</summary>
+    private static long MeasureGrowth(Action run)
+    {
+        var grown = long.MinValue;
+        for (var attempt = 0; attempt < 3 && grown < -5_000_000; attempt++)
+        {
+            var before = GC.GetTotalMemory(forceFullCollection: true);
+            run();
+            grown = GC.GetTotalMemory(forceFullCollection: true) - before;
+        }
+
+        return grown;
     }
 
     private static List<byte[]> Slices(TreeStateReader reader)
