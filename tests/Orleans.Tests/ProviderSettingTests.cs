@@ -148,6 +148,8 @@ public sealed class ProviderSettingTests(GrainKeeperFixture fixture)
     [InlineData($"{Clustering}Credentials:0={Password}", $"Credentials has no effect here: move it into {Clustering}C")]
     [InlineData($"{States}Servers=localhost:2", $"{States}Servers has no effect here: move it into {States}Client")]
     [InlineData($"{States}Client:Servers=localhost:1 {States}Client:RenewSession=false", "always renews its session")]
+    [InlineData("GrainKeeper:Acl=auth::cdrwa", "GrainKeeper:Acl has no effect on ")]
+    [InlineData("GrainKeeper:Root=/shop", "GrainKeeper:Root has no effect on ")]
     [InlineData($"{States}tlsTrustFile=ca.pem", $"{States}TlsTrustFile has no effect here")]
     [InlineData($"{Clustering}Client:Root=/other", "Client:Root has no effect here: move it into Orleans:Clustering")]
     [InlineData($"{States}Client:DeleteStateOnClear=true", "Client:DeleteStateOnClear has no effect here")]
@@ -159,7 +161,8 @@ public sealed class ProviderSettingTests(GrainKeeperFixture fixture)
     [InlineData($"{States}Client:MaxFrame=3000000", "'Default' have no effect, because Client.Servers is empty")]
     [InlineData($"{States}ServiceKey=key {States}Client:Tree=other", "no effect, because it has a ServiceKey")]
     [InlineData($"{States}ServiceKey=key {States}ConnectionString=localhost:1", "because it has a ServiceKey")]
-    [InlineData($"GrainKeeper:Credentials={Password}", "the section GrainKeeper (credentials without Servers)")]
+    [InlineData($"GrainKeeper:Credentials={Password}", "the section GrainKeeper (credentials or an ACL without")]
+    [InlineData("GrainKeeper:DefaultAcl=auth::cdrwa", "the section GrainKeeper (credentials or an ACL without")]
     public async Task Setting_without_effect_prevents_the_start(string settings, string refusal)
     {
         using var host = Build(

@@ -122,12 +122,29 @@ internal sealed class SharedClients(IServiceProvider services, IEnumerable<Regis
             return (keyed, registered.Get(options.ServiceKey).MaxFrame);
         }
 
+        RefuseKeysOfSection(options);
         var settings = NamesServers(options)
             ? options.Client
             : ServerSource.Choose(options, [.. FindSources(registered)]).Settings;
         return settings is null
             ? (services.GetRequiredService<IGrainKeeperClient>(), registered.CurrentValue.MaxFrame)
             : (Shared(settings), settings.MaxFrame);
+    }
+
+    /// <summary>Refuses a provider's keys in the client's section, unless the program has applied them.</summary>
+    private void RefuseKeysOfSection(GrainKeeperProviderOptions options)
+    {
+        const string Name = GrainKeeperClientHosting.DefaultSection;
+        var section = NamesServers(options) ? null : services.GetService<IConfiguration>()?.GetSection(Name);
+        var key = options.Acl is null && section?.GetSection(nameof(options.Acl)).Exists() == true ? nameof(options.Acl)
+            : section?[nameof(options.Root)] is { } root && root != options.Root ? nameof(options.Root)
+            : null;
+        if (key is not null)
+        {
+            throw new OrleansConfigurationException(
+                $"{Name}:{key} has no effect on {options.Label}: remove the setting to keep your present states, or "
+                + $"set {key} in these options");
+        }
     }
 
     /// <summary>Returns all settings that a provider without its own servers could use.</summary>
@@ -168,9 +185,10 @@ internal sealed class SharedClients(IServiceProvider services, IEnumerable<Regis
         {
             yield return new(name, settings, Check(settings));
         }
-        else if (client is null && (settings.Credentials.Count > 0 || settings.TlsCertificateFile is not null))
+        else if (client is null
+            && settings is not { Credentials.Count: 0, TlsCertificateFile: null, DefaultAcl: null or "" })
         {
-            yield return new($"the section {Section} (credentials without Servers)", settings, null);
+            yield return new($"the section {Section} (credentials or an ACL without Servers)", settings, null);
         }
     }
 
