@@ -2,6 +2,8 @@ using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Core.Tree;
 using GrainKeeper.Testing;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
 
 namespace GrainKeeper.Client.Tests.Transactions;
 
@@ -101,6 +103,27 @@ public sealed class NodeWritesInWorkTests(GrainKeeperTestServer server) : IClass
             await inside.Task;
             await counter.AddAsync();
         }
+    }
+
+    [Fact]
+    public async Task Work_ends_the_branch_of_a_call_that_has_failed_after_its_response()
+    {
+        await using var service = await LoopbackService.StartAsync(
+            server.ConnectString,
+            app => app.MapPost("/", (HttpContext http) => http.JoinTransactionAsync((_, _) => Task.CompletedTask)));
+        await using var transaction = await service.Keeper.Transactions.BeginAsync();
+
+        await transaction.CallAsync(async () =>
+        {
+            await Assert.ThrowsAsync<InvalidDataException>(() => transaction.CallAsync(async () =>
+            {
+                await service.PostAsync("/");
+                throw new InvalidDataException();
+            }));
+            await service.Keeper.Branches.Idle;
+        });
+
+        Assert.IsType<TransactionOutcome.Committed>(await transaction.TryCommitAsync());
     }
 
     private static async Task<string> ReadAsync(GrainKeeperClient client, string root)

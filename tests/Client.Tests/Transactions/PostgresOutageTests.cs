@@ -301,8 +301,10 @@ public sealed class PostgresOutageTests(PostgresOutageTests.Servers servers, Gra
         }
 
         /// <summary>Returns a connection string for hosts, which are given by their roles or ports.</summary>
+        // If the pooler's short login timeout ends during the negotiation of TLS, Npgsql reports a possible attack.
         internal string TextOf(string hosts, string settings = "") =>
             $"Host={string.Join(',', hosts.Split(',').Select(AddressOf))};Username=gk;Database=postgres;"
+            + (hosts.Contains("pooler", StringComparison.Ordinal) ? "SSL Mode=Disable;" : string.Empty)
             + $"Gss Encryption Mode=Disable;No Reset On Close=true{settings}";
 
         private static NpgsqlConnection Connect(ExternalStoreProcess server) => new(
