@@ -136,10 +136,13 @@ internal sealed class WatchManager : ITreeChangeListener
     /// <param name="relativeZxid">The last zxid that the client has seen.</param>
     /// <param name="path">The path in UTF-8.</param>
     /// <param name="kind">The list of the request that contains the path.</param>
-    /// <param name="lastAcl">Returns the last ACL of the node that a path had at that zxid.</param>
+    /// <param name="aclsOf">
+    /// Returns the ACL of a deleted node at that zxid, and its last one. That may belong to a successor, so either
+    /// admits the deletion: a lost one would leave a waiter hanging, and an exists request reveals it too.
+    /// </param>
     public WatchAddResult Resume(
         DataTree tree, long watcher, Zxid relativeZxid, ReadOnlySpan<byte> path, ResumedWatchKind kind,
-        Func<ReadOnlySpan<byte>, AclList> lastAcl)
+        Func<ReadOnlySpan<byte>, (AclList Then, AclList Last)> aclsOf)
     {
         var exists = tree.TryFind(path, out var node);
         var missed = kind switch
@@ -161,7 +164,8 @@ internal sealed class WatchManager : ITreeChangeListener
         }
 
         if (missed == WatchEventType.None
-            || (missed == WatchEventType.NodeDeleted && !_sink.MayRead(watcher, lastAcl(path))))
+            || (missed == WatchEventType.NodeDeleted && aclsOf(path) is var (then, last)
+                && !_sink.MayRead(watcher, then) && !_sink.MayRead(watcher, last)))
         {
             return Add(watcher, path, kind switch
             {

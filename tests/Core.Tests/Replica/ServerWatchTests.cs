@@ -164,12 +164,14 @@ public class ServerWatchTests
     [InlineData("close set", "data", null)]
     [InlineData("set close", "data", null)]
     [InlineData("close child", "child", null)]
-    [InlineData("close delete", "data", null)]
-    [InlineData("close delete", "child", null)]
+    [InlineData("close seen delete", "data", null)]
+    [InlineData("close seen delete", "child", null)]
     [InlineData("delete replace", "exist", null)]
-    [InlineData("close delete replace", "data", null)]
+    [InlineData("close seen delete replace", "data", null)]
     [InlineData("delete replace", "data", "NodeDeleted")]
     [InlineData("delete replace", "child", "NodeDeleted")]
+    [InlineData("delete create close", "data", "NodeDeleted")]
+    [InlineData("delete create close delete", "child", "NodeDeleted")]
     [InlineData("close open delete", "data", "NodeDeleted")]
     [InlineData("set close open", "data", "NodeDataChanged")]
     public void Reconnected_client_receives_no_missed_event_of_an_unreadable_node(
@@ -185,10 +187,13 @@ public class ServerWatchTests
                 "close" => _writer.Error(OpCode.SetAcl, Frames.SetAcl("/n", closed)),
                 "open" => _writer.Error(OpCode.SetAcl, Frames.SetAcl("/n", AclList.Open)),
                 "set" => _writer.Error(OpCode.SetData, Frames.SetData("/n", "1")),
+                "seen" => _watcher.Exists("/").Error,
+                "create" => _writer.Error(OpCode.Create, Frames.Create("/n")),
                 "child" => _writer.Error(OpCode.Create, Frames.Create("/n/x")),
                 "delete" => _writer.Error(OpCode.Delete, Frames.PathVersion("/n")),
                 _ => _writer.Error(OpCode.Create, Frames.Create("/n", acl: closed)),
             });
+            seen = step == "seen" ? _watcher.Exists("/").Zxid : seen;
         }
 
         _watcher.Received.Clear();

@@ -367,7 +367,7 @@ public class WatchManagerTests
     private void Add(long watcher, string path, WatchKind kind) => Assert.Equal(WatchAddResult.Added, _watches.Add(watcher, TreeText.Utf8(path), kind));
 
     private WatchAddResult Resume(Zxid seen, string path, ResumedWatchKind kind) =>
-        _watches.Resume(_tree, 1, seen, TreeText.Utf8(path), kind, _ => AclList.Open);
+        _watches.Resume(_tree, 1, seen, TreeText.Utf8(path), kind, _ => (AclList.Open, AclList.Open));
 
     private bool Contains(long watcher, string path, WatcherType type) => _watches.Contains(watcher, TreeText.Utf8(path), type);
 

@@ -518,10 +518,10 @@ internal sealed class ReadProcessor(
 
     private bool Resume(ConnectedClient client, Zxid since, StringVector paths, ResumedWatchKind kind)
     {
-        var lastAcl = LastAcl;
+        var aclsOf = AclsOf;
         foreach (var path in paths)
         {
-            var result = connections.Watches.Resume(state.Tree, client.Id.Value, since, path, kind, lastAcl);
+            var result = connections.Watches.Resume(state.Tree, client.Id.Value, since, path, kind, aclsOf);
             if (result == WatchAddResult.LimitReached)
             {
                 return false;
@@ -530,8 +530,11 @@ internal sealed class ReadProcessor(
 
         return true;
 
-        AclList LastAcl(ReadOnlySpan<byte> path) =>
-            state.AclHistory.Find(state.Tree, path, WatchEventPosition.After(since), out _).Last;
+        (AclList, AclList) AclsOf(ReadOnlySpan<byte> path)
+        {
+            var (then, last, _) = state.AclHistory.Find(state.Tree, path, WatchEventPosition.After(since), out _);
+            return (then, last);
+        }
     }
 
     private void GetEphemerals(ConnectedClient client, ReadOnlySpan<byte> prefix, JuteWriter writer)
