@@ -84,6 +84,15 @@ public sealed class DependentDefaultsTests : IDisposable
         Assert.DoesNotContain(Load($"{settings} {repair}").Warnings, warning => warning.IsError);
     }
 
+    [Fact]
+    public void Server_without_lines_is_refused_only_if_its_gateway_listens_on_all_addresses()
+    {
+        using var single = new TemporaryConfiguration("dataDir=/data\nclientPort=2181\nclientPortAddress=::1\n");
+
+        Assert.Equal(Gateway, Assert.Single(single.Errors(["quorumListenOnAllIPs=true"])).Key);
+        Assert.DoesNotContain(single.Load().Warnings, warning => warning.IsError);
+    }
+
     private ServerConfiguration Load(string settings) => _file.Load(Split(settings));
 
     private string[] Split(string settings) => settings

@@ -26,8 +26,8 @@ internal sealed class DependentDefaults(SettingSet settings, string origin)
         && ClientKeys.IsLoopback(_values.Text("clientPortAddress") ?? OwnLine?.Split(';').ElementAtOrDefault(1));
 
     /// <summary>Whether other machines reach the gateway port, although they cannot reach the plain port.</summary>
-    public bool IsOnlyGatewayRemote => IsPlainPortLocal && OwnLine is { } own
-        && (!ClientKeys.IsLoopback(own) || EnsembleKeys.ListenOnAll.Read(_values));
+    public bool IsOnlyGatewayRemote => IsPlainPortLocal
+        && (EnsembleKeys.ListenOnAll.Read(_values) || (OwnLine is { } own && !ClientKeys.IsLoopback(own)));
 
     /// <summary>Whether the server has a port with TLS, and the operator has not chosen a plain gateway.</summary>
     public bool MayRequireTls => ClientKeys.SecurePort.Read(_values) > 0
