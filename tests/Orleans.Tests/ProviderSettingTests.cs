@@ -134,6 +134,20 @@ public sealed class ProviderSettingTests(GrainKeeperFixture fixture)
     }
 
     [Fact]
+    public async Task Root_in_the_clients_section_is_admitted_if_the_program_applies_it_to_one_provider()
+    {
+        var servers = await PurseCluster.CreateChrootAsync(fixture);
+        using var host = Build(
+            $"GrainKeeper:Servers={servers} GrainKeeper:ClusterId={TestSilo.Cluster} GrainKeeper:Root=/shop",
+            silo => silo.AddGrainKeeperGrainDirectory().AddGrainKeeperGrainStorage("archive", o => o.Root = "/shop"));
+
+        await host.StartAsync();
+
+        Assert.Equal(7, await AccountOf(host).AddAsync(7));
+        await host.StopAsync();
+    }
+
+    [Fact]
     public async Task Host_client_that_overrides_its_section_is_the_only_source()
     {
         var builder = BuilderWith("GrainKeeper:Servers=localhost:1");

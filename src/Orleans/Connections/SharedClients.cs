@@ -131,19 +131,21 @@ internal sealed class SharedClients(IServiceProvider services, IEnumerable<Regis
             : (Shared(settings), settings.MaxFrame);
     }
 
-    /// <summary>Refuses a provider's keys in the client's section, unless the program has applied them.</summary>
+    /// <summary>Refuses a provider's keys in the client's section, unless the program applies them to one.</summary>
     private void RefuseKeysOfSection(GrainKeeperProviderOptions options)
     {
         const string Name = GrainKeeperClientHosting.DefaultSection;
+        const string Acl = nameof(options.Acl), Root = nameof(options.Root);
         var section = NamesServers(options) ? null : services.GetService<IConfiguration>()?.GetSection(Name);
-        var key = options.Acl is null && section?.GetSection(nameof(options.Acl)).Exists() == true ? nameof(options.Acl)
-            : section?[nameof(options.Root)] is { } root && root != options.Root ? nameof(options.Root)
+        var all = providers.Select(each => each.Options(services)).Append(options);
+        var key = section?.GetSection(Acl).Exists() == true && all.All(each => each.Acl is null) ? Acl
+            : section?[Root] is { } root && all.All(each => each.Root != root) ? Root
             : null;
         if (key is not null)
         {
             throw new OrleansConfigurationException(
-                $"{Name}:{key} has no effect on {options.Label}: remove the setting to keep your present states, or "
-                + $"set {key} in these options");
+                $"{Name}:{key} has no effect on any provider: remove the setting to keep your present states, or "
+                + $"set {key} in the providers' options. If your own code reads it, give it another name");
         }
     }
 

@@ -39,7 +39,7 @@ public static class GrainTransactionHosting
             Decorate<ITransactionClient, JoiningTransactionClient>(silo.Services);
             WorkerCalls.Add(silo.Services);
             silo.Services.AddSingleton(CreateInquiry).AddSingleton<SiloEnlistment>();
-            
+
             // The worker of the grains calls them, so it starts after the silo.
             silo.Services.AddWorkers(new RecoveryRegistration(Recover), startsFirst: false);
         }

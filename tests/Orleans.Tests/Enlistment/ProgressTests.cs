@@ -16,7 +16,7 @@ public sealed class ProgressTests(GrainKeeperFixture keeper)
     [Fact]
     public async Task Update_waits_as_long_as_Orleans_keeps_its_lock()
     {
-        await using var bank = await StartAsync(silo => silo.UseTransactions()
+        await using var bank = await StartAsync(silo => silo
             .Configure<TransactionalStateOptions>(o => o.LockTimeout = TimeSpan.FromMilliseconds(1)));
         var (purse, committed) = (bank.NewPurse(), new TaskCompletionSource());
         await using var caller = await bank.ConnectAsync();
