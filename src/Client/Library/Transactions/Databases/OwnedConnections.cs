@@ -81,8 +81,9 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
             {
                 var refusal = new InvalidOperationException(
                     "an earlier context or call of the transaction has the same connection string, but another data "
-                    + "source, so this one could miss its rows: use the same data source in all calls and contexts. If "
-                    + "they need not see each other, give each source its own Application Name");
+                    + "source, so this one could miss its rows: use the same data source in all calls and contexts. EF "
+                    + "Core builds its own for MapEnum, ConfigureDataSource and plugins. Without Continues, contexts "
+                    + "that need not see each other may have different values of Application Name instead");
                 throw AmbientWork.Current?.Refuse(refusal) ?? refusal;
             }
         }
