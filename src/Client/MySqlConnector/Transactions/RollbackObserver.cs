@@ -20,7 +20,8 @@ internal sealed class RollbackObserver(ILogger original, string step, Action bef
     private ILogger Original => original;
 
     /// <exception cref="NotSupportedException">This version of the driver lacks the logger or the event.</exception>
-    public static void RequireSupport() => RequireSupport(_logger is not null && _connectionLogger is not null, _hasEvents);
+    public static void RequireSupport() =>
+        RequireSupport(_logger is not null && _connectionLogger is not null, _hasEvents);
 
     /// <inheritdoc cref="RequireSupport()"/>
     public static void RequireSupport(bool hasLogger, bool logsRollback)
