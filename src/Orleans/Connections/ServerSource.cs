@@ -15,7 +15,7 @@ internal sealed class ServerSource(string name, GrainKeeperClientSettings? setti
 
     /// <summary>Returns the first source, if all lead to the same nodes with the same permissions.</summary>
     /// <exception cref="OrleansConfigurationException">
-    /// There is none, or two differ. A choice between these would let a new source hide the provider's data.
+    /// No source exists, or two differ. A choice between these would let a new source hide the provider's data.
     /// </exception>
     public static ServerSource Choose(GrainKeeperProviderOptions provider, IReadOnlyList<ServerSource> sources)
     {
