@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using GrainKeeper.Client.Transactions;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.DependencyInjection;
@@ -10,41 +9,24 @@ namespace GrainKeeper.Client.Hosting;
 /// Replaces each <see cref="IDistributedCache"/> of a host by a <see cref="SeparateCache"/>, unless it has further
 /// interfaces.
 /// </summary>
-internal sealed class SeparateCaches : IObserver<DiagnosticListener>, IObserver<KeyValuePair<string, object?>>
+internal static class SeparateCaches
 {
     // A host reports its builder before it creates its services. Only then are the later registrations known.
-    private static readonly Lazy<IDisposable> _subscription =
-        new(() => DiagnosticListener.AllListeners.Subscribe(new SeparateCaches()));
+    private static readonly EventRule _rule = new(_ => true, Observe);
 
     public static void Register(IServiceCollection services)
     {
-        _ = _subscription.Value;
+        LibraryEvents.Hosting.Attach(_rule);
         Wrap(services);
     }
 
-    public void OnNext(DiagnosticListener value)
-    {
-        if (value.Name == "Microsoft.Extensions.Hosting")
-        {
-            value.Subscribe(this);
-        }
-    }
-
-    public void OnNext(KeyValuePair<string, object?> value) => (value.Value as IHostBuilder)?.ConfigureServices(all =>
+    private static void Observe(string name, object? data) => (data as IHostBuilder)?.ConfigureServices(all =>
     {
         if (all.Any(each => each.ServiceType == typeof(RequestEnd)))
         {
             Wrap(all);
         }
     });
-
-    public void OnCompleted()
-    {
-    }
-
-    public void OnError(Exception error)
-    {
-    }
 
     private static void Wrap(IServiceCollection services)
     {

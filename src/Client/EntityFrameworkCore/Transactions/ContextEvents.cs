@@ -1,5 +1,3 @@
-using System.Diagnostics;
-using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.Diagnostics;
 
 namespace GrainKeeper.Client.Transactions;
@@ -8,36 +6,26 @@ namespace GrainKeeper.Client.Transactions;
 /// Reports what EF Core's contexts do in a work to that work. No interceptor sees a query that fails while its rows are
 /// read, or a context without <c>UseGrainKeeperTransactions</c>.
 /// </summary>
-internal sealed class ContextEvents : IObserver<DiagnosticListener>, IObserver<KeyValuePair<string, object?>>
+internal static class ContextEvents
 {
-    private static readonly Lazy<IDisposable> _subscription =
-        new(() => DiagnosticListener.AllListeners.Subscribe(new ContextEvents()));
-
     private static readonly HashSet<string?> _names =
     [
         RelationalEventId.CommandError.Name, CoreEventId.QueryIterationFailed.Name, CoreEventId.SaveChangesFailed.Name,
         CoreEventId.SaveChangesCanceled.Name, CoreEventId.ContextInitialized.Name,
     ];
 
-    public static void Listen() => _ = _subscription.Value;
+    private static readonly EventRule _rule = new(name => AmbientWork.IsRunning && _names.Contains(name), Observe);
 
-    public void OnNext(DiagnosticListener value)
-    {
-        if (value.Name == DbLoggerCategory.Name)
-        {
-            value.Subscribe(this, name => AmbientWork.IsRunning && _names.Contains(name));
-        }
-    }
+    public static void Listen() => LibraryEvents.EntityFramework.Attach(_rule);
 
-    public void OnNext(KeyValuePair<string, object?> value)
+    private static void Observe(string name, object? data)
     {
-        // The events of other subscribers arrive here too.
-        if (AmbientWork.Current is not { } work || !_names.Contains(value.Key))
+        if (AmbientWork.Current is not { } work)
         {
             return;
         }
 
-        switch (value.Value)
+        switch (data)
         {
             case IErrorEventData error when !LockFailures.IsNoWait(error.Exception):
                 work.Note(error.Exception);
@@ -49,7 +37,7 @@ internal sealed class ContextEvents : IObserver<DiagnosticListener>, IObserver<K
                 throw named.Refuse("call UseGrainKeeperTransactions() on its options");
 
             // EF Core returns to its savepoint with the cancelled token, and only logs that this has failed.
-            case DbContextEventData { Context: { } saved } when value.Key == CoreEventId.SaveChangesCanceled.Name
+            case DbContextEventData { Context: { } saved } when name == CoreEventId.SaveChangesCanceled.Name
                 && saved.Database.CurrentTransaction is not (null or Savepoint):
                 work.Fail(new InvalidOperationException(
                     $"a cancelled save of {saved.GetType().Name} may have stored a part of its changes: let the "
@@ -58,13 +46,5 @@ internal sealed class ContextEvents : IObserver<DiagnosticListener>, IObserver<K
             default:
                 break;
         }
-    }
-
-    public void OnCompleted()
-    {
-    }
-
-    public void OnError(Exception error)
-    {
     }
 }

@@ -1,5 +1,4 @@
 using System.Data.Common;
-using System.Diagnostics;
 using System.Reflection;
 using System.Runtime.CompilerServices;
 
@@ -13,7 +12,7 @@ namespace GrainKeeper.Client.Transactions;
 /// If a pooled context is returned during a transaction, its next user can work at once if the context has called
 /// UseTransaction. Otherwise opening its connection waits until the transaction ends, and fails after 2 s.
 /// </remarks>
-internal sealed class PooledContexts : IObserver<DiagnosticListener>, IObserver<KeyValuePair<string, object?>>
+internal static class PooledContexts
 {
     private const string Source = "Microsoft.EntityFrameworkCore";
     private const string TransactionUsed = Source + ".Database.Transaction.TransactionUsed";
@@ -22,44 +21,26 @@ internal sealed class PooledContexts : IObserver<DiagnosticListener>, IObserver<
     private const string EventType = Source + ".Diagnostics.TransactionEventData, " + Source + ".Relational";
     private const string ContextType = Source + ".DbContext, " + Source;
     private static readonly ConditionalWeakTable<object, ReopeningRule> _rules = [];
-    private static readonly Lazy<IDisposable> _subscription =
-        new(() => DiagnosticListener.AllListeners.Subscribe(new PooledContexts()));
+    private static readonly EventRule _uses = new(name => name == TransactionUsed, NoteUse);
 
     /// <summary>Sets <see cref="ReopeningRule.HasNextUser"/> when a context begins to use a transaction.</summary>
     public static void Observe(DbTransaction transaction, ReopeningRule rule)
     {
-        _ = _subscription.Value;
+        LibraryEvents.EntityFramework.Attach(_uses);
         _rules.AddOrUpdate(transaction, rule);
     }
 
-    public void OnNext(DiagnosticListener value)
+    private static void NoteUse(string name, object? data)
     {
-        if (value.Name == Source)
-        {
-            value.Subscribe(this, name => name == TransactionUsed);
-        }
-    }
-
-    public void OnNext(KeyValuePair<string, object?> value)
-    {
-        if (value.Key == TransactionUsed
-            && Read(value.Value, Type.GetType(EventType)?.GetProperty("Transaction")) is { } transaction
+        if (Read(data, Type.GetType(EventType)?.GetProperty("Transaction")) is { } transaction
             && _rules.TryGetValue(transaction, out var rule)
-            && Read(value.Value, Type.GetType(EventType)?.GetProperty("Context")) is { } context
+            && Read(data, Type.GetType(EventType)?.GetProperty("Context")) is { } context
             && LeaseOf(context) is { } lease)
         {
             // Npgsql reuses its transaction objects, which must not keep the context alive.
             _rules.Remove(transaction);
             rule.HasNextUser = () => !lease.Equals(LeaseOf(context));
         }
-    }
-
-    public void OnCompleted()
-    {
-    }
-
-    public void OnError(Exception error)
-    {
     }
 
     private static object? LeaseOf(object context) =>

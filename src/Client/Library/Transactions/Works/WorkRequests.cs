@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using System.Reflection;
 
 namespace GrainKeeper.Client.Transactions;
@@ -7,7 +6,7 @@ namespace GrainKeeper.Client.Transactions;
 /// Marks each HTTP request of a work that lacks its transaction. An endpoint that could join refuses such a request
 /// before it runs, and the work fails. Other servers ignore the mark.
 /// </summary>
-internal sealed class WorkRequests : IObserver<DiagnosticListener>, IObserver<KeyValuePair<string, object?>>
+internal static class WorkRequests
 {
     /// <summary>The mark, in the place of a <see cref="CallToken"/>.</summary>
     public const string Missing = "missing";
@@ -22,8 +21,8 @@ internal sealed class WorkRequests : IObserver<DiagnosticListener>, IObserver<Ke
     private static readonly PropertyInfo? _started = Type.GetType(StartData)?.GetProperty("Request");
     private static readonly PropertyInfo? _stopped = Type.GetType(StopData)?.GetProperty("Request");
     private static readonly PropertyInfo? _response = Type.GetType(StopData)?.GetProperty("Response");
-    private static readonly Lazy<IDisposable> _subscription =
-        new(() => DiagnosticListener.AllListeners.Subscribe(new WorkRequests()));
+    private static readonly EventRule _rule =
+        new(name => name is Events or Start or Stop && AmbientWork.IsRunning, Observe);
 
     /// <exception cref="NotSupportedException">The events of <see cref="HttpClient"/> have changed.</exception>
     public static void RequireSupport() => _ = _started is null || _stopped is null || _response is null
@@ -36,32 +35,23 @@ internal sealed class WorkRequests : IObserver<DiagnosticListener>, IObserver<Ke
     public static void Listen()
     {
         RequireSupport();
-        _ = _subscription.Value;
+        LibraryEvents.HttpClient.Attach(_rule);
     }
 
-    public void OnNext(DiagnosticListener value)
+    private static void Observe(string name, object? data)
     {
-        if (value.Name == "HttpHandlerDiagnosticListener")
-        {
-            value.Subscribe(this, name => name is Events or Start or Stop && AmbientWork.IsRunning);
-        }
-    }
-
-    public void OnNext(KeyValuePair<string, object?> value)
-    {
-        // The events of other subscribers arrive here too.
-        if (value.Key is not (Start or Stop) || !AmbientWork.IsRunning
-            || (value.Key == Start ? _started : _stopped)!.GetValue(value.Value) is not HttpRequestMessage request)
+        if (name is not (Start or Stop)
+            || (name == Start ? _started : _stopped)!.GetValue(data) is not HttpRequestMessage request)
         {
             return;
         }
 
         if (!request.Headers.NonValidated.TryGetValues(TransactionHeaders.Token, out var token))
         {
-            _ = value.Key == Start && request.Headers.TryAddWithoutValidation(TransactionHeaders.Token, Missing);
+            _ = name == Start && request.Headers.TryAddWithoutValidation(TransactionHeaders.Token, Missing);
         }
-        else if (value.Key == Stop && token.ToString() == Missing && request.Headers.Remove(TransactionHeaders.Token)
-            && _response!.GetValue(value.Value) is HttpResponseMessage response
+        else if (name == Stop && token.ToString() == Missing && request.Headers.Remove(TransactionHeaders.Token)
+            && _response!.GetValue(data) is HttpResponseMessage response
             && response.Headers.NonValidated.Contains(TransactionHeaders.Failure))
         {
             response.Dispose();
@@ -69,13 +59,5 @@ internal sealed class WorkRequests : IObserver<DiagnosticListener>, IObserver<Ke
                 $"the request to {TransactionHeaders.NameOf(request)}",
                 "send it in CallAsync, with a client that has AddGrainKeeperTransactionHandler");
         }
-    }
-
-    public void OnCompleted()
-    {
-    }
-
-    public void OnError(Exception error)
-    {
     }
 }
