@@ -10,7 +10,9 @@ namespace GrainKeeper.Client.Transactions;
 internal static class MySqlStatements
 {
     private const string Statement = "Execute";
-    private static readonly AsyncLocal<MySqlResource?> _enlisting = new();
+
+    [ThreadStatic]
+    private static MySqlResource? _enlisting;
 
     /// <summary>Starts the listener, which lasts as long as the process. Call it once.</summary>
     public static void Listen() => ActivitySource.AddActivityListener(new()
@@ -20,11 +22,22 @@ internal static class MySqlStatements
         ActivityStopped = End,
     });
 
-    /// <summary>Sets <see cref="MySqlResource.Tags"/> by the next statement of the calling async method.</summary>
-    public static void Identify(MySqlResource resource)
+    /// <summary>Sets <see cref="MySqlResource.Tags"/> by a statement. The driver traces that at once.</summary>
+    /// <param name="resource">The resource on whose connection the statement runs.</param>
+    /// <param name="start">Starts the statement.</param>
+    public static T Identify<T>(MySqlResource resource, Func<T> start)
+        where T : Task
     {
         WorkStatements.Listen();
-        _enlisting.Value = resource;
+        _enlisting = resource;
+        try
+        {
+            return start();
+        }
+        finally
+        {
+            _enlisting = null;
+        }
     }
 
     private static ActivitySamplingResult Sample(ref ActivityCreationOptions<ActivityContext> options)
@@ -34,13 +47,13 @@ internal static class MySqlStatements
             return ActivitySamplingResult.None;
         }
 
-        var tags = options.Tags;
-        _enlisting.Value?.Tags ??= tags;
-        if (AmbientWork.Current?.Statements is not { } statements)
-        {
-            return ActivitySamplingResult.None;
-        }
+        _enlisting?.Tags ??= options.Tags;
+        return AmbientWork.Current is { } work ? Admit(work.Statements, options.Tags) : ActivitySamplingResult.None;
+    }
 
+    // A separate method, because its closure would be allocated for each statement outside of a work.
+    private static ActivitySamplingResult Admit(WorkStatements statements, object? tags)
+    {
         var isEnlisted = statements.Count<MySqlResource>(TryCount) > 0;
         if (!isEnlisted && IsCancelling())
         {
