@@ -384,20 +384,13 @@ internal sealed class ScopeCommitter : IPromotableSinglePhaseNotification
             : Objection;
     }
 
-    private void BeginCommitting()
-    {
-        ScopeGuard.BeginFinishing(Statements);
-        if (_coordinator.HasUnlistedDatabases)
-        {
-            AppDomain.CurrentDomain.FirstChanceException += ScopeGuard.OnException;
-        }
-    }
+    private void BeginCommitting() =>
+        ScopeGuard.BeginFinishing(Statements, notesExceptions: _coordinator.HasUnlistedDatabases);
 
     private void EndCommitting()
     {
         if (_coordinator.HasUnlistedDatabases)
         {
-            AppDomain.CurrentDomain.FirstChanceException -= ScopeGuard.OnException;
             _coordinator.HasUnlistedDatabases = Statements.IsLeftPrepared;
         }
 

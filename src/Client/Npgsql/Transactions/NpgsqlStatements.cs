@@ -1,5 +1,4 @@
 using System.Diagnostics;
-using System.Diagnostics.Metrics;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -9,12 +8,8 @@ namespace GrainKeeper.Client.Transactions;
 /// </summary>
 internal static class NpgsqlStatements
 {
-    private const string Source = "Npgsql";
-    private const string Executing = "db.client.operation.npgsql.executing";
-
     // A property of the traces of a work, and its values. Unlike a tag, it is not exported.
     private const string Kind = "GrainKeeper.Statement", Command = "command", Copy = "copy";
-    private static volatile bool _hasMetrics;
 
     // Npgsql measures a command, samples its trace and starts that, one after the other on one thread.
     [ThreadStatic]
@@ -23,31 +18,11 @@ internal static class NpgsqlStatements
     [ThreadStatic]
     private static string? _starting;
 
-    /// <summary>Starts the listeners, which last as long as the process. Call it once.</summary>
-    public static void Listen()
-    {
-        var meters = new MeterListener { InstrumentPublished = Enable };
-        meters.SetMeasurementEventCallback<int>((_, change, _, _) => Measure(change));
-        meters.Start();
-        ActivitySource.AddActivityListener(new()
-        {
-            ShouldListenTo = source => source.Name == Source,
-            Sample = Sample,
-            ActivityStarted = Start,
-            ActivityStopped = End,
-        });
-    }
+    /// <inheritdoc cref="NpgsqlListener.Listen"/>
+    public static void Listen() => NpgsqlListener.Listen();
 
-    private static void Enable(Instrument instrument, MeterListener listener)
-    {
-        if (instrument is { Meter.Name: Source, Name: Executing })
-        {
-            listener.EnableMeasurementEvents(instrument);
-            _hasMetrics = true;
-        }
-    }
-
-    private static void Measure(int change)
+    /// <summary>Admits a command that begins (1), or notes its end (-1).</summary>
+    public static void Measure(int change)
     {
         var statements = AmbientWork.Current?.Statements;
         _measured = null;
@@ -55,25 +30,25 @@ internal static class NpgsqlStatements
         _measured = change > 0 ? statements : null;
     }
 
-    private static ActivitySamplingResult Sample(ref ActivityCreationOptions<ActivityContext> options)
+    /// <summary>Admits a COPY. Returns whether the work needs the trace.</summary>
+    public static bool BeforeTrace(string name, bool isStatement)
     {
         var measured = _measured;
         (_measured, _starting) = (null, null);
-        if (AmbientWork.Current?.Statements is not { } statements
-            || options.Name.StartsWith("CONNECT ", StringComparison.Ordinal))
+        if (AmbientWork.Current?.Statements is not { } statements || !isStatement)
         {
-            return ActivitySamplingResult.None;
+            return false;
         }
 
         // A COPY has a trace, which the program may rename, but no measurement. A filtered command has only the latter.
-        var isCopy = options.Name is "COPY" or "COPY FROM" or "COPY TO"
-            || (_hasMetrics && !(measured == statements && statements.IsBusy));
+        var isCopy = name is "COPY" or "COPY FROM" or "COPY TO"
+            || (NpgsqlListener.SeesCommands && !(measured == statements && statements.IsBusy));
         Count(isCopy ? statements : null, 1);
         _starting = isCopy ? Copy : statements.Traces is null ? null : Command;
-        return _starting is null ? ActivitySamplingResult.None : ActivitySamplingResult.AllData;
+        return _starting is not null;
     }
 
-    private static void Start(Activity statement)
+    public static void Start(Activity statement)
     {
         if (_starting is { } kind)
         {
@@ -82,7 +57,7 @@ internal static class NpgsqlStatements
         }
     }
 
-    private static void End(Activity statement)
+    public static void End(Activity statement)
     {
         var (kind, statements) = (statement.GetCustomProperty(Kind), AmbientWork.Current?.Statements);
         Count(kind is Copy ? statements : null, -1);

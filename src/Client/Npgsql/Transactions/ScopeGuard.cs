@@ -1,7 +1,6 @@
 using System.Diagnostics;
 using System.Diagnostics.Metrics;
 using System.Runtime.CompilerServices;
-using System.Runtime.ExceptionServices;
 using System.Transactions;
 using Microsoft.Extensions.Logging;
 
@@ -18,24 +17,15 @@ namespace GrainKeeper.Client.Transactions;
 /// </remarks>
 internal static class ScopeGuard
 {
-    private const string Source = "Npgsql";
-    private const string Executing = "db.client.operation.npgsql.executing";
-    private const string Failed = "db.client.operation.failed";
-    private const string Written = "db.client.operation.npgsql.bytes_written";
-    private const string Read = "db.client.operation.npgsql.bytes_read";
-    private const string PoolWait = "db.client.connection.npgsql.pending_requests";
-
     // A flow may begin scopes that it never ends.
     private const int MaxNesting = 64;
     private static readonly TimeSpan RollbackLimit = TimeSpan.FromSeconds(2);
 
     // All clones of a transaction share its information, which lives as long as a scope can use them.
     private static readonly ConditionalWeakTable<TransactionInformation, ScopeCommitter> _scopes = [];
-    private static readonly Lazy<(MeterListener, ActivityListener)> _listeners = new(Listen);
+    private static readonly Lazy<bool> _listeners = new(Listen);
     private static readonly AsyncLocal<Transaction[]?> _entered = new();
     private static readonly ConditionalWeakTable<ILogger, object?> _warned = [];
-    private static volatile bool _seesErrors;
-    private static volatile bool _seesRequests;
 
     // The scope of the command that the meter has just admitted. Its trace begins next, on the same thread.
     [ThreadStatic]
@@ -45,10 +35,13 @@ internal static class ScopeGuard
     private static ScopeStatements? _finishing;
 
     [ThreadStatic]
+    private static bool _notesExceptions;
+
+    [ThreadStatic]
     private static List<ScopeStatements>? _counting;
 
     /// <summary>False if the program has disabled metrics, or Npgsql has renamed its instruments.</summary>
-    public static bool SeesMetrics => _seesErrors && _seesRequests;
+    public static bool SeesMetrics => NpgsqlListener.SeesErrorsAndRequests;
 
     /// <summary>Reports missing metrics, once to each logger.</summary>
     public static void WarnWithoutMetrics(ILogger? logger, bool seesMetrics)
@@ -85,16 +78,10 @@ internal static class ScopeGuard
     public static void EndCounting(ScopeStatements statements) => _counting?.Remove(statements);
 
     /// <summary>Notes that Npgsql finishes a scope's prepared transactions on this thread.</summary>
-    public static void BeginFinishing(ScopeStatements statements) => _finishing = statements;
-
-    /// <summary>Notes an exception on such a thread. Npgsql only logs that it has failed to commit.</summary>
-    public static void OnException(object? sender, FirstChanceExceptionEventArgs thrown)
-    {
-        if (_finishing is { Ended.IsCompleted: false } finishing)
-        {
-            finishing.IsLeftPrepared = true;
-        }
-    }
+    /// <param name="statements">Those of the scope.</param>
+    /// <param name="notesExceptions">Whether any exception on this thread counts as a failure to finish them.</param>
+    public static void BeginFinishing(ScopeStatements statements, bool notesExceptions = false) =>
+        (_finishing, _notesExceptions) = (statements, notesExceptions);
 
     /// <summary>Hides the ambient transaction until the result is disposed of.</summary>
     public static TransactionScope Suppress() =>
@@ -127,36 +114,12 @@ internal static class ScopeGuard
         }
     }
 
-    private static (MeterListener, ActivityListener) Listen()
-    {
-        var meters = new MeterListener
-        {
-            InstrumentPublished = (instrument, listener) =>
-            {
-                if (instrument is { Meter.Name: Source, Name: Executing or Failed or Written or Read or PoolWait })
-                {
-                    listener.EnableMeasurementEvents(instrument);
-                    _seesErrors |= instrument is Counter<int> { Name: Failed };
-                    _seesRequests |= instrument is Counter<long> { Name: Written };
-                }
-            },
-        };
-        meters.SetMeasurementEventCallback<int>(OnMeasurement);
-        meters.SetMeasurementEventCallback<long>(OnBytes);
-        meters.Start();
-        var traces = new ActivityListener
-        {
-            ShouldListenTo = source => source.Name == Source, Sample = BeforeTrace, ActivityStopped = AfterTrace,
-        };
-        ActivitySource.AddActivityListener(traces);
-        return (meters, traces);
-    }
-
-    private static void OnMeasurement(
-        Instrument instrument, int change, ReadOnlySpan<KeyValuePair<string, object?>> tags, object? state)
+    /// <summary>Admits a command that begins, or notes its end, an error, or a wait for the pool.</summary>
+    public static void OnMeasurement(
+        Instrument instrument, int change, ReadOnlySpan<KeyValuePair<string, object?>> tags)
     {
         var pool = PoolOf(tags);
-        if (instrument.Name == Executing)
+        if (instrument.Name == NpgsqlListener.Executing)
         {
             _admitted = change > 0 ? Admit(pool) : null;
             _admitted?.AddCommand(pool);
@@ -169,23 +132,22 @@ internal static class ScopeGuard
         else if (change > 0 && _finishing is { Ended.IsCompleted: false } finishing)
         {
             finishing.IsLeftPrepared = true;
-            if (instrument.Name == PoolWait)
+            if (instrument.Name == NpgsqlListener.PoolWait)
             {
                 // Npgsql wants a second connection for each open one, and all users of the pool may be doing the same.
                 throw new InvalidOperationException("the pool is full, so GrainKeeper finishes this transaction");
             }
         }
-        else if (instrument.Name == Failed)
+        else if (instrument.Name == NpgsqlListener.Failed)
         {
             TryFind()?.Statements.AddError(pool);
         }
     }
 
-    // Must not throw, because Npgsql would lose its place in the protocol.
-    private static void OnBytes(
-        Instrument instrument, long size, ReadOnlySpan<KeyValuePair<string, object?>> tags, object? state)
+    /// <summary>Must not throw, because Npgsql would lose its place in the protocol.</summary>
+    public static void OnBytes(Instrument instrument, long size, ReadOnlySpan<KeyValuePair<string, object?>> tags)
     {
-        var (pool, isRequest) = (PoolOf(tags), instrument.Name == Written);
+        var (pool, isRequest) = (PoolOf(tags), instrument.Name == NpgsqlListener.Written);
         _counting?.RemoveAll(s => s.Ended.IsCompleted);
         if (isRequest && _counting is { Count: > 0 })
         {
@@ -202,24 +164,22 @@ internal static class ScopeGuard
         }
     }
 
-    private static string PoolOf(ReadOnlySpan<KeyValuePair<string, object?>> tags) =>
-        tags is [{ Value: string name }, ..] ? name : string.Empty;
-
-    private static ActivitySamplingResult BeforeTrace(ref ActivityCreationOptions<ActivityContext> options)
+    /// <summary>Admits a statement that the meter has not admitted. Returns whether a scope needs the trace.</summary>
+    public static bool BeforeTrace(string name, bool isStatement)
     {
         var admitted = _admitted;
         _admitted = null;
-        if (options.Name.StartsWith("CONNECT ", StringComparison.Ordinal))
+        if (!isStatement)
         {
-            return ActivitySamplingResult.None;
+            return false;
         }
 
-        var (isCopy, hidden) = (IsCopy(options.Name), FindHidden());
+        var (isCopy, hidden) = (IsCopy(name), FindHidden());
         var isObserved = (admitted is not null && admitted == TryFind()?.Statements && !isCopy)
             || Admit(null) is not null;
 
         // No other statement is running, so it is this COPY that occupies the connection.
-        if (options.Name == "COPY FROM" && hidden.Any(s => s is { IsBusy: true, Statements.IsRunning: false }))
+        if (name == "COPY FROM" && hidden.Any(s => s is { IsBusy: true, Statements.IsRunning: false }))
         {
             throw RefuseHiddenWrite();
         }
@@ -234,15 +194,13 @@ internal static class ScopeGuard
             RestoreBegins();
         }
 
-        return isObserved || hidden.Any(s => isCopy || s.IsBusy)
-            ? ActivitySamplingResult.AllData
-            : ActivitySamplingResult.None;
+        return isObserved || (isCopy ? hidden.Length > 0 : hidden.Any(s => s.IsBusy));
     }
 
-    private static void AfterTrace(Activity activity)
+    /// <summary>Notes a statement that has ended, and refuses a write that an inner scope has hidden.</summary>
+    public static void AfterTrace(Activity activity)
     {
-        if (activity.OperationName.StartsWith("CONNECT ", StringComparison.Ordinal)
-            || activity.GetTagItem("db.npgsql.connection_id") is not int session
+        if (activity.GetTagItem("db.npgsql.connection_id") is not int session
             || activity.GetTagItem("db.npgsql.data_source") is not string pool)
         {
             return;
@@ -284,6 +242,25 @@ internal static class ScopeGuard
         }
     }
 
+    private static bool Listen()
+    {
+        NpgsqlListener.ListenToScopes();
+        ThrownExceptions.Attach(OnException);
+        return true;
+    }
+
+    // Npgsql only logs that it has failed to commit.
+    private static void OnException(Exception thrown)
+    {
+        if (_notesExceptions && _finishing is { Ended.IsCompleted: false } finishing)
+        {
+            finishing.IsLeftPrepared = true;
+        }
+    }
+
+    private static string PoolOf(ReadOnlySpan<KeyValuePair<string, object?>> tags) =>
+        tags is [{ Value: string name }, ..] ? name : string.Empty;
+
     private static InvalidOperationException RefuseHiddenWrite() => new(
         "a write under Suppress or RequiresNew has used an open connection of the outer scope, whose rollback would "
         + "undo it: open another connection for it");
@@ -308,9 +285,11 @@ internal static class ScopeGuard
     }
 
     /// <summary>Returns the running scopes of this flow that an inner scope hides.</summary>
-    private static ScopeCommitter[] FindHidden() => _entered.Value is { } entered && TryFind() is var ambient
-        ? [.. entered.Select(ScopeCommitter.Find).OfType<ScopeCommitter>().Where(s => s != ambient && s.IsOpen)]
-        : [];
+    private static ScopeCommitter[] FindHidden() => _entered.Value is { } entered ? FindOthers(entered, TryFind()) : [];
+
+    // A separate method, because its closure would be allocated for each statement outside of a scope.
+    private static ScopeCommitter[] FindOthers(Transaction[] entered, ScopeCommitter? ambient) =>
+        [.. entered.Select(ScopeCommitter.Find).OfType<ScopeCommitter>().Where(s => s != ambient && s.IsOpen)];
 
     // Npgsql has reserved the connection at this point, so no rollback can come between this check and the statement.
     private static ScopeStatements? Admit(string? pool)

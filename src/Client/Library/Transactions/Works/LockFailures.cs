@@ -1,6 +1,5 @@
 using System.Data.Common;
 using System.Runtime.CompilerServices;
-using System.Runtime.ExceptionServices;
 using GrainKeeper.Client.Recipes;
 
 namespace GrainKeeper.Client.Transactions;
@@ -14,8 +13,8 @@ internal static class LockFailures
     // Only the first throw is in the flow of the statement. The value is whether the statement has not waited.
     private static readonly ConditionalWeakTable<DbException, StrongBox<bool>> _thrown = [];
 
-    /// <summary>Starts the handler, which lasts as long as the process. Call it once.</summary>
-    public static void Listen() => AppDomain.CurrentDomain.FirstChanceException += Observe;
+    /// <summary>Attaches the rule, which lasts as long as the process. Call it once.</summary>
+    public static void Listen() => ThrownExceptions.Attach(Observe);
 
     /// <summary>Whether a statement has waited too long for a lock.</summary>
     public static bool IsTimeout(Exception failure) =>
@@ -28,10 +27,10 @@ internal static class LockFailures
     private static bool IsLocked(DbException error) =>
         error.SqlState == "55P03" || error.Data["Server Error Code"] is 1205;
 
-    private static void Observe(object? sender, FirstChanceExceptionEventArgs thrown)
+    private static void Observe(Exception thrown)
     {
         // An exception of this handler would end the process, so it calls no code of other classes of exceptions.
-        if (thrown.Exception is not DbException error
+        if (thrown is not DbException error
             || error.GetType().Namespace is not ("Npgsql" or "MySqlConnector")
             || !(IsLocked(error) || error.IsConflict()))
         {
