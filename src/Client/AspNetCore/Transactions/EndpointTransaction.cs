@@ -47,16 +47,17 @@ internal sealed class EndpointTransaction(HttpContext http)
         }
 
         var client = http.RequestServices.GetRequiredService<IGrainKeeperClient>();
+        var transactions = TransactionClient.Of((client.Unwrap() ?? client).Transactions);
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(http.RequestAborted);
         limit.CancelAfter(options.Timeout);
         TransactionBuilder? transaction = null;
         AmbientRequest.Current?.HasUncommittedWork = true;
         try
         {
-            transaction = await (client.Unwrap() ?? client).Transactions.BeginAsync(options.ToSettings(), limit.Token)
+            transaction = await transactions
+                .BeginAsync(new TransactionRole.Endpoint(options.IsIndependent), options.ToSettings(), limit.Token)
                 .ConfigureAwait(false);
             await using var end = transaction.ConfigureAwait(false);
-            (transaction.IsOfEndpoint, transaction.Follows) = (true, !options.IsIndependent);
             transaction.Connections.Isolation = options.IsolationLevel;
             HttpBranches.RequestOf(http, isCalled: false).BeginSeparate(transaction);
             await new AmbientWork(transaction).RunAsync(WorkAsync).ConfigureAwait(false);

@@ -76,14 +76,14 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
         using var end = CancellationTokenSource.CreateLinkedTokenSource(_released.Token, _client.Branches.Stopping);
         using var watching = new CancellationTokenSource();
         ProgramContext.CancelAfter(end, options.Timeout);
-        var branch = new TransactionBuilder(transactions, options.ToSettings(), new(caller.Transaction, [], 0, []))
+        TransactionRole role = options.Continues
+            ? new TransactionRole.Open { Token = caller, Request = options.First }
+            : new TransactionRole.Branch(options.IsIndependent) { Token = caller, Request = options.Request?.Call };
+        var ticket = new TransactionTicket(caller.Transaction, [], 0, []);
+        var branch = new TransactionBuilder(transactions, options.ToSettings(), ticket, role)
         {
             Flow = new TransactionFlow().Enter(),
-            Caller = caller,
-            Request = options.Request?.Call ?? options.First,
-            Continues = options.Continues,
             DefersActions = true,
-            Follows = !options.IsIndependent,
             Connections = { Unused = options.Unused, Isolation = options.IsolationLevel },
         };
 

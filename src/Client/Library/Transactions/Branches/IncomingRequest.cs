@@ -43,19 +43,19 @@ internal sealed class IncomingRequest(string? header, string service, object ide
         (_earlierRequests, _earlierActions) = (branch.Enlisted?.Calls?.Requests ?? 0, CommitActions.Mark);
 
         // The request would dispose of a connection that the open branch still needs.
-        branch.Connections.Exposing = branch.Continues && KeepServices is { } keep
+        branch.Connections.Exposing = branch.Role is TransactionRole.Open && KeepServices is { } keep
             ? () => keep(branch.RequireActions().Ended)
             : null;
         branch.Connections.Admit = database =>
         {
             var key = OpenCall.KeyOf(service, database);
-            admit(branch.Follows && branch.Enlisted?.Calls?.HasUsed(key) == true ? throw Separate() : key);
+            admit(!branch.Role.IsIndependent && branch.Enlisted?.Calls?.HasUsed(key) == true ? throw Separate() : key);
         };
     }
 
     /// <summary>Precedes the work of a branch that does not continue.</summary>
     public void BeginSeparate(TransactionBuilder branch) => Begin(branch, _used, key =>
-        _used[key] = Call?.AdmitsSeparate(key, branch.Follows) == false ? throw Separate() : true);
+        _used[key] = Call?.AdmitsSeparate(key, !branch.Role.IsIndependent) == false ? throw Separate() : true);
 
     /// <summary>Follows a work that has succeeded.</summary>
     public void End(TransactionBuilder branch)

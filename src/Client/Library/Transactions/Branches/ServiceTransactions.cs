@@ -151,11 +151,7 @@ public static class ServiceTransactions
                 nameof(options));
         }
 
-        if (transactions is not TransactionClient { Session: not null } client)
-        {
-            throw new InvalidOperationException("a branch needs a session: join with GrainKeeperClient.Transactions");
-        }
-
+        var client = TransactionClient.Of(transactions);
         return CallToken.TryParse(token) is { } caller
             ? join(client, caller)
             : Task.FromException<PreparedBranch<T>>(new JoinFailedException(

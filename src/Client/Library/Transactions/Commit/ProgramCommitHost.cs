@@ -104,20 +104,10 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
     /// <summary>Runs when all connections are prepared. Returns the reason for an abort, or null.</summary>
     public Func<CancellationToken, Task<string?>>? CheckPrepared { get; set; }
 
-    /// <summary>In a branch: the transaction that decides it. Otherwise null.</summary>
-    public CallToken? Caller { get; set; }
+    public TransactionRole Role { get; init; } = TransactionRole.Outermost.Instance;
 
-    /// <summary>In a branch: the request that has begun it, if its transport describes that.</summary>
-    public CallRequest? Request { get; set; }
-
-    /// <inheritdoc cref="EnlistedTransactionRecord.Continues"/>
-    public bool Continues { get; set; }
-
-    /// <inheritdoc cref="EnlistedTransactionRecord.Follows"/>
-    public bool Follows { get; set; }
-
-    /// <summary>Whether its endpoint has declared that it need not see the calls of its own service.</summary>
-    public bool IsIndependent { get; set; }
+    /// <inheritdoc cref="TransactionRole.Caller"/>
+    public CallToken? Caller => Role.Caller;
 
     /// <summary>The calls to other services; null before the first.</summary>
     public OutgoingCalls? Calls => _calls;
@@ -304,7 +294,7 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
         }
     }
 
-    private IEnumerable<string> FindOwnKeys() => IsIndependent
+    private IEnumerable<string> FindOwnKeys() => Role.IsIndependent
         ? []
         : Resources.OfType<IConnectionResource>().Select(each => OpenCall.KeyOf(Client.Program, each.DatabaseId));
 

@@ -88,12 +88,13 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
             if (Creating is null)
             {
                 Trace = TransactionTrace.Start("Execute");
-                _record = Describe(_record).WithRequest(commit.Request) with
+                var branch = commit.Role as TransactionRole.Called;
+                _record = Describe(_record).WithRequest(branch?.Request) with
                 {
                     Transaction = transaction,
                     Caller = commit.Caller?.Record,
-                    Continues = commit.Continues,
-                    Follows = commit.Follows,
+                    Continues = branch is TransactionRole.Open,
+                    Follows = branch is { IsIndependent: false },
                 };
                 Creating = CreateAsync();
             }

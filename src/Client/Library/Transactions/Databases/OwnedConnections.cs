@@ -114,7 +114,8 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
         {
             connection.IsUsed = true;
             var id = connection.Resource.DatabaseId;
-            if (transaction.Continues && !_ofDatabase.TryAdd(id, connection) && _ofDatabase[id] != connection)
+            if (transaction.Role is TransactionRole.Open
+                && !_ofDatabase.TryAdd(id, connection) && _ofDatabase[id] != connection)
             {
                 throw JoinedInAnotherWay();
             }

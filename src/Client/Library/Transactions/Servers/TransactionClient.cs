@@ -63,10 +63,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     /// <inheritdoc/>
     public Task<TransactionBuilder> BeginAsync(
         TransactionSettings? settings = null, CancellationToken cancellationToken = default) =>
-        AmbientWork.IsRunning
-            ? Task.FromException<TransactionBuilder>(AmbientWork.Refuse(
-                "this RunAsync or BeginAsync", "run its work directly, with the transaction of the outer work"))
-            : BeginInFlowAsync(new TransactionFlow().Enter(), settings, cancellationToken);
+        BeginAsync(TransactionRole.Outermost.Instance, settings, cancellationToken);
 
     /// <inheritdoc/>
     public TransactionBuilder Continue(TransactionTicket ticket, TransactionSettings? settings = null)
@@ -75,7 +72,11 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         settings.Validate();
         settings = AdaptTo(ticket, settings);
         return (settings.Protocol == CommitProtocol.PaxosCommit) == (ticket.Sites.Count > 0)
-            ? new TransactionBuilder(this, settings with { Home = TransactionId.Parse(ticket.Id).Home }, ticket, isContinued: true)
+            ? new TransactionBuilder(
+                this,
+                settings with { Home = TransactionId.Parse(ticket.Id).Home },
+                ticket,
+                new TransactionRole.Resumed())
             : throw new ArgumentException($"the ticket of {ticket.Id} {(ticket.Sites.Count > 0 ? "names acceptors" : "names no acceptors")}, so it was not begun with protocol {settings.Protocol}: use its original protocol");
     }
 
@@ -200,11 +201,16 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     /// <param name="settings">Its settings.</param>
     /// <param name="required">The holdings on which it depends; null for an empty list.</param>
     /// <exception cref="InvalidOperationException">The client has no session.</exception>
+    /// <param name="role">Null for that of an outermost caller.</param>
     internal ProgramCommitHost Coordinate(
-        TransactionTicket? ticket, TransactionSettings settings, RequiredHoldings? required = null) =>
+        TransactionTicket? ticket,
+        TransactionSettings settings,
+        RequiredHoldings? required = null,
+        TransactionRole? role = null) =>
         _session is { } session
         ? new ProgramCommitHost(session, ticket?.Id, settings.Timeout)
         {
+            Role = role ?? TransactionRole.Outermost.Instance,
             Required = required ?? new(),
             WaitsForParticipants = settings.WaitForParticipants,
             DetectsRollbacks = _options.DetectRollbacks,
@@ -296,12 +302,28 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         }
     }
 
+    /// <summary>Returns the transactions of a session, which alone can begin the work of a service.</summary>
+    internal static TransactionClient Of(ITransactions transactions) =>
+        transactions is TransactionClient { Session: not null } client
+            ? client
+            : throw new InvalidOperationException(
+                "a branch needs a session, and so does Begins: join with GrainKeeperClient.Transactions. A wrapper of "
+                + "the client must return that from Unwrap");
+
     /// <inheritdoc cref="TicketSupply.NoteCommit"/>
     internal void NoteCommit(string home, bool needsCoordinator) =>
         _supplies.GetValueOrDefault(home)?.NoteCommit(needsCoordinator);
 
+    /// <summary>Begins a transaction in a role, and marks the caller's flow.</summary>
+    internal Task<TransactionBuilder> BeginAsync(
+        TransactionRole role, TransactionSettings? settings, CancellationToken cancellationToken) =>
+        AmbientWork.IsRunning
+            ? Task.FromException<TransactionBuilder>(AmbientWork.Refuse(
+                "this RunAsync or BeginAsync", "run its work directly, with the transaction of the outer work"))
+            : BeginInFlowAsync(new TransactionFlow().Enter(), role, settings, cancellationToken);
+
     private async Task<TransactionBuilder> BeginInFlowAsync(
-        TransactionFlow flow, TransactionSettings? settings, CancellationToken cancellationToken)
+        TransactionFlow flow, TransactionRole role, TransactionSettings? settings, CancellationToken cancellationToken)
     {
         settings ??= new TransactionSettings();
         settings.Validate();
@@ -314,7 +336,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
 
         var sites = SitesOf(settings, answer.Sites, answer.DefaultAcceptors);
         var ticket = new TransactionTicket(id, sites, answer.Until, answer.Seal);
-        return new TransactionBuilder(this, AdaptTo(ticket, settings), ticket) { Flow = flow };
+        return new TransactionBuilder(this, AdaptTo(ticket, settings), ticket, role) { Flow = flow };
     }
 
     private async Task<CommitResult> SubmitAsync(
