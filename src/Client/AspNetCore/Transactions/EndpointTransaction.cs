@@ -1,6 +1,7 @@
 using System.Text;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Hosting;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
@@ -49,49 +50,26 @@ internal sealed class EndpointTransaction(HttpContext http)
         var client = http.RequestServices.GetRequiredService<IGrainKeeperClient>();
         var transactions = TransactionClient.Of((client.Unwrap() ?? client).Transactions);
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(http.RequestAborted);
-        limit.CancelAfter(options.Timeout);
-        TransactionBuilder? transaction = null;
+        ProgramContext.CancelAfter(limit, options.Timeout);
+        var request = HttpBranches.RequestOf(http, isCalled: false);
         AmbientRequest.Current?.HasUncommittedWork = true;
         try
         {
-            transaction = await transactions
-                .BeginAsync(new TransactionRole.Endpoint(options.IsIndependent), options.ToSettings(), limit.Token)
-                .ConfigureAwait(false);
-            await using var end = transaction.ConfigureAwait(false);
-            transaction.Connections.Isolation = options.IsolationLevel;
-            HttpBranches.RequestOf(http, isCalled: false).BeginSeparate(transaction);
-            await new AmbientWork(transaction).RunAsync(WorkAsync).ConfigureAwait(false);
-            limit.Token.ThrowIfCancellationRequested();
-
-            // A cancelled commit would leave the outcome unknown.
-            await transaction.CommitOrThrowAsync(CancellationToken.None).ConfigureAwait(false);
+            await new Runner(this, transactions, options, request).RunAsync(WorkAsync, limit.Token).OnPool();
         }
-        catch (CommitInDoubtException e) when (transaction?.Enlisted?.Outcome == Decision.Commit)
-        {
-            // Any failure would invite the caller to repeat it.
-            Logger?.LogWarning(
-                "{Endpoint} answers before all changes of transaction {Id} are visible: a service is late, or has died",
-                http.GetEndpoint(),
-                e.Outcome.Id);
-        }
-        catch (OperationCanceledException e) when (limit.IsCancellationRequested
-            && !http.RequestAborted.IsCancellationRequested && transaction?.Enlisted?.MayHaveCommittedPart != true)
+        catch (OperationCanceledException e)
+            when (limit.IsCancellationRequested && !http.RequestAborted.IsCancellationRequested)
         {
             var message = $"the endpoint has not ended within its BranchOptions.Timeout of {options.Timeout}: try "
                 + "again, or raise that limit";
             throw new GrainKeeperException(ErrorCode.OperationTimeout, message, null, e) { IsNotApplied = true };
         }
-        catch (Exception e) when (transaction is not null && e is not CommitInDoubtException
-            && BranchRun.Explain(transaction, e) is var explained && explained != e)
-        {
-            throw explained;
-        }
 
         AmbientRequest.Current?.HasUncommittedWork = false;
 
-        async Task<bool> WorkAsync()
+        async Task<bool> WorkAsync(TransactionBuilder transaction)
         {
-            await work(transaction, limit.Token).ConfigureAwait(false);
+            await work(transaction, limit.Token).OnPool();
             return true;
         }
     }
@@ -141,5 +119,38 @@ internal sealed class EndpointTransaction(HttpContext http)
         response.ContentLength = body.Length;
         BranchRefusals.AskForPause(response, pause);
         await response.Body.WriteAsync(body).ConfigureAwait(false);
+    }
+
+    private void LogLateCommit(string id) => Logger?.LogWarning(
+        "{Endpoint} answers before all changes of transaction {Id} are visible: a service is late, or has died",
+        http.GetEndpoint(),
+        id);
+
+    private sealed class Runner(
+        EndpointTransaction endpoint, TransactionClient transactions, BranchOptions options, IncomingRequest request)
+        : WorkRunner<bool>
+    {
+        protected override Task<TransactionBuilder> BeginAsync(CancellationToken token) =>
+            transactions.BeginAsync(new TransactionRole.Endpoint(options.IsIndependent), options.ToSettings(), token);
+
+        protected override Task AdmitAsync(TransactionBuilder transaction, CancellationToken token)
+        {
+            transaction.Connections.Isolation = options.IsolationLevel;
+            request.BeginSeparate(transaction);
+            return Task.CompletedTask;
+        }
+
+        protected override async Task CommitAsync(TransactionBuilder transaction, bool result)
+        {
+            try
+            {
+                await base.CommitAsync(transaction, result).OnPool();
+            }
+            catch (CommitInDoubtException) when (transaction.Enlisted?.Outcome == Decision.Commit)
+            {
+                // Any failure would invite the caller to repeat it.
+                endpoint.LogLateCommit(transaction.Id);
+            }
+        }
     }
 }

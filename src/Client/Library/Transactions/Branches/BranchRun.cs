@@ -76,66 +76,52 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
         using var end = CancellationTokenSource.CreateLinkedTokenSource(_released.Token, _client.Branches.Stopping);
         using var watching = new CancellationTokenSource();
         ProgramContext.CancelAfter(end, options.Timeout);
-        TransactionRole role = options.Continues
-            ? new TransactionRole.Open { Token = caller, Request = options.First }
-            : new TransactionRole.Branch(options.IsIndependent) { Token = caller, Request = options.Request?.Call };
-        var ticket = new TransactionTicket(caller.Transaction, [], 0, []);
-        var branch = new TransactionBuilder(transactions, options.ToSettings(), ticket, role)
-        {
-            Flow = new TransactionFlow().Enter(),
-            DefersActions = true,
-            Connections = { Unused = options.Unused, Isolation = options.IsolationLevel },
-        };
-
-        // An endpoint's work may contain this branch. Its prepare and its commit are no steps of that.
-        var ambient = new AmbientWork(branch);
-        AmbientWork.Leave();
-        (Exception? Failure, TransactionOutcome? Outcome) ended = default;
+        using var limit = CancellationTokenSource.CreateLinkedTokenSource(end.Token, request);
+        var token = limit.Token;
+        Exception? failure = null;
         try
         {
-            T result;
-            using (var limit = CancellationTokenSource.CreateLinkedTokenSource(end.Token, request))
+            using (token.UnsafeRegister(_ => watching.Cancel(), null))
             {
-                using (limit.Token.UnsafeRegister(_ => watching.Cancel(), null))
-                {
-                    await RequireOpenAsync(watching.Token).OnPool();
-                }
-
-                options.Request?.BeginSeparate(branch);
-                result = await ambient.RunAsync(() => work(branch, limit.Token)).OnPool();
-                options.Request?.End(branch);
-                limit.Token.ThrowIfCancellationRequested();
+                await RequireOpenAsync(watching.Token).OnPool();
             }
 
-            ended.Outcome = await branch.CommitAsBranchAsync(async votes =>
-            {
-                prepared.SetResult(new(this, result, string.Join(',', votes)));
-                var deciding = WaitForDecisionAsync(votes[0].Record, end.Token);
-                await branch.Connections.ReturnAsync(deciding).OnPool();
-                return await deciding.OnPool();
-            }).OnPool();
+            var runner = new Runner<T>(this, Begin(), options.Request, prepared, limit, end.Token);
+            await runner.RunAsync(branch => work(branch, token), token).OnPool();
         }
         catch (Exception e)
         {
-            ended.Failure = e is OperationCanceledException && end.IsCancellationRequested
-                && !request.IsCancellationRequested
+            failure = e is OperationCanceledException && end.IsCancellationRequested && !request.IsCancellationRequested
                 ? new JoinFailedException(_hasCallerEnded ? JoinFailure.Ended : JoinFailure.Timeout, e)
                 : e;
         }
 
-        await branch.DisposeAsync().AsTask().EndedOnPool();
-        if (ended.Outcome is null or TransactionOutcome.Aborted && !_hasCallerEnded)
+        watching.Cancel();
+        _ = failure is not null && prepared.TrySetException(failure);
+    }
+
+    private TransactionBuilder Begin()
+    {
+        TransactionRole role = options.Continues
+            ? new TransactionRole.Open { Token = caller, Request = options.First }
+            : new TransactionRole.Branch(options.IsIndependent) { Token = caller, Request = options.Request?.Call };
+        return new(transactions, options.ToSettings(), new(caller.Transaction, [], 0, []), role)
+        {
+            Connections = { Unused = options.Unused, Isolation = options.IsolationLevel },
+        };
+    }
+
+    /// <param name="branch">The branch, which has ended.</param>
+    /// <param name="hasVoted">Whether its request has learned that it is prepared.</param>
+    /// <param name="outcome">Null after an exception.</param>
+    private void Close(TransactionBuilder branch, bool hasVoted, TransactionOutcome? outcome)
+    {
+        if (outcome is null or TransactionOutcome.Aborted && !_hasCallerEnded)
         {
             branch.Enlisted?.Calls?.DropAll(caller.Record);
         }
 
-        watching.Cancel();
-        if (!prepared.Task.IsCompleted)
-        {
-            var failure = ended.Failure ?? branch.ErrorOf((TransactionOutcome.Aborted)ended.Outcome!);
-            prepared.SetException(Explain(branch, failure));
-        }
-        else if (ended.Outcome is null or TransactionOutcome.InDoubt)
+        if (hasVoted && outcome is null or TransactionOutcome.InDoubt)
         {
             _client.Logger?.LogWarning(
                 "A branch of transaction {Id} holds locks until a worker finishes it, because its outcome is unknown: "
@@ -143,12 +129,10 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
                 caller.Transaction,
                 caller.Transaction);
         }
-        else if (ended.Outcome is TransactionOutcome.Aborted)
+        else if (hasVoted && outcome is TransactionOutcome.Aborted)
         {
             LogRollback(_client.Logger, caller.Transaction, calls: 1);
         }
-
-        await branch.EndActionsAsync().OnPool();
     }
 
     /// <summary>Reports what the service's own log shows as successful requests.</summary>
@@ -157,14 +141,6 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
             + "or has not counted the response",
         calls > 1 ? $"{calls} calls" : "a call",
         transaction);
-
-    /// <summary>Returns the exception that reports a failure of the work.</summary>
-    public static Exception Explain(TransactionBuilder branch, Exception failure)
-    {
-        EnlistedRun.NoteBrokenConnection(branch, failure);
-        return EnlistedRun.FindPartialCommit(branch, failure)
-            ?? (LockFailures.IsTimeout(failure) ? new JoinFailedException(JoinFailure.LockWait, failure) : failure);
-    }
 
     /// <summary>Checks that the caller's transaction is open, and releases the branch when it ends.</summary>
     private async Task RequireOpenAsync(CancellationToken token)
@@ -241,6 +217,54 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
                     return;
                 }
             }
+        }
+    }
+
+    /// <summary>Its commit votes, and follows the caller. The request continues at the vote.</summary>
+    private sealed class Runner<T>(
+        BranchRun run,
+        TransactionBuilder branch,
+        IncomingRequest? request,
+        TaskCompletionSource<PreparedBranch<T>> prepared,
+        IDisposable workLimit,
+        CancellationToken end) : WorkRunner<T>
+    {
+        private TransactionOutcome? _outcome;
+
+        protected override Task<TransactionBuilder> BeginAsync(CancellationToken token) => Task.FromResult(branch);
+
+        protected override Task AdmitAsync(TransactionBuilder transaction, CancellationToken token)
+        {
+            request?.BeginSeparate(transaction);
+            return Task.CompletedTask;
+        }
+
+        protected override async Task CommitAsync(TransactionBuilder transaction, T result)
+        {
+            // A lazy result may use the work's token after the outcome.
+            workLimit.Dispose();
+            request?.End(transaction);
+            var commit = transaction.CommitAsBranchAsync(async votes =>
+            {
+                prepared.SetResult(new(run, result, string.Join(',', votes)));
+                var deciding = run.WaitForDecisionAsync(votes[0].Record, end);
+                await transaction.Connections.ReturnAsync(deciding).OnPool();
+                return await deciding.OnPool();
+            });
+            await commit.EndedOnPool();
+            _outcome = commit.IsCompletedSuccessfully ? commit.Result : null;
+
+            // After the vote, the contexts belong to the request again, and only the log can report a failure.
+            if (!prepared.Task.IsCompleted)
+            {
+                throw transaction.ErrorOf((TransactionOutcome.Aborted)await commit.OnPool());
+            }
+        }
+
+        protected override Task CloseAsync(TransactionBuilder? transaction, bool hasSucceeded)
+        {
+            run.Close(branch, hasVoted: hasSucceeded, _outcome);
+            return Task.CompletedTask;
         }
     }
 }

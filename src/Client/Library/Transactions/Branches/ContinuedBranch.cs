@@ -264,7 +264,8 @@ internal sealed class ContinuedBranch : IDisposable
                 Claim(key);
                 keys.Add(_core.FindRefusal(request, key) is { } refusal ? throw ErrorOf(refusal) : key);
             });
-            var result = await CallAsync(call, work, limit.Token).OnPool();
+            var result = await new CallRunner<T>(this, call)
+                .RunAsync(branch => work(branch, _connection, limit.Token), limit.Token).OnPool();
             incoming.End(_branch);
             keepsTurn = !incoming.EndsWithWork;
             var votes = keys.Select(key => new BranchVote(_record, []) { Call = call with { Key = key } });
@@ -283,44 +284,6 @@ internal sealed class ContinuedBranch : IDisposable
     {
         (_holder, _lastEnded) = (null, _time.GetTimestamp());
         _turn.Reader.TryRead(out _);
-    }
-
-    private async Task<T> CallAsync<T>(OpenCall call, Work<T> work, CancellationToken token)
-    {
-        var (grainUses, hasSucceeded) = (_branch.GrainUses, false);
-        try
-        {
-            // The votes of its own calls count only if it does.
-            var (result, votes) = await Calls.HoldAsync(_branch.Caller!, WorkAsync, token).OnPool();
-            (_votes[call.Number], hasSucceeded) = (votes, true);
-            return result;
-        }
-        catch (Exception e) when (BranchRun.Explain(_branch, e) is var explained && explained != e)
-        {
-            throw explained;
-        }
-        finally
-        {
-            // A resource of the program may have changed in any call.
-            var isReversible = _branch.GrainUses == grainUses
-                && _branch.Enlisted!.Resources.All(r => r is IOrderingResource or IConnectionResource);
-            await EndCallAsync(new OpenBranchInput.Ended(hasSucceeded, isReversible)).OnPool();
-        }
-
-        async Task<T> WorkAsync(ServiceCall own)
-        {
-            _branch.Flow.Enter();
-            if (_connection is not null)
-            {
-                _branch.Connections.Use(_connection, _branch.Connections.Isolation);
-            }
-
-            var result = await new AmbientWork(_branch).RunAsync(() => work(_branch, _connection, token)).OnPool();
-
-            // This fails if the work has ended the transaction, or in PostgreSQL if it has caught an error.
-            await _branch.Connections.EndCallAsync($"RELEASE SAVEPOINT {Probe}").OnPool();
-            return result;
-        }
     }
 
     /// <exception cref="GrainKeeperException">The work has ended the transaction, and must not be repeated.</exception>
@@ -401,6 +364,53 @@ internal sealed class ContinuedBranch : IDisposable
         if (answered.Count > 0)
         {
             BranchRun.LogRollback(_client.Logger, _branch.Id, answered.Count);
+        }
+    }
+
+    /// <summary>Runs one call, whose caller has the turn. Its commit keeps it until the branch prepares.</summary>
+    private sealed class CallRunner<T>(ContinuedBranch open, OpenCall call) : WorkRunner<T>
+    {
+        private readonly int _grainUses = open._branch.GrainUses;
+        private ServiceCall _held = null!;
+        private CancellationToken _token;
+
+        protected override bool EndsTransaction => false;
+
+        protected override Task<TransactionBuilder> BeginAsync(CancellationToken token)
+        {
+            // The votes of its own calls count only if it does.
+            (_held, _token) = (open.Calls.Hold(open._branch.Caller!), token);
+            return Task.FromResult(open._branch);
+        }
+
+        protected override Task AdmitAsync(TransactionBuilder transaction, CancellationToken token)
+        {
+            if (open._connection is { } connection)
+            {
+                transaction.Connections.Use(connection, transaction.Connections.Isolation);
+            }
+
+            return Task.CompletedTask;
+        }
+
+        protected override async Task CommitAsync(TransactionBuilder transaction, T result)
+        {
+            // This fails if the work has ended the transaction, or in PostgreSQL if it has caught an error.
+            await transaction.Connections.EndCallAsync($"RELEASE SAVEPOINT {Probe}").OnPool();
+            open._votes[call.Number] = await open.Calls.EndHeldAsync(_held, _token).OnPool();
+        }
+
+        protected override Task CloseAsync(TransactionBuilder? transaction, bool hasSucceeded)
+        {
+            if (!hasSucceeded)
+            {
+                open.Calls.Fail(_held);
+            }
+
+            // A resource of the program may have changed in any call.
+            var isReversible = open._branch.GrainUses == _grainUses
+                && open._branch.Enlisted!.Resources.All(r => r is IOrderingResource or IConnectionResource);
+            return open.EndCallAsync(new OpenBranchInput.Ended(hasSucceeded, isReversible));
         }
     }
 }

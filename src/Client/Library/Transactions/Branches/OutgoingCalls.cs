@@ -17,7 +17,7 @@ internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationT
     private readonly AsyncLocal<CallVotes?> _current = new();
     private readonly VoteLedger _ledger = new();
 
-    /// <summary>Whether it belongs to an open branch, whose calls all run within <see cref="HoldAsync"/>.</summary>
+    /// <summary>Whether it belongs to an open branch, whose calls all run within <see cref="Hold"/>.</summary>
     public bool HoldsAll { get => _ledger.HoldsAll; set => _ledger.HoldsAll = value; }
 
     /// <summary>The ids of an outermost caller's databases, whose rows its own endpoints would miss.</summary>
@@ -26,19 +26,47 @@ internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationT
     /// <summary>Runs a call, and counts its votes if it returns, and the calls that contain it do too.</summary>
     public async Task<T> RunAsync<T>(CallToken token, Func<ServiceCall, Task<T>> send, CancellationToken cancellation)
     {
-        var call = WithLedger(own => own.Begin(_current.Value)) ?? throw EndedWithoutCall(token);
-        var result = await SendAsync(call, token, send, cancellation).OnPool();
-        Require(token, own => own.Return(call));
-        return result;
+        var call = Enter(Begin(token));
+        try
+        {
+            var result = await send(call).OnPool();
+            await ReturnAsync(call, cancellation).OnPool();
+            return result;
+        }
+        catch
+        {
+            Fail(call);
+            throw;
+        }
     }
 
-    /// <summary>Runs a call, and returns its votes, which the caller must count or drop.</summary>
-    public async Task<(T Result, IReadOnlyList<BranchVote> Votes)> HoldAsync<T>(
-        CallToken token, Func<ServiceCall, Task<T>> send, CancellationToken cancellation)
+    /// <summary>Begins a call within the last one of the caller's flow.</summary>
+    public ServiceCall Begin(CallToken token)
     {
-        var call = new CallVotes(null);
-        return (await SendAsync(call, token, send, cancellation).OnPool(), call.Votes);
+        var around = _current.Value;
+        return new(this, WithLedger(own => own.Begin(around)) ?? throw EndedWithoutCall(token), token);
     }
+
+    /// <summary>Ends a call that has returned. Its votes go to the call around it, or count.</summary>
+    public async Task ReturnAsync(ServiceCall call, CancellationToken token)
+    {
+        await EndHeldAsync(call, token).OnPool();
+        Require(call.Token, own => own.Return(call.Votes));
+    }
+
+    /// <summary>Begins a call whose votes do not count by themselves, until the nearest async method returns.</summary>
+    public ServiceCall Hold(CallToken token) => Enter(new(this, new CallVotes(null), token));
+
+    /// <summary>Ends a call, and returns its verified votes, which the caller must count or drop.</summary>
+    public async Task<IReadOnlyList<BranchVote>> EndHeldAsync(ServiceCall call, CancellationToken token)
+    {
+        var votes = WithLedger(_ => call.Votes.End());
+        await VerifyAsync(votes, call.Token.Record, token).OnPool();
+        return votes;
+    }
+
+    /// <inheritdoc cref="VoteLedger.Fail"/>
+    public void Fail(ServiceCall call) => Change(call.Token.Record, own => own.Fail(call.Votes));
 
     /// <summary>Numbers a request, and describes it. A branch may first have to wait for its own record.</summary>
     public async Task<(int Number, string Header)> BeginRequestAsync(string service, CancellationToken token)
@@ -162,21 +190,10 @@ internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationT
         }
     }
 
-    private async Task<T> SendAsync<T>(
-        CallVotes call, CallToken token, Func<ServiceCall, Task<T>> send, CancellationToken cancellation)
+    private ServiceCall Enter(ServiceCall call)
     {
-        _current.Value = call;
-        try
-        {
-            var result = await send(new ServiceCall(this, call, token)).OnPool();
-            await VerifyAsync(WithLedger(_ => call.End()), token.Record, cancellation).OnPool();
-            return result;
-        }
-        catch
-        {
-            Change(token.Record, own => own.Fail(call));
-            throw;
-        }
+        _current.Value = call.Votes;
+        return call;
     }
 
     /// <summary>Reads the records for <see cref="BranchVote.Verify"/>, and throws its first refusal.</summary>

@@ -9,6 +9,8 @@ internal sealed class ServiceCall(OutgoingCalls calls, CallVotes received, CallT
 
     public OutgoingCalls Calls => calls;
 
+    public CallVotes Votes => received;
+
     public bool HasEnded => calls.HasEnded(received);
 
     /// <summary>The work that sends its requests.</summary>

@@ -113,57 +113,47 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
         Func<TransactionBuilder, CancellationToken, Task> work,
         CancellationToken token)
     {
-        TransactionBuilder? transaction = null;
-        AmbientWork? ambient = null;
-        var (isCommitting, hasCommitted) = (false, false);
+        var attempt = new Attempt(this, transactions, options);
         try
         {
-            transaction = await transactions.BeginAsync(options.Settings, token).ConfigureAwait(true);
-            await using var end = transaction.ConfigureAwait(true);
-            (transaction.Connections.Isolation, transaction.DefersActions) = (options.IsolationLevel, true);
-            await EnlistAsync(EnlistmentIn(transaction, options.IsolationLevel), token).ConfigureAwait(true);
-            await (ambient = new(transaction)).RunAsync(async () =>
-            {
-                await grains.EnlistAsync(transaction, () => WorkAsync(() => work(transaction, token), token), token)
-                    .ConfigureAwait(true);
-                return true;
-            }).ConfigureAwait(true);
-
-            // A cancelled commit would leave the outcome unknown.
-            token.ThrowIfCancellationRequested();
-            isCommitting = true;
-            await (transaction.IsEmpty ? Task.CompletedTask : transaction.CommitOrThrowAsync(CancellationToken.None))
-                .ConfigureAwait(true);
-            hasCommitted = true;
+            await attempt.RunAsync(WithGrainsAsync, token).ConfigureAwait(true);
             return null;
         }
-        catch (Exception e) when (!isCommitting || e is CommitAbortedException { IsNotApplied: true })
+        catch (Exception e) when (attempt.MayRepeat(e))
         {
-            if (FindPartialCommit(transaction, e) is { } partial)
-            {
-                throw partial;
-            }
-
-            NoteBrokenConnection(transaction, e);
-            if (CanPass(e))
-            {
-                return e;
-            }
-
-            throw;
+            return e;
         }
-        finally
-        {
-            foreach (var context in hasCommitted ? [] : ambient?.Contexts ?? [])
-            {
-                context.Clear();
-            }
 
-            await EndAsync(hasCommitted).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            await (_wasClosed ? DatabaseCalls.EndFailedOpeningAsync(connection) : Task.CompletedTask)
+        async Task<bool> WithGrainsAsync(TransactionBuilder transaction)
+        {
+            await grains.EnlistAsync(transaction, () => WorkAsync(() => work(transaction, token), token), token)
                 .ConfigureAwait(true);
-            await (transaction?.EndActionsAsync(isEmpty: hasCommitted && transaction.IsEmpty)).OrCompleted()
-                .ConfigureAwait(true);
+            return true;
+        }
+    }
+
+    private sealed class Attempt(EnlistedRun run, ITransactions transactions, EnlistedWorkOptions options)
+        : WorkRunner<bool>
+    {
+        private bool _mayHaveCommittedPart;
+
+        public bool MayRepeat(Exception failure) => !_mayHaveCommittedPart && CanPass(failure)
+            && (!HasWorked || failure is CommitAbortedException { IsNotApplied: true });
+
+        protected override Task<TransactionBuilder> BeginAsync(CancellationToken token) =>
+            transactions.BeginAsync(options.Settings, token);
+
+        protected override Task AdmitAsync(TransactionBuilder transaction, CancellationToken token)
+        {
+            transaction.Connections.Isolation = options.IsolationLevel;
+            return run.EnlistAsync(run.EnlistmentIn(transaction, options.IsolationLevel), token);
+        }
+
+        protected override async Task CloseAsync(TransactionBuilder? transaction, bool hasSucceeded)
+        {
+            _mayHaveCommittedPart = transaction?.Enlisted?.MayHaveCommittedPart == true;
+            await run.EndAsync(hasSucceeded).EndedOnPool();
+            await (run._wasClosed ? DatabaseCalls.EndFailedOpeningAsync(run.Connection) : Task.CompletedTask).OnPool();
         }
     }
 }
