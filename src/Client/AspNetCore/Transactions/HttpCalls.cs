@@ -33,7 +33,7 @@ public static class HttpCalls
 
         async Task<T> SendAsync(ServiceCall own)
         {
-            (TransactionHandler.Current.Value, own.Work) = (own, AmbientWork.Current);
+            (WorkScope.Current, own.Work) = (WorkScope.Current with { HttpCall = own }, AmbientWork.Current);
             try
             {
                 return await call().ConfigureAwait(false);

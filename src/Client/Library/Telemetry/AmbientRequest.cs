@@ -1,16 +1,19 @@
+using GrainKeeper.Client.Transactions;
+
 namespace GrainKeeper.Client.Telemetry;
 
 /// <summary>The request that the asynchronous flow serves. The record of a transaction names its route.</summary>
 internal abstract class AmbientRequest
 {
-    private static readonly AsyncLocal<AmbientRequest?> _current = new();
-
     /// <summary>Null outside of a web host. A new value lasts until the nearest async method returns.</summary>
     public static AmbientRequest? Current
     {
-        get => _current.Value;
-        set => _current.Value = value;
+        get => WorkScope.Current.Request;
+        set => WorkScope.Current = WorkScope.Current with { Request = value };
     }
+
+    /// <summary>Whether the request still runs, and has the token of a transaction.</summary>
+    public bool CarriesTransaction { get; set; }
 
     /// <summary>Whether the running request has begun a work that it has not seen commit.</summary>
     public bool HasUncommittedWork { get; set; }

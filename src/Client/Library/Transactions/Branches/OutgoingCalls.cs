@@ -14,7 +14,6 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationToken, Task<RecordReference>> getRecord)
 {
     private readonly Lock _lock = new();
-    private readonly AsyncLocal<CallVotes?> _current = new();
     private readonly VoteLedger _ledger = new();
 
     /// <summary>Whether it belongs to an open branch, whose calls all run within <see cref="Hold"/>.</summary>
@@ -43,7 +42,7 @@ internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationT
     /// <summary>Begins a call within the last one of the caller's flow.</summary>
     public ServiceCall Begin(CallToken token)
     {
-        var around = _current.Value;
+        var around = Array.Find(WorkScope.Current.Calls, call => call.Calls == this)?.Votes;
         return new(this, WithLedger(own => own.Begin(around)) ?? throw EndedWithoutCall(token), token);
     }
 
@@ -190,9 +189,9 @@ internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationT
         }
     }
 
-    private ServiceCall Enter(ServiceCall call)
+    private static ServiceCall Enter(ServiceCall call)
     {
-        _current.Value = call.Votes;
+        WorkScope.Current = WorkScope.Current.With(call);
         return call;
     }
 

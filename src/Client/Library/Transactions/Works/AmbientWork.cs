@@ -1,25 +1,25 @@
 using System.Runtime.ExceptionServices;
+using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Telemetry;
 
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
 /// One run of a <see cref="TransactionWork"/>. Each step of its asynchronous flow joins its transaction, or is refused.
-/// An instance without a transaction marks a flow that has left the work, or a request around one. Thread-safe.
+/// The static members read and change the caller's <see cref="WorkScope"/>. Thread-safe.
 /// </summary>
 internal sealed class AmbientWork
 {
-    private static readonly AsyncLocal<AmbientWork?> _current = new();
     private readonly Lock _lock = new();
     private readonly List<INamedContext> _contexts = [];
+    private readonly bool _hasBegunSeparately = IsSeparate;
 
     // The running work around this one, which fails with it.
     private readonly AmbientWork? _enclosing;
 
     // Null after the work, because a task that it has started may run for ever.
     private volatile TransactionBuilder? _transaction;
-    private volatile AmbientWork? _outer = _current.Value;
-    private volatile bool _isRequest;
+    private volatile AmbientWork? _outer = WorkScope.Current.Work;
     private Exception? _refusal;
     private Exception? _failure;
     private Exception? _temporaryFailure;
@@ -31,19 +31,19 @@ internal sealed class AmbientWork
         Statements = (_enclosing?.Statements ?? new()).With(transaction);
     }
 
-    private AmbientWork() => Statements = null!;
-
     /// <summary>The work of the caller; null if it has none, has left it, or that has ended.</summary>
-    public static AmbientWork? Current => _current.Value is { _transaction: not null } work ? work : null;
+    public static AmbientWork? Current =>
+        WorkScope.Current is { Place: WorkPlace.Within, Work: { _transaction: not null } work } ? work : null;
 
     /// <summary>Whether the caller is a part of a work that has not ended.</summary>
     public static bool IsRunning => Current is not null;
 
     /// <summary>Whether the caller runs in <see cref="TransactionWork.Separately"/>.</summary>
-    public static bool IsSeparate => _current.Value?.IsSeparation == true;
+    public static bool IsSeparate => WorkScope.Current.Place == WorkPlace.Separate;
 
     /// <summary>Whether a lock that the caller acquires could end before a transaction's changes are visible.</summary>
-    public static bool RefusesLocks => IsRunning || _current.Value?._isRequest == true;
+    public static bool RefusesLocks =>
+        IsRunning || WorkScope.Current is { Place: WorkPlace.Before, Request.CarriesTransaction: true };
 
     /// <summary>Whether the caller runs after a work of its request, whose changes may never commit.</summary>
     public static bool FollowsWork => AmbientRequest.Current is { HasUncommittedWork: true } && !IsSeparate;
@@ -72,23 +72,21 @@ internal sealed class AmbientWork
     {
         get
         {
-            var (work, isLeft) = (_current.Value, false);
+            var (work, isLeft) = (WorkScope.Current.Work, IsSeparate);
             for (; work is not null && work != this; work = work._outer)
             {
-                isLeft |= work.IsSeparation;
+                isLeft |= work._hasBegunSeparately;
             }
 
             return isLeft && work == this;
         }
     }
 
-    private bool IsSeparation { get; init; }
-
     /// <summary>The transactions of all running works around the caller, also of those that it has left.</summary>
     public static TransactionBuilder[] FindAll()
     {
         TransactionBuilder[] all = [];
-        for (var work = _current.Value; work is not null; work = work._outer)
+        for (var work = WorkScope.Current.Work; work is not null; work = work._outer)
         {
             all = work._transaction is { } transaction ? [transaction, .. all] : all;
         }
@@ -101,37 +99,38 @@ internal sealed class AmbientWork
     {
         if (IsRunning)
         {
-            _current.Value = new();
+            WorkScope.Current = WorkScope.Current with { Place = WorkPlace.Aside };
         }
     }
 
     /// <summary>Takes the caller out of all works and requests, until the nearest async method returns.</summary>
-    /// <remarks>As a separation, it also leaves the transaction that Orleans keeps in the flow.</remarks>
     public static void Forget()
     {
-        (_current.Value, AmbientRequest.Current) = (new() { IsSeparation = true, _outer = null }, null);
-        TransactionFlow.LeaveAll();
+        var flows = WorkScope.Current.Flows;
+        WorkScope.Current = new() { Place = WorkPlace.Separate, Flows = flows, LeftFlows = flows };
     }
 
     /// <inheritdoc cref="TransactionWork.Separately"/>
     public static IDisposable Separate()
     {
-        var resumption = new Resumption(_current.Value, TransactionFlow.LeaveAll());
-        _current.Value = _current.Value is null && !FollowsWork ? null : new() { IsSeparation = true };
-        return resumption;
+        var scope = WorkScope.Current;
+        var place = scope.Place != WorkPlace.Before || FollowsWork || RefusesLocks ? WorkPlace.Separate : scope.Place;
+        WorkScope.Current = scope with { Place = place, LeftFlows = scope.Flows };
+        return new Resumption(scope);
     }
 
-    /// <summary>Runs the whole pipeline of a request that carries a transaction.</summary>
+    /// <summary>Runs the whole pipeline of the caller's request, which carries a transaction.</summary>
     public static async Task RunRequestAsync(Func<Task> pipeline)
     {
-        var request = _current.Value = new() { _isRequest = true };
+        var request = (WorkScope.Current = WorkScope.Current with { Place = WorkPlace.Before }).Request!;
+        request.CarriesTransaction = true;
         try
         {
-            await pipeline().ConfigureAwait(false);
+            await pipeline().OnPool();
         }
         finally
         {
-            request._isRequest = false;
+            request.CarriesTransaction = false;
         }
     }
 
@@ -139,7 +138,7 @@ internal sealed class AmbientWork
     public static T? Join<T>(Func<TransactionBuilder, T> enlist)
         where T : class
     {
-        if (_current.Value is not { _transaction: { } transaction } work)
+        if (Current is not { _transaction: { } transaction } work)
         {
             return null;
         }
@@ -201,7 +200,7 @@ internal sealed class AmbientWork
     {
         WorkStatements.Listen();
         WorkRequests.Listen();
-        _current.Value = this;
+        WorkScope.Current = WorkScope.Current with { Work = this, Place = WorkPlace.Within };
         var running = StartAsync(work);
         await ((Task)running).ConfigureAwait(
             ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
@@ -239,7 +238,7 @@ internal sealed class AmbientWork
         }
     }
 
-    private sealed class Resumption(AmbientWork? work, TransactionFlow[] left) : IDisposable
+    private sealed class Resumption(WorkScope before) : IDisposable
     {
         private int _hasEnded;
 
@@ -247,8 +246,8 @@ internal sealed class AmbientWork
         {
             if (Interlocked.Exchange(ref _hasEnded, 1) == 0)
             {
-                _current.Value = work;
-                TransactionFlow.Resume(left);
+                WorkScope.Current =
+                    WorkScope.Current with { Work = before.Work, Place = before.Place, LeftFlows = before.LeftFlows };
             }
         }
     }

@@ -9,12 +9,11 @@ internal sealed class TransactionFlow
 {
     // A flow may begin transactions that it never ends.
     private const int MaxOpen = 64;
-    private static readonly AsyncLocal<Marks?> _current = new();
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
     /// <summary>Whether the caller has a running transaction with enlistments, and has not left it.</summary>
-    public static bool IsEnlisting => _current.Value is { } marks
-        && marks.All.Any(flow => flow is { HasEnlisted: true, Ended.IsCompleted: false } && !marks.Left.Contains(flow));
+    public static bool IsEnlisting =>
+        WorkScope.Current.Flows.Any(flow => flow is { HasEnlisted: true, Ended.IsCompleted: false, IsLeft: false });
 
     /// <summary>Whether the transaction has a connection, a grain or a call. Others need not be disposed of.</summary>
     public bool HasEnlisted { get; set; }
@@ -23,33 +22,25 @@ internal sealed class TransactionFlow
     public Task Ended => _ended.Task;
 
     /// <summary>Whether the caller belongs to the flow.</summary>
-    public bool IsCurrent => _current.Value?.All.Contains(this) == true;
+    public bool IsCurrent => WorkScope.Current.Flows.Contains(this);
 
-    /// <summary>Hides the caller's present transactions from <see cref="IsEnlisting"/>.</summary>
-    /// <returns>The argument of <see cref="Resume"/>.</returns>
-    public static TransactionFlow[] LeaveAll()
-    {
-        var marks = _current.Value;
-        _current.Value = marks is null ? null : marks with { Left = marks.All };
-        return marks?.Left ?? [];
-    }
-
-    /// <summary>Undoes <see cref="LeaveAll"/>.</summary>
-    public static void Resume(TransactionFlow[] left) =>
-        _current.Value = _current.Value is { } marks ? marks with { Left = left } : null;
+    /// <summary>Whether the caller has left the flow, as in <see cref="TransactionWork.Separately"/>.</summary>
+    public bool IsLeft => WorkScope.Current.LeftFlows.Contains(this);
 
     /// <summary>Marks the caller of <c>BeginAsync</c>, until the nearest async method returns.</summary>
     public TransactionFlow Enter()
     {
-        var (all, left) = _current.Value ?? new([], []);
-        _current.Value = new([.. all.Where(f => !f.Ended.IsCompleted).TakeLast(MaxOpen), this], left);
+        if (WorkScope.Current is var scope && !IsCurrent)
+        {
+            var open = scope.Flows.Where(flow => !flow.Ended.IsCompleted).TakeLast(MaxOpen);
+            WorkScope.Current = scope with { Flows = [.. open, this] };
+        }
+
         return this;
     }
 
     /// <summary>Notes that the transaction gets no further statements.</summary>
     public void End() => _ended.TrySetResult();
-
-    private sealed record Marks(TransactionFlow[] All, TransactionFlow[] Left);
 }
 
 /// <summary>Decides whether an enlisted connection may be opened again before its transaction has ended.</summary>
