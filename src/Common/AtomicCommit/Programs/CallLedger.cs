@@ -35,15 +35,17 @@ internal sealed class CallLedger
 
     /// <summary>Returns the description of a new request.</summary>
     /// <param name="sender">See <see cref="CallRequest.Sender"/>.</param>
-    public CallRequest Begin(long sender) => new(sender, ++Requests, [.. _failed], _records.ToDictionary())
-    {
-        // A caller returns the keys of this branch's own open branches to it.
-        Separate =
-        [
-            .. _uses.Keys.Where(use => !use.IsOpen).Select(use => use.Key)
-                .Union(Inherited.Where(key => !_uses.ContainsKey((key, true)))),
-        ],
-    };
+    /// <param name="own">The keys of an outermost caller's databases, whose rows its own endpoints would miss.</param>
+    public CallRequest Begin(long sender, IEnumerable<string>? own = null) =>
+        new(sender, ++Requests, [.. _failed], _records.ToDictionary())
+        {
+            // A caller returns the keys of this branch's own open branches to it.
+            Separate =
+            [
+                .. _uses.Keys.Where(use => !use.IsOpen).Select(use => use.Key)
+                    .Union(Inherited.Where(key => !_uses.ContainsKey((key, true)))).Union(own ?? []),
+            ],
+        };
 
     /// <summary>Notes the keys of a successful response.</summary>
     /// <param name="request">Its request.</param>

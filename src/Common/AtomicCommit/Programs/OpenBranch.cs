@@ -21,6 +21,9 @@ internal sealed class OpenBranch(string record, string key)
 
     public OpenBranchState State { get; private set; }
 
+    /// <summary>Whether its key names no database. Its contexts then tell which earlier calls it must see.</summary>
+    public bool BeginsWithoutDatabase { get; init; }
+
     /// <summary>Whether a request would replace the last call, whose response may still be on its way.</summary>
     public bool IsRepetition(CallRequest request) => _calls is [.., var last] && last.Request == request.Number;
 
@@ -63,7 +66,7 @@ internal sealed class OpenBranch(string record, string key)
 
         // A call must not see one that will never count. A repeated request replaces its earlier run.
         var kept = _calls.TakeWhile(c => !IsVoid(c.Request)).Count();
-        if (FindRefusal(request, key) is { } refusal)
+        if (FindRefusal(BeginsWithoutDatabase ? request with { Separate = [] } : request, key) is { } refusal)
         {
             effects.Add(new OpenBranchEffect.Refuse(refusal));
         }
@@ -158,6 +161,9 @@ internal enum CallRefusal
 
     /// <summary>An earlier call is in a branch that does not continue.</summary>
     Separate,
+
+    /// <summary>Another connection of the caller's open branches has the database.</summary>
+    OtherConnection,
 
     /// <summary>The request has failed already, or would see the changes of one that has.</summary>
     NotUndone,

@@ -37,6 +37,18 @@ internal sealed class VoteLedger
             : Refuse(votes, VoteRefusal.Misdirected);
     }
 
+    /// <summary>The same for a transport without keys, whose services could not refuse a second call.</summary>
+    /// <param name="call">The call.</param>
+    /// <param name="votes">The votes.</param>
+    /// <param name="request">What the service would have learned from the request.</param>
+    public VoteRefusal? ReceiveWithoutKeys(CallVotes call, IReadOnlyList<BranchVote> votes, CallRequest request)
+    {
+        var uses = votes.SelectMany(vote => vote.FindUses()).ToList();
+        return uses.TrueForAll(use => request.AdmitsSeparate(use.Key, use.Follows))
+            ? Receive(call, votes, uses.Select(use => use.Key))
+            : Refuse(votes, VoteRefusal.Unseen);
+    }
+
     /// <summary>Drops the votes of a response that has failed later, unless the call has ended.</summary>
     public void Withdraw(CallVotes call, IReadOnlyList<BranchVote> votes)
     {

@@ -1,4 +1,3 @@
-using System.Collections.Concurrent;
 using System.Data.Common;
 using System.Threading.Channels;
 using GrainKeeper.Client.Errors;
@@ -37,9 +36,7 @@ internal sealed class ContinuedBranch : IDisposable
     private readonly TaskCompletionSource _reported = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly CancellationTokenSource _closing = new();
     private readonly CancellationToken _closed;
-
-    // The keys of the databases that its calls have used.
-    private readonly ConcurrentDictionary<string, bool> _keys = new(StringComparer.Ordinal);
+    private readonly SecondCalls _uses = new(isIndependent: false);
 
     // A write to it takes the turn. Its holder may use the connection and the following fields.
     private readonly Channel<bool> _turn = Channel.CreateBounded<bool>(1);
@@ -66,6 +63,8 @@ internal sealed class ContinuedBranch : IDisposable
     public delegate Task<T> Work<T>(TransactionBuilder branch, BranchConnection? open, CancellationToken token);
 
     private OutgoingCalls Calls => _branch.Enlisted!.Calls!;
+
+    private IEnumerable<SecondCalls> UsesOfCaller => _client.Branches.OpenFor(_address).Select(each => each._uses);
 
     /// <summary>Runs a call in the branch of its caller, which the first call opens.</summary>
     /// <param name="transactions">The session's transactions.</param>
@@ -116,14 +115,6 @@ internal sealed class ContinuedBranch : IDisposable
 
     private static string? SettingsOf(BranchConnection? connection) =>
         connection is null ? null : DriverEnlistment.SettingsOf(connection.Run.Connection);
-
-    private static JoinFailedException ErrorOf(CallRefusal refusal) => new(refusal switch
-    {
-        CallRefusal.Misdirected => JoinFailure.Misdirected,
-        CallRefusal.Separate => JoinFailure.Separate,
-        CallRefusal.TooMany => JoinFailure.TooManyCalls,
-        _ => JoinFailure.Closed,
-    });
 
     /// <summary>Runs the branch until it has voted or aborted.</summary>
     private async Task RunAsync(
@@ -211,26 +202,21 @@ internal sealed class ContinuedBranch : IDisposable
 
         branch.Enlisted.Record.Reported = _reported.Task;
         var key = OpenCall.KeyOf(service, _connection?.Resource.DatabaseId);
-        if (_connection is not null)
+        branch.SecondCalls = _uses;
+        if (_connection is not null && _uses.Claim(key, _connection, UsesOfCaller) is { } refusal)
         {
-            Claim(key);
+            throw IncomingRequest.ErrorOf(refusal);
         }
 
         // A connection that joins during a call must also be able to undo the earlier ones.
         branch.Connections.Savepoints = () => string.Concat(
             _votes.Keys.Select(kept => $"SAVEPOINT {SavepointOf(kept)}; ")) + SavepointsOf(_running);
-        _core = new OpenBranch(_record, key);
+        _core = new OpenBranch(_record, key) { BeginsWithoutDatabase = _connection is null };
         _begun.SetResult();
     }
 
     // WaitAsync on the task itself would leave the ProgramContext.
     private async Task FollowBeginAsync() => await _begun.Task.OnPool();
-
-    /// <summary>Refuses a database that another open branch of the same caller has in this instance.</summary>
-    private void Claim(string key) =>
-        _keys[key] = _client.Branches.OpenFor(_address).Any(other => other != this && other._keys.ContainsKey(key))
-            ? throw OwnedConnections.JoinedInAnotherWay()
-            : true;
 
     private async Task<PreparedBranch<T>> CallInTurnAsync<T>(
         CallRequest request, BranchOptions options, Work<T> work, CancellationToken token)
@@ -253,16 +239,15 @@ internal sealed class ContinuedBranch : IDisposable
                 await Task.Delay(rest, _time, limit.Token).OnPool();
             }
 
-            // A branch that begins without a database learns from its contexts which earlier calls it must see.
-            var known = _connection is null ? request with { Separate = [] } : request;
-            var call = await StepAsync(new OpenBranchInput.Request(known)).OnPool()
+            var call = await StepAsync(new OpenBranchInput.Request(request)).OnPool()
                 ?? throw new JoinFailedException(JoinFailure.Closed);
             HashSet<string> keys = [call.Key];
             _branch.Connections.Isolation = options.IsolationLevel;
-            incoming.Begin(_branch, _keys, key =>
+            incoming.Begin(_branch, (key, isCalled, connection) =>
             {
-                Claim(key);
-                keys.Add(_core.FindRefusal(request, key) is { } refusal ? throw ErrorOf(refusal) : key);
+                var refusal = _uses.Continue(key, isCalled, connection, _core, UsesOfCaller);
+                _ = refusal is null && keys.Add(key);
+                return refusal;
             });
             var result = await new CallRunner<T>(this, call)
                 .RunAsync(branch => work(branch, _connection, limit.Token), limit.Token).OnPool();
@@ -322,7 +307,7 @@ internal sealed class ContinuedBranch : IDisposable
         }
 
         return effects.OfType<OpenBranchEffect.Refuse>().FirstOrDefault() is { } refusal
-            ? throw ErrorOf(refusal.Reason)
+            ? throw IncomingRequest.ErrorOf(refusal.Reason)
             : effects.OfType<OpenBranchEffect.Run>().FirstOrDefault()?.Call;
     }
 

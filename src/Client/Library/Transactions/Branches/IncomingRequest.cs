@@ -1,4 +1,3 @@
-using System.Collections.Concurrent;
 using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;
@@ -10,10 +9,13 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="run">See <see cref="CallRequest.Run"/>.</param>
 internal sealed class IncomingRequest(string? header, string service, object identity, int run = 0)
 {
-    private readonly ConcurrentDictionary<string, bool> _used = new(StringComparer.Ordinal);
+    private SecondCalls? _uses;
     private IReadOnlyList<string> _below = [];
     private int _earlierRequests;
     private long _earlierActions;
+
+    /// <summary>See <see cref="SecondCalls.Continue"/>.</summary>
+    public delegate CallRefusal? DatabaseUse(string key, bool isCalled, BranchConnection connection);
 
     /// <summary>Null if the caller does not number its requests.</summary>
     public CallRequest? Call { get; } = CallHeader.TryParse(header) is { } call ? call with { Run = run } : null;
@@ -29,33 +31,50 @@ internal sealed class IncomingRequest(string? header, string service, object ide
     public Func<Task, Task>? KeepServices { get; init; }
 
     /// <summary>After the work: the keys of its branches, and those below, that the caller cannot continue.</summary>
-    public IEnumerable<string> Keys => Call is null ? [] : _used.Keys.Union(_below);
+    public IEnumerable<string> Keys => Call is null ? [] : (_uses?.Separate ?? []).Union(_below);
+
+    /// <summary>Returns the exception for a refusal.</summary>
+    public static Exception ErrorOf(CallRefusal refusal) => refusal switch
+    {
+        CallRefusal.Misdirected => new JoinFailedException(JoinFailure.Misdirected),
+        CallRefusal.Separate => new JoinFailedException(JoinFailure.Separate),
+        CallRefusal.TooMany => new JoinFailedException(JoinFailure.TooManyCalls),
+        CallRefusal.OtherConnection => new InvalidOperationException(
+            "an earlier call or another context has joined the same database in another way, so this one would not see "
+            + "its rows: with Continues, use one connection string and one context for a database in each call, and "
+            + "only the attribute or only JoinTransactionAsync"),
+        _ => new JoinFailedException(JoinFailure.Closed),
+    };
 
     /// <summary>Precedes the work, whose own calls must not miss its rows, or those of its callers.</summary>
-    /// <param name="branch">The branch.</param>
-    /// <param name="used">The keys of the databases that the branch has used. The work adds to them.</param>
-    /// <param name="admit">Throws if the work would miss an earlier call of its caller, and notes the key.</param>
-    public void Begin(TransactionBuilder branch, ConcurrentDictionary<string, bool> used, Action<string> admit)
+    /// <param name="branch">The branch, with its <see cref="TransactionBuilder.SecondCalls"/>.</param>
+    /// <param name="use">Asks those about each use of a database.</param>
+    public void Begin(TransactionBuilder branch, DatabaseUse use)
     {
         var around = AmbientWork.FindAll().LastOrDefault(other => other != branch && other.Caller == branch.Caller);
-        branch.InheritedKeys = used.Select(use => use.Key).Concat(around?.InheritedKeys ?? [])
-            .Concat(Call?.Separate.Union(Call.Open.Keys) ?? []);
+        (_uses = branch.SecondCalls!).Begin(Call, around?.SecondCalls);
         (_earlierRequests, _earlierActions) = (branch.Enlisted?.Calls?.Requests ?? 0, CommitActions.Mark);
 
         // The request would dispose of a connection that the open branch still needs.
         branch.Connections.Exposing = branch.Role is TransactionRole.Open && KeepServices is { } keep
             ? () => keep(branch.RequireActions().Ended)
             : null;
-        branch.Connections.Admit = database =>
+        branch.Connections.Admit = connection =>
         {
-            var key = OpenCall.KeyOf(service, database);
-            admit(!branch.Role.IsIndependent && branch.Enlisted?.Calls?.HasUsed(key) == true ? throw Separate() : key);
+            var key = OpenCall.KeyOf(service, connection.Resource.DatabaseId);
+            if (use(key, branch.Enlisted?.Calls?.HasUsed(key) == true, connection) is { } refusal)
+            {
+                throw ErrorOf(refusal);
+            }
         };
     }
 
     /// <summary>Precedes the work of a branch that does not continue.</summary>
-    public void BeginSeparate(TransactionBuilder branch) => Begin(branch, _used, key =>
-        _used[key] = Call?.AdmitsSeparate(key, !branch.Role.IsIndependent) == false ? throw Separate() : true);
+    public void BeginSeparate(TransactionBuilder branch)
+    {
+        var uses = branch.SecondCalls = new(branch.Role.IsIndependent);
+        Begin(branch, (key, isCalled, _) => uses.Use(key, isCalled));
+    }
 
     /// <summary>Follows a work that has succeeded.</summary>
     public void End(TransactionBuilder branch)
@@ -66,6 +85,4 @@ internal sealed class IncomingRequest(string? header, string service, object ide
             actions.Follow(KeepServices(actions.Ended));
         }
     }
-
-    private static JoinFailedException Separate() => new(JoinFailure.Separate);
 }

@@ -81,9 +81,9 @@ internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationT
     /// <exception cref="BadArgumentsException">The transaction has called too many services.</exception>
     public CallRequest DescribeRequest(string service, long sender = 0)
     {
-        var request = WithLedger(own => own.Calls.Begin(sender));
-        string[] keys = [.. request.Separate.Union(OwnDatabases.Select(id => OpenCall.KeyOf(service, id)))];
-        return keys.Length <= BranchVote.MaxBranches ? request with { Separate = keys } : throw BranchVote.TooMany();
+        string[] keys = [.. OwnDatabases.Select(id => OpenCall.KeyOf(service, id))];
+        var request = WithLedger(own => own.Calls.Begin(sender, keys));
+        return request.Separate.Count <= BranchVote.MaxBranches ? request : throw BranchVote.TooMany();
     }
 
     /// <inheritdoc cref="CallLedger.Requests"/>
@@ -158,9 +158,12 @@ internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationT
     /// <inheritdoc cref="VoteLedger.DropAll"/>
     public void DropAll(string caller) => Change(caller, own => own.DropAll());
 
-    /// <inheritdoc cref="VoteLedger.Receive"/>
-    public void Receive(CallVotes call, BranchVote[] votes, IEnumerable<string> separate, CallToken token) =>
-        Require(token, own => own.Receive(call, votes, separate));
+    /// <summary>Changes the ledger, and throws if that refuses.</summary>
+    public void Require(CallToken token, Func<VoteLedger, VoteRefusal?> change)
+    {
+        var refusal = Change(token.Record, change);
+        ThrowIfRefused(refusal == VoteRefusal.AfterClose ? throw EndedWithoutCall(token) : refusal);
+    }
 
     /// <inheritdoc cref="VoteLedger.Withdraw"/>
     public void Withdraw(CallVotes call, BranchVote[] votes, string caller) =>
@@ -255,12 +258,6 @@ internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationT
         change(own);
         return true;
     });
-
-    private void Require(CallToken token, Func<VoteLedger, VoteRefusal?> change)
-    {
-        var refusal = Change(token.Record, change);
-        ThrowIfRefused(refusal == VoteRefusal.AfterClose ? throw EndedWithoutCall(token) : refusal);
-    }
 
     private static void ThrowIfRefused(VoteRefusal? refusal)
     {

@@ -32,23 +32,16 @@ internal sealed class ServiceCall(OutgoingCalls calls, CallVotes received, CallT
     public BranchVote[] Accept(string text, int request, string? keys)
     {
         var separate = CallHeader.KeysOf(keys) ?? throw BranchVote.Malformed();
-        return Accept(Parse(text, request), separate);
+        var votes = Parse(text, request);
+        calls.Require(token, ledger => ledger.Receive(received, votes, separate));
+        return votes;
     }
 
-    /// <summary>
-    /// Adds the votes of a transport that carries no keys. Its services could not refuse a second call, so this does.
-    /// </summary>
+    /// <summary>Adds the votes of a transport that carries no keys.</summary>
     public void AcceptWithoutKeys(string text, CallRequest request)
     {
         var votes = Parse(text, request.Number);
-        var uses = votes.SelectMany(vote => vote.FindUses()).ToList();
-        if (!uses.TrueForAll(use => request.AdmitsSeparate(use.Key, use.Follows)))
-        {
-            calls.Drop(votes, token.Record);
-            throw new JoinFailedException(JoinFailure.Separate);
-        }
-
-        Accept(votes, uses.Select(use => use.Key));
+        calls.Require(token, ledger => ledger.ReceiveWithoutKeys(received, votes, request));
     }
 
     /// <inheritdoc cref="VoteLedger.Withdraw"/>
@@ -56,10 +49,4 @@ internal sealed class ServiceCall(OutgoingCalls calls, CallVotes received, CallT
 
     private BranchVote[] Parse(string text, int request) =>
         Array.ConvertAll(BranchVote.Parse(text, token.Record), vote => vote with { Request = request });
-
-    private BranchVote[] Accept(BranchVote[] votes, IEnumerable<string> separate)
-    {
-        calls.Receive(received, votes, separate, token);
-        return votes;
-    }
 }

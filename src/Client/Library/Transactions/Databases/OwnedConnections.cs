@@ -12,7 +12,6 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed class OwnedConnections(TransactionBuilder transaction)
 {
     private readonly Lock _lock = new();
-    private readonly Dictionary<string, BranchConnection> _ofDatabase = new(StringComparer.Ordinal);
     private volatile BranchConnection[] _all = [];
     private bool _hasEnded;
 
@@ -25,8 +24,8 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
     /// <summary>In an open branch: returns the savepoints of its calls, which a new connection needs too.</summary>
     public Func<string>? Savepoints { get; set; }
 
-    /// <summary>Receives the id of each database that the running call uses. It throws to refuse the call.</summary>
-    public Action<string>? Admit { get; set; }
+    /// <summary>Receives each connection that the running call uses. It throws to refuse the call.</summary>
+    public Action<BranchConnection>? Admit { get; set; }
 
     /// <summary>Runs when the program receives a lent connection, which it may register as a scoped service.</summary>
     public Action? Exposing { get; set; }
@@ -113,29 +112,15 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
         lock (_lock)
         {
             connection.IsUsed = true;
-            var id = connection.Resource.DatabaseId;
-            if (transaction.Role is TransactionRole.Open
-                && !_ofDatabase.TryAdd(id, connection) && _ofDatabase[id] != connection)
-            {
-                throw JoinedInAnotherWay();
-            }
-
+            Admit?.Invoke(connection);
             if (isolation != connection.Isolation)
             {
                 throw new InvalidOperationException(
                     $"a call with the isolation level {isolation} cannot continue a branch with "
                     + $"{connection.Isolation}: set the same IsolationLevel in all endpoints with Continues");
             }
-
-            Admit?.Invoke(id);
         }
     }
-
-    /// <summary>Returns the exception for a second connection of a caller's open branches to one database.</summary>
-    public static InvalidOperationException JoinedInAnotherWay() => new(
-        "an earlier call or another context has joined the same database in another way, so this one would not see "
-        + "its rows: with Continues, use one connection string and one context for a database in each call, and only "
-        + "the attribute or only JoinTransactionAsync");
 
     /// <summary>Runs a statement of the branch itself on all connections, between the calls of its work.</summary>
     public Task ExecuteAsync(string statement) => ForAllAsync(each => each.ExecuteAsync(statement));
