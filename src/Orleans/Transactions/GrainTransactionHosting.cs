@@ -87,7 +87,8 @@ public static class GrainTransactionHosting
         services.AddSingleton(provider => new GrainTransactions(provider));
         services.AddSingleton<IOutgoingGrainCallFilter, EnlistmentFilter>();
         services.AddSingleton<IConfigurationValidator, TransactionClientValidator>();
-        TransactionWork.HasEnlistedGrains = () => JoiningTransactionClient.IsInEnlistedTransaction;
+        TransactionWork.HasEnlistedGrains = () =>
+            JoiningTransactionClient.IsInEnlistedTransaction && !JoinedMethod.IsLeft;
         services.AddSingleton<IGeneralizedCodec, ClientExceptionCodec>();
         return true;
     }

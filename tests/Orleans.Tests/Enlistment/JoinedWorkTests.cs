@@ -276,9 +276,8 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
             using (TransactionWork.Separately())
             {
                 await RunAsync(CallerOf(bank), _ => purse.Add(30), attempts: 1);
+                await purse.Donate(payee, fails: false);
             }
-
-            await purse.Donate(payee, fails: false);
         });
 
         Assert.Equal((29, 1, 2L), (await purse.Read(), await payee.Read(), await CountAsync()));

@@ -56,6 +56,7 @@ public interface IPurse : IGrainWithStringKey
     [ReadOnly]
     Task<int> ReadBoth(IPurse other);
 
+    [Transaction(TransactionOption.Suppress)]
     Task AskToAdd(IPurse other, int amount);
 
     [Transaction(TransactionOption.CreateOrJoin)]
@@ -76,6 +77,7 @@ public interface IPurse : IGrainWithStringKey
     Task Deposit();
 
     /// <summary>Returns the id of the activation.</summary>
+    [ReadOnly]
     Task<string> Activate();
 
     Task Leave();

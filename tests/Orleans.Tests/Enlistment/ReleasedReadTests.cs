@@ -23,7 +23,7 @@ public sealed class ReleasedReadTests(PurseFixture fixture) : IClassFixture<Purs
     [Theory]
     [InlineData("service")]
     [InlineData("Create")]
-    [InlineData("plain method")]
+    [InlineData("Suppress")]
     [InlineData("RunTransaction")]
     public async Task Work_commits_after_its_own_call_has_changed_a_grain_that_it_has_read(string call)
     {
@@ -34,7 +34,7 @@ public sealed class ReleasedReadTests(PurseFixture fixture) : IClassFixture<Purs
             {
                 "service" => CallAsync(work, _ => _bob.Add(1)),
                 "Create" => Separately(() => _bob.AddSeparately(1)),
-                "plain method" => _alice.AskToAdd(_bob, 1),
+                "Suppress" => _alice.AskToAdd(_bob, 1),
                 _ => Separately(() => Plain.RunTransaction(TransactionOption.Create, () => _bob.Add(1))),
             });
             await _alice.Add(30);

@@ -303,9 +303,9 @@ internal sealed class ClusterResource(TransactionBuilder transaction, GrainTrans
             MarkIfTransient(Unwrap(cause));
             var undone = _states.Undo(own, Unwrap(cause), own.PendingCalls == 0 && IsOfProgram(cause));
             _states.AddReads(reads, hasSucceeded: false);
-            if (_isCommitting && undone.Written.Count > 0)
+            if ((_isCommitting && undone.Written.Count > 0) || PlainCalls.FindRefusal(cause, own) is not null)
             {
-                // The work has ended, so it cannot handle the failure.
+                // The work has ended, so it cannot handle the failure. It may also have ended before a refusal.
                 _states.Fail(Unwrap(cause));
             }
 

@@ -1,4 +1,3 @@
-using GrainKeeper.Client.Transactions;
 using Orleans.Transactions.Abstractions;
 
 namespace GrainKeeper.Orleans.Enlistment;
@@ -36,8 +35,6 @@ internal sealed class FencedStorage<TState>(ITransactionalStateStorage<TState> s
         long? commitUpTo,
         long? abortAfter)
     {
-        // Orleans' worker may have the flow of a work that the grain runs, but stores for other transactions too.
-        AmbientWork.Leave();
         (_loaded, _operations) = (null, _operations + 1);
         expectedETag = await EndFenceAsync() ?? expectedETag;
         try

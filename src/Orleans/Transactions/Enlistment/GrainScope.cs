@@ -23,6 +23,9 @@ internal sealed record GrainScope
 
     /// <summary>The work that <c>RunTransaction</c> with <c>Suppress</c> has left, or null.</summary>
     public AmbientWork? Suppressed { get; init; }
+
+    /// <summary>The joined method that has begun the flow, also after it has returned; or null.</summary>
+    public JoinedMethod? Method { get; init; }
 }
 
 /// <summary>The calls of one <c>EnlistAsync</c>, or one call that has joined by itself. Thread-safe.</summary>

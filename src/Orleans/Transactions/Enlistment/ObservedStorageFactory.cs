@@ -37,7 +37,8 @@ internal sealed class ObservedStorageFactory(
         driver.TryFenceAsync = fenced.TryFenceAsync;
         return new Observed<TState>(fenced, driver);
 
-        ITransactionalStateStorage<TState> Open() => inner.Create<TState>(storageName, stateName);
+        ITransactionalStateStorage<TState> Open() =>
+            new SeparateStorage<TState>(inner.Create<TState>(storageName, stateName));
     }
 
     // Orleans ignores the same versions.
