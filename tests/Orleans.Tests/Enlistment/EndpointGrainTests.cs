@@ -60,6 +60,68 @@ public sealed class EndpointGrainTests(GrainKeeperFixture keeper)
         }
     }
 
+    [Fact]
+    public async Task One_clause_catches_the_exception_of_a_grain_in_and_around_every_work()
+    {
+        var servers = await PurseCluster.CreateChrootAsync(keeper);
+        using var postgres = await ExternalStoreProcess.StartPostgresAsync("max_prepared_transactions=10");
+        await using var database =
+            NpgsqlDataSource.Create($"Host=127.0.0.1:{postgres.Port};Username=gk;Database=postgres");
+        await using var bank = await new PurseCluster(servers, new()).StartAsync();
+        await using var connection = database.CreateConnection();
+        var (purse, caught, steps) = (bank.NewPurse(), new List<string>(), new Queue<Func<Task>>());
+        var stock = CashierGrain.With(bank.Client, _ => throw new OutOfStockException("no tea"));
+        await using var app = Build(servers, database);
+        app.Use((http, next) => CatchAsync(() => next(http)));
+        app.MapPost("/", () => steps.Dequeue()()).JoinTransaction<Store>(new() { Begins = true });
+        await app.StartAsync();
+        var http = app.Services.GetRequiredService<IHttpClientFactory>().CreateClient("own");
+        Func<Func<Task>, Task>[] works =
+        [
+            work => CatchAsync(() => bank.Keeper.Transactions.RunAsync(connection, (_, _) => work())),
+            work => CatchAsync(() => bank.Keeper.Transactions.RunAsync(bank.Grains, connection, (_, _) => work())),
+            async work =>
+            {
+                steps.Enqueue(work);
+                using var response = await http.PostAsync(app.Urls.Single(), null);
+            },
+        ];
+
+        foreach (var grain in (ICashier[])[stock, CashierGrain.With(bank.Client, upper => upper.Own(stock).Run())])
+        {
+            foreach (var run in works)
+            {
+                await run(async () =>
+                {
+                    await purse.Add(30);
+                    await CatchAsync(grain.Run, rethrows: true);
+                });
+            }
+        }
+
+        string[] around = ["OrleansTransactionAborted", "OutOfStock", "OrleansTransactionAborted"];
+        Assert.Equal(
+            around.Concat(around).SelectMany(type => (string[])["OrleansTransactionAborted", type]),
+            caught.Select(type => type[..^nameof(Exception).Length]));
+        Assert.Equal(0, await purse.Read());
+
+        async Task CatchAsync(Func<Task> step, bool rethrows = false)
+        {
+            try
+            {
+                await step();
+            }
+            catch (Exception e) when (e.GetBaseException() is OutOfStockException { Message: "no tea" })
+            {
+                caught.Add(e.GetType().Name);
+                if (rethrows)
+                {
+                    throw;
+                }
+            }
+        }
+    }
+
     private static WebApplication Build(string servers, NpgsqlDataSource database)
     {
         var builder = WebApplication.CreateEmptyBuilder(new());
