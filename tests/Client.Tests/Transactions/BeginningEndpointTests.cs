@@ -27,7 +27,7 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
     private JoiningService _service = null!;
     private int _runs;
 
-    private static TransactionBuilder Transaction => AmbientWork.Current!.Transaction!;
+    private static TransactionBuilder Transaction => TransactionWork.Current!;
 
     public Task InitializeAsync() => Task.CompletedTask;
 
@@ -104,7 +104,7 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
             return fault switch
             {
                 "status" or "busy service, caught" => Results.Text("sold out", statusCode: 409),
-                "redirect" => Results.Redirect("/thanks"),
+                "redirect" => Results.Redirect("/thanks", preserveMethod: true),
                 _ => Results.Ok(),
             };
         }

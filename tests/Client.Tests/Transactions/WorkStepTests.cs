@@ -169,10 +169,9 @@ public sealed class WorkStepTests(ShopDatabases shop, GrainKeeperTestServer serv
             }).JoinTransaction<CartStore>();
         });
 
-        var (response, lines) = await service.PostAsync("/", commits: true);
+        var (response, lines) = await service.PostAsync("/", commits: false);
 
-        Assert.StartsWith("500 the request to http://127.0.0.1", response, StringComparison.Ordinal);
-        Assert.Equal(Unchanged, lines);
+        Assert.Equal(("200", "b=1 old=1"), (response, lines));
     }
 
     [Theory]

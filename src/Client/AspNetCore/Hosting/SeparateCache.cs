@@ -12,6 +12,24 @@ namespace GrainKeeper.Client.Hosting;
 /// <param name="isOwned">Whether the host has created it, and must dispose of it.</param>
 internal class SeparateCache(IDistributedCache own, bool isOwned) : IDistributedCache, IDisposable, IAsyncDisposable
 {
+    /// <summary>Creates a host's cache, and wraps it unless it has further interfaces.</summary>
+    public static object Wrap(Func<object> create, bool isOwned)
+    {
+        // A cache may create its table when it is created.
+        using var separately = TransactionWork.Separately();
+        var cache = create();
+        return cache switch
+        {
+            // A wrapper would hide its further interfaces. A work refuses its statements outside of Separately.
+            _ when cache.GetType().GetInterfaces().Except(typeof(SeparateBufferCache).GetInterfaces()).Any() => cache,
+            IBufferDistributedCache buffered => new SeparateBufferCache(buffered, isOwned),
+
+            // HybridCache recognizes a cache in memory by its type.
+            IDistributedCache plain and not MemoryDistributedCache => new SeparateCache(plain, isOwned),
+            _ => cache,
+        };
+    }
+
     public byte[]? Get(string key) => Run(() => own.Get(key));
 
     public Task<byte[]?> GetAsync(string key, CancellationToken token = default) => Run(() => own.GetAsync(key, token));

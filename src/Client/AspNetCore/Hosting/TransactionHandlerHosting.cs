@@ -14,7 +14,7 @@ namespace GrainKeeper.Client.Hosting;
 public static class TransactionHandlerHosting
 {
     /// <summary>
-    /// Makes the client's requests in <c>CallAsync</c> or a joined endpoint carry the transaction. Others stay
+    /// Makes the client's requests in a <see cref="TransactionWork"/> carry its transaction. Others stay
     /// unchanged. The handler is the outermost one, whenever it is added, so retries and hedging yield one vote.
     /// </summary>
     public static IHttpClientBuilder AddGrainKeeperTransactionHandler(this IHttpClientBuilder builder)

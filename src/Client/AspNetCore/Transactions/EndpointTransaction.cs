@@ -3,7 +3,6 @@ using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Telemetry;
-using GrainKeeper.Core.AtomicCommit;
 using GrainKeeper.Core.Jute;
 using Microsoft.AspNetCore.Http;
 using Microsoft.Extensions.DependencyInjection;
@@ -55,7 +54,7 @@ internal sealed class EndpointTransaction(HttpContext http)
         AmbientRequest.Current?.HasUncommittedWork = true;
         try
         {
-            await new Runner(this, transactions, options, request).RunAsync(WorkAsync, limit.Token).OnPool();
+            await new Runner(transactions, options, request).RunAsync(WorkAsync, limit.Token).OnPool();
         }
         catch (OperationCanceledException e)
             when (limit.IsCancellationRequested && !http.RequestAborted.IsCancellationRequested)
@@ -102,7 +101,8 @@ internal sealed class EndpointTransaction(HttpContext http)
         }
 
         const string Text = "the endpoint has answered with a redirect, so its transaction is rolled back: with "
-            + "Begins, answer with a status 2xx";
+            + "Begins, answer with a status 2xx, 302 or 303, and not after an exception or Challenge. Those redirects "
+            + "also need an IAuthenticationService without further interfaces, registered in the host's Services";
         Logger?.LogError("{Endpoint} answers 500: {Reason}", http.GetEndpoint(), Text);
         await AnswerAsync(StatusCodes.Status500InternalServerError, Text).ConfigureAwait(false);
         return true;
@@ -121,13 +121,7 @@ internal sealed class EndpointTransaction(HttpContext http)
         await response.Body.WriteAsync(body).ConfigureAwait(false);
     }
 
-    private void LogLateCommit(string id) => Logger?.LogWarning(
-        "{Endpoint} answers before all changes of transaction {Id} are visible: a service is late, or has died",
-        http.GetEndpoint(),
-        id);
-
-    private sealed class Runner(
-        EndpointTransaction endpoint, TransactionClient transactions, BranchOptions options, IncomingRequest request)
+    private sealed class Runner(TransactionClient transactions, BranchOptions options, IncomingRequest request)
         : WorkRunner<bool>
     {
         protected override Task<TransactionBuilder> BeginAsync(CancellationToken token) =>
@@ -138,19 +132,6 @@ internal sealed class EndpointTransaction(HttpContext http)
             transaction.Connections.Isolation = options.IsolationLevel;
             request.BeginSeparate(transaction);
             return Task.CompletedTask;
-        }
-
-        protected override async Task CommitAsync(TransactionBuilder transaction, bool result)
-        {
-            try
-            {
-                await base.CommitAsync(transaction, result).OnPool();
-            }
-            catch (CommitInDoubtException) when (transaction.Enlisted?.Outcome == Decision.Commit)
-            {
-                // Any failure would invite the caller to repeat it.
-                endpoint.LogLateCommit(transaction.Id);
-            }
         }
     }
 }

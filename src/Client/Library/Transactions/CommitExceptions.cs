@@ -40,7 +40,8 @@ public sealed class CommitAbortedException : GrainKeeperException
 }
 
 /// <summary>
-/// A transaction may have committed. Do not repeat its work: commit it again, or query the outcome by its id.
+/// A transaction may have committed. Do not repeat its work: query the outcome by its id. One of <c>BeginAsync</c> can
+/// also be committed again.
 /// </summary>
 /// <param name="outcome">The outcome.</param>
 public sealed class CommitInDoubtException(TransactionOutcome.InDoubt outcome)

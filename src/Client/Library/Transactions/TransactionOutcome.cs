@@ -31,9 +31,21 @@ public abstract record TransactionOutcome(string Id)
     /// <summary>The outcome is not known yet. The transaction will be committed or aborted, consistently at all participants. Query it again by its id, or commit it again with the same ticket.</summary>
     /// <param name="Id">Its id.</param>
     /// <param name="Reason">An explanation for users.</param>
-    public sealed record InDoubt(string Id, string Reason) : TransactionOutcome(Id);
+    public sealed record InDoubt(string Id, string Reason) : TransactionOutcome(Id)
+    {
+        /// <summary>Begins the remedy in a reason. Only the owner of a transaction can follow it.</summary>
+        internal const string CommitAgain = ": commit it again";
+
+        /// <summary>Returns it with the remedy for a work, whose repetition would be another transaction.</summary>
+        internal InDoubt ForWork() => this with
+        {
+            Reason = $"{Reason.Split(CommitAgain)[0]}: do not repeat the work before 'gk tx show {Id}' or its data "
+                + "show that it has aborted",
+        };
+    }
 
     /// <summary>The outcome of a commit that is decided, but not visible where the caller expects it.</summary>
     internal static InDoubt NotApplied(string id, string participants) => new(
-        id, $"the decision is to commit, but {participants} did not apply it in time: commit it again to wait longer");
+        id,
+        $"the decision is to commit, but {participants} did not apply it in time{InDoubt.CommitAgain} to wait longer");
 }

@@ -13,12 +13,13 @@ internal sealed class SecondCalls(bool isIndependent)
 {
     // In an open branch, the value is the connection.
     private readonly ConcurrentDictionary<string, object?> _used = new(StringComparer.Ordinal);
+    private readonly ConcurrentDictionary<string, bool> _beside = new(StringComparer.Ordinal);
     private CallRequest? _request;
     private SecondCalls? _around;
 
     /// <summary>The keys whose rows the work's own calls would miss: its own so far, and its callers'.</summary>
     public IEnumerable<string> Unseen => _used.Select(use => use.Key).Concat(_around?.Unseen ?? [])
-        .Concat(_request?.Separate.Union(_request.Open.Keys) ?? []);
+        .Concat(_beside.Select(use => use.Key)).Concat(_request?.Separate.Union(_request.Open.Keys) ?? []);
 
     /// <summary>The keys that its response reports, because the caller's next request cannot continue them.</summary>
     public IEnumerable<string> Separate => _used.Where(use => use.Value is null).Select(use => use.Key);
@@ -27,6 +28,15 @@ internal sealed class SecondCalls(bool isIndependent)
     /// <param name="request">Null if the caller does not describe its requests, or the work has none.</param>
     /// <param name="around">Those of another branch of the same caller, in whose work this one runs; or null.</param>
     public void Begin(CallRequest? request, SecondCalls? around) => (_request, _around) = (request, around);
+
+    /// <summary>Notes the keys of the calls that a branch around or within this one has made.</summary>
+    public void NoteBeside(IEnumerable<string> keys)
+    {
+        foreach (var key in keys)
+        {
+            _beside[key] = true;
+        }
+    }
 
     /// <summary>Notes a database of a work that does not continue, unless it returns a refusal.</summary>
     /// <param name="key">Its key.</param>

@@ -10,6 +10,7 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed class IncomingRequest(string? header, string service, object identity, int run = 0)
 {
     private SecondCalls? _uses;
+    private SecondCalls? _around;
     private IReadOnlyList<string> _below = [];
     private int _earlierRequests;
     private long _earlierActions;
@@ -52,7 +53,8 @@ internal sealed class IncomingRequest(string? header, string service, object ide
     public void Begin(TransactionBuilder branch, DatabaseUse use)
     {
         var around = AmbientWork.FindAll().LastOrDefault(other => other != branch && other.Caller == branch.Caller);
-        (_uses = branch.SecondCalls!).Begin(Call, around?.SecondCalls);
+        (_uses = branch.SecondCalls!).Begin(Call, _around = around?.SecondCalls);
+        _uses.NoteBeside(around?.Enlisted?.Calls?.KeysAfter(0) ?? []);
         (_earlierRequests, _earlierActions) = (branch.Enlisted?.Calls?.Requests ?? 0, CommitActions.Mark);
 
         // The request would dispose of a connection that the open branch still needs.
@@ -80,6 +82,7 @@ internal sealed class IncomingRequest(string? header, string service, object ide
     public void End(TransactionBuilder branch)
     {
         _below = branch.Enlisted?.Calls?.KeysAfter(_earlierRequests) ?? [];
+        _around?.NoteBeside(_below);
         if (KeepServices is not null && branch.Actions is { } actions && actions.HasAfter(_earlierActions))
         {
             actions.Follow(KeepServices(actions.Ended));

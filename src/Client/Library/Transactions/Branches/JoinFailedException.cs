@@ -29,7 +29,7 @@ public sealed class JoinFailedException : GrainKeeperException
 
     private static string Describe(JoinFailure reason) => reason switch
     {
-        JoinFailure.Missing => "the request has no transaction: send it within CallAsync, with a client that has "
+        JoinFailure.Missing => "the request has no transaction: send it within a work, with a client that has "
             + "AddGrainKeeperTransactionHandler, or pass the token of CallServiceAsync",
         JoinFailure.Malformed => "the request names its transaction in an unknown form: pass the token unchanged. "
             + "Over HTTP, let proxies pass the header GrainKeeper-Request, and upgrade the caller's packages if they "

@@ -13,8 +13,8 @@ internal sealed class ServiceCall(OutgoingCalls calls, CallVotes received, CallT
 
     public bool HasEnded => calls.HasEnded(received);
 
-    /// <summary>The work that sends its requests.</summary>
-    public AmbientWork? Work { get; set; }
+    /// <summary>Whether a request was cancelled. That may have been the timeout of its client.</summary>
+    public bool HasCancelledRequest { get; set; }
 
     /// <summary>Whether a request has failed temporarily, whatever exception the program has seen.</summary>
     public bool HasFailedTemporarily { get; set; }

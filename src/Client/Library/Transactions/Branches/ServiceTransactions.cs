@@ -32,6 +32,8 @@ public static class ServiceTransactions
 
         async Task<T> SendAsync(ServiceCall own)
         {
+            // The callback passes the token itself, also if its client has the handler.
+            WorkScope.Current = WorkScope.Current with { Http = (null, StayOutside: true) };
             var request = own.Calls.DescribeRequest(transaction.Session!.Program);
             var (result, vote) = await call(own.Token.ToString()).OnPool();
             own.AcceptWithoutKeys(
@@ -216,8 +218,9 @@ public sealed record BranchOptions
 
     /// <summary>
     /// Whether an endpoint with <c>JoinTransaction</c> begins a transaction if its request has none. That commits if
-    /// the endpoint answers with a status 2xx, before the response leaves. The status 503 reports a temporary failure,
-    /// and 504 an unknown outcome. The endpoint never runs again by itself.
+    /// the endpoint answers with a status 2xx, 302 or 303, before the response leaves, but not after <c>Forbid</c> or
+    /// <c>Challenge</c>. The status 503 reports a temporary failure, and 504 an unknown outcome. The endpoint never
+    /// runs again by itself.
     /// </summary>
     /// <remarks>Unless an endpoint sets it, it has the value of its controller or group.</remarks>
     public bool Begins

@@ -85,7 +85,8 @@ internal sealed record Answer(CommitInput Input, string Reason = "")
     /// <summary>Returns the outcome if that is unknown.</summary>
     public TransactionOutcome AsDoubt(ProgramCommitHost commit) => Reported ?? new TransactionOutcome.InDoubt(
         commit.Id,
-        $"{Reason}: commit it again, or look at the node {RecordStore.PathOf(commit.Record.Id!)}");
+        $"{Reason}{TransactionOutcome.InDoubt.CommitAgain}, or look at the node "
+            + RecordStore.PathOf(commit.Record.Id!));
 
     private static string Describe(TreeOperation operation) => operation switch
     {

@@ -159,16 +159,23 @@ internal sealed class HostFinisher(ProgramCommitHost commit, string id) : IFinis
                 await commit.FinishAsync(decider, limit.Token).OnPool();
             }
 
-            await (commit.Calls is { } calls ? WaitOutsideOfGroupsAsync(calls, otherLimit.Token) : Task.CompletedTask)
-                .OnPool();
-            var haveApplied = await decider.WaitForServersAsync(otherLimit.Token).OnPool();
-            commit.Step(new CommitInput.ServersAnswered(haveApplied));
+            var servers = decider.WaitForServersAsync(otherLimit.Token);
+            var services = commit.Calls is { } calls ? WaitOutsideOfGroupsAsync(calls, otherLimit.Token) : null;
+            await services.OrCompleted().EndedOnPool();
+            var haveApplied = await servers.OnPool();
+            var isServiceLate = services?.IsCompletedSuccessfully == false;
+            commit.IsOnlyServiceLate = haveApplied && isServiceLate;
+            if (!isServiceLate)
+            {
+                commit.Step(new CommitInput.ServersAnswered(haveApplied));
+            }
+
             if (haveApplied && commit.WaitsForParticipants && decider.MayChangeNodes)
             {
                 commit.RefreshReads();
             }
 
-            return haveApplied;
+            return haveApplied && !isServiceLate;
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {

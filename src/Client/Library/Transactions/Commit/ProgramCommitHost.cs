@@ -76,6 +76,9 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
     /// <summary>Whether a round of commits has begun.</summary>
     public bool HasBegunToCommit { get; private set; }
 
+    /// <summary>Whether the last wait has seen the commit everywhere but in a called service.</summary>
+    public bool IsOnlyServiceLate { get; set; }
+
     /// <summary>The number of enlisted connections.</summary>
     public int Count => Resources.Count;
 

@@ -383,8 +383,8 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         }
 
         return committed ?? new(new TransactionOutcome.InDoubt(ticket.Id, reason.Length > 0 ? reason
-            : $"no outcome within {settings.Timeout.TotalSeconds:0.###} s ({calls.LastError}): "
-                + "commit it again with the same ticket, or query it by its id"));
+            : $"no outcome within {settings.Timeout.TotalSeconds:0.###} s ({calls.LastError})"
+                + $"{TransactionOutcome.InDoubt.CommitAgain} with the same ticket, or query it by its id"));
 
         async ValueTask<TransactionAnswer?> NextAsync()
         {

@@ -58,6 +58,12 @@ internal sealed class AmbientWork
     /// <summary>Its statements, and those of the works around and within it.</summary>
     public WorkStatements Statements { get; }
 
+    /// <summary>The call of its requests.</summary>
+    public WorkCall Call { get; } = new();
+
+    /// <summary>Whether a request has succeeded without a vote, whose effect another attempt would repeat.</summary>
+    public bool HasMissedVote => Call.Begun?.HasMissedVote == true;
+
     /// <summary>The first temporary failure of a statement, even if the program has caught it; or null.</summary>
     public Exception? TemporaryFailure => _temporaryFailure ?? Statements.Traces?.FindFailure();
 
@@ -196,11 +202,13 @@ internal sealed class AmbientWork
         new("the work that has named this context has ended: await all its statements in the work");
 
     /// <summary>Runs the work once, on the caller's scheduler. Later steps of its tasks do not join.</summary>
-    public async Task<T> RunAsync<T>(Func<Task<T>> work)
+    /// <param name="work">The work.</param>
+    /// <param name="token">Cancels the check of its votes.</param>
+    public async Task<T> RunAsync<T>(Func<Task<T>> work, CancellationToken token = default)
     {
         WorkStatements.Listen();
         WorkRequests.Listen();
-        WorkScope.Current = WorkScope.Current with { Work = this, Place = WorkPlace.Within };
+        WorkScope.Current = WorkScope.Current with { Work = this, Place = WorkPlace.Within, Http = default };
         var running = StartAsync(work);
         await ((Task)running).ConfigureAwait(
             ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext);
@@ -211,12 +219,23 @@ internal sealed class AmbientWork
             await context.LeaveAsync(running).ConfigureAwait(true);
         }
 
-        if ((_refusal ?? (running.IsCompletedSuccessfully ? _failure : null)) is { } failure)
+        try
         {
-            ExceptionDispatchInfo.Throw(failure);
-        }
+            if ((_refusal ?? (running.IsCompletedSuccessfully ? _failure : null)) is { } failure)
+            {
+                ExceptionDispatchInfo.Throw(failure);
+            }
 
-        return await running.ConfigureAwait(true);
+            var result = await running.ConfigureAwait(true);
+            await Call.ReturnAsync(token).ConfigureAwait(true);
+            return result;
+        }
+        catch (Exception e)
+        {
+            // No attempt can avoid a refusal.
+            Call.Fail(_refusal is null ? e : null);
+            throw;
+        }
 
         static async Task<T> StartAsync(Func<Task<T>> work) => await work().ConfigureAwait(true);
     }

@@ -137,7 +137,8 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
     {
         private bool _mayHaveCommittedPart;
 
-        public bool MayRepeat(Exception failure) => !_mayHaveCommittedPart && CanPass(failure)
+        public bool MayRepeat(Exception failure) => !_mayHaveCommittedPart && Work?.HasMissedVote != true
+            && CanPass(failure)
             && (!HasWorked || failure is CommitAbortedException { IsNotApplied: true });
 
         protected override Task<TransactionBuilder> BeginAsync(CancellationToken token) =>

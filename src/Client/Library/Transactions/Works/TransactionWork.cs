@@ -7,6 +7,12 @@ namespace GrainKeeper.Client.Transactions;
 /// </summary>
 public static class TransactionWork
 {
+    /// <summary>
+    /// The transaction of the running work; null outside of one, and in <see cref="Separately"/>. A module enlists its
+    /// own context in it. The code that has begun the work commits it and disposes of it.
+    /// </summary>
+    public static TransactionBuilder? Current => AmbientWork.Current?.Transaction;
+
     /// <summary>Marks the transactions of scopes that GrainKeeper controls.</summary>
     internal static Guid ScopePromoter { get; } = new("5a0e1c1e-73a5-4c58-8f0e-6f2b8c1d9a47");
 

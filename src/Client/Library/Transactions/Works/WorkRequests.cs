@@ -57,7 +57,7 @@ internal static class WorkRequests
             response.Dispose();
             throw AmbientWork.Refuse(
                 $"the request to {TransactionHeaders.NameOf(request)}",
-                "send it in CallAsync, with a client that has AddGrainKeeperTransactionHandler");
+                "send it with a client that has AddGrainKeeperTransactionHandler, and await it in its work or call");
         }
     }
 }

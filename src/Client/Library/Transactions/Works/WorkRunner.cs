@@ -1,4 +1,6 @@
 using GrainKeeper.Client.Scheduling;
+using GrainKeeper.Core.AtomicCommit;
+using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -37,7 +39,7 @@ internal abstract class WorkRunner<T>
             try
             {
                 await AdmitAsync(transaction, token).ConfigureAwait(true);
-                var result = await Work.RunAsync(() => work(transaction)).ConfigureAwait(true);
+                var result = await Work.RunAsync(() => work(transaction), token).ConfigureAwait(true);
                 token.ThrowIfCancellationRequested();
                 HasWorked = true;
                 await CommitAsync(transaction, result).ConfigureAwait(true);
@@ -74,8 +76,28 @@ internal abstract class WorkRunner<T>
     protected abstract Task AdmitAsync(TransactionBuilder transaction, CancellationToken token);
 
     /// <summary>Makes the work count, or throws. By default, it commits the transaction.</summary>
-    protected virtual Task CommitAsync(TransactionBuilder transaction, T result) =>
-        (_wasEmpty = transaction.IsEmpty) ? Task.CompletedTask : transaction.CommitWorkAsync();
+    protected virtual async Task CommitAsync(TransactionBuilder transaction, T result)
+    {
+        ObjectDisposedException.ThrowIf(transaction.Flow.Ended.IsCompleted, transaction);
+        switch ((_wasEmpty = transaction.IsEmpty) ? null : await transaction.CommitWorkAsync().OnPool())
+        {
+            case TransactionOutcome.Aborted aborted:
+                throw transaction.ErrorOf(aborted);
+
+            // The caller of an endpoint cannot tell this from a failure, which it would repeat.
+            case TransactionOutcome.InDoubt when transaction.Enlisted is { Outcome: Decision.Commit } commit
+                && (commit.IsOnlyServiceLate || transaction.Role is TransactionRole.Endpoint):
+                commit.Logger?.LogWarning(
+                    "Transaction {Id} has committed, and its work ends before all changes are visible: a service is "
+                        + "late, or has died",
+                    transaction.Id);
+                break;
+            case TransactionOutcome.InDoubt doubt:
+                throw new CommitInDoubtException(doubt.ForWork());
+            default:
+                break;
+        }
+    }
 
     /// <summary>Follows each attempt, also one that could not begin, and precedes its actions.</summary>
     protected virtual Task CloseAsync(TransactionBuilder? transaction, bool hasSucceeded) => Task.CompletedTask;

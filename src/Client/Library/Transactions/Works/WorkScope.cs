@@ -26,8 +26,11 @@ internal sealed record WorkScope
     /// <summary>For each transaction, the last call that the flow has begun. The innermost one is the last.</summary>
     public ServiceCall[] Calls { get; private init; } = [];
 
-    /// <summary>The call to which its HTTP requests belong.</summary>
-    public ServiceCall? HttpCall { get; init; }
+    /// <summary>
+    /// Where its requests through the handler belong. By default that is the <see cref="WorkCall"/>. In
+    /// <c>CallAsync</c> it is that call, and none after its end. Others stay outside of the transaction.
+    /// </summary>
+    public (ServiceCall? Call, bool StayOutside) Http { get; init; }
 
     /// <summary>The request that it serves; null outside of a web host.</summary>
     public AmbientRequest? Request { get; init; }
