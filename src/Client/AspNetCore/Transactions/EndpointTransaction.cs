@@ -125,7 +125,7 @@ internal sealed class EndpointTransaction(HttpContext http)
         : WorkRunner<bool>
     {
         protected override Task<TransactionBuilder> BeginAsync(CancellationToken token) =>
-            transactions.BeginAsync(new TransactionRole.Endpoint(options.IsIndependent), options.ToSettings(), token);
+            transactions.BeginAsync(new BuilderRole.Endpoint(options.IsIndependent), options.ToSettings(), token);
 
         protected override Task AdmitAsync(TransactionBuilder transaction, CancellationToken token)
         {

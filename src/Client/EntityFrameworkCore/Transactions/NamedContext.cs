@@ -212,7 +212,7 @@ internal sealed class NamedContext(DbContext context) : INamedContext
         }
 
         // It would hide the changes of earlier calls. A reload would miss new children, and replace a checked version.
-        return Work.Transaction is { Role: TransactionRole.Open, Connections.All.Count: > 0 }
+        return Work.Transaction is { Role: BuilderRole.Open, Connections.All.Count: > 0 }
             && context.ChangeTracker.Entries().FirstOrDefault(entry => entry.State != EntityState.Added) is { } loaded
             ? $"it tracks a {loaded.Metadata.DisplayName()} from before its endpoint, which misses the earlier calls "
                 + "of its branch. Load it with AsNoTracking, or in the endpoint, or in a filter of actions or endpoints"

@@ -49,7 +49,7 @@ internal class BranchConnection(IAsyncDisposable context, EnlistedRun run)
         var enlistment = run.EnlistmentIn(branch, isolation) with
         {
             BranchEnd = branch.Caller is null ? null : _ended.Task,
-            RefusesCommit = branch.Role is TransactionRole.Open,
+            RefusesCommit = branch.Role is BuilderRole.Open,
         };
         try
         {

@@ -102,9 +102,9 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
 
     private TransactionBuilder Begin()
     {
-        TransactionRole role = options.Continues
-            ? new TransactionRole.Open { Token = caller, Request = options.First }
-            : new TransactionRole.Branch(options.IsIndependent) { Token = caller, Request = options.Request?.Call };
+        BuilderRole role = options.Continues
+            ? new BuilderRole.Open { Token = caller, Request = options.First }
+            : new BuilderRole.Branch(options.IsIndependent) { Token = caller, Request = options.Request?.Call };
         return new(transactions, options.ToSettings(), new(caller.Transaction, [], 0, []), role)
         {
             Connections = { Unused = options.Unused, Isolation = options.IsolationLevel },

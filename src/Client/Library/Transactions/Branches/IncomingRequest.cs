@@ -58,7 +58,7 @@ internal sealed class IncomingRequest(string? header, string service, object ide
         (_earlierRequests, _earlierActions) = (branch.Enlisted?.Calls?.Requests ?? 0, CommitActions.Mark);
 
         // The request would dispose of a connection that the open branch still needs.
-        branch.Connections.Exposing = branch.Role is TransactionRole.Open && KeepServices is { } keep
+        branch.Connections.Exposing = branch.Role is BuilderRole.Open && KeepServices is { } keep
             ? () => keep(branch.RequireActions().Ended)
             : null;
         branch.Connections.Admit = connection =>

@@ -107,9 +107,9 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
     /// <summary>Runs when all connections are prepared. Returns the reason for an abort, or null.</summary>
     public Func<CancellationToken, Task<string?>>? CheckPrepared { get; set; }
 
-    public TransactionRole Role { get; init; } = TransactionRole.Outermost.Instance;
+    public BuilderRole Role { get; init; } = BuilderRole.Outermost.Instance;
 
-    /// <inheritdoc cref="TransactionRole.Caller"/>
+    /// <inheritdoc cref="BuilderRole.Caller"/>
     public CallToken? Caller => Role.Caller;
 
     /// <summary>The calls to other services; null before the first.</summary>

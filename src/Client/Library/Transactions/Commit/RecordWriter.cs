@@ -88,12 +88,12 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
             if (Creating is null)
             {
                 Trace = TransactionTrace.Start("Execute");
-                var branch = commit.Role as TransactionRole.Called;
+                var branch = commit.Role as BuilderRole.Called;
                 _record = Describe(_record).WithRequest(branch?.Request) with
                 {
                     Transaction = transaction,
                     Caller = commit.Caller?.Record,
-                    Continues = branch is TransactionRole.Open,
+                    Continues = branch is BuilderRole.Open,
                     Follows = branch is { IsIndependent: false },
                 };
                 Creating = CreateAsync();

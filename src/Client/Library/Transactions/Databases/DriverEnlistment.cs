@@ -28,7 +28,7 @@ internal sealed record DriverEnlistment(
     public bool RefusesCommit { get; init; }
 
     /// <summary>Whether it serves a request: in a branch, or in a transaction that an endpoint has begun.</summary>
-    public bool IsOfRequest => BranchEnd is not null || Transaction.Role is TransactionRole.Endpoint;
+    public bool IsOfRequest => BranchEnd is not null || Transaction.Role is BuilderRole.Endpoint;
 
     /// <summary>Whether a branch has the default of <see cref="BranchOptions.IsolationLevel"/>.</summary>
     public bool HasDefaultLevel => Isolation == IsolationLevel.Unspecified && IsOfRequest;

@@ -63,7 +63,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     /// <inheritdoc/>
     public Task<TransactionBuilder> BeginAsync(
         TransactionSettings? settings = null, CancellationToken cancellationToken = default) =>
-        BeginAsync(TransactionRole.Outermost.Instance, settings, cancellationToken);
+        BeginAsync(BuilderRole.Outermost.Instance, settings, cancellationToken);
 
     /// <inheritdoc/>
     public TransactionBuilder Continue(TransactionTicket ticket, TransactionSettings? settings = null)
@@ -76,7 +76,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
                 this,
                 settings with { Home = TransactionId.Parse(ticket.Id).Home },
                 ticket,
-                new TransactionRole.Resumed())
+                new BuilderRole.Resumed())
             : throw new ArgumentException($"the ticket of {ticket.Id} {(ticket.Sites.Count > 0 ? "names acceptors" : "names no acceptors")}, so it was not begun with protocol {settings.Protocol}: use its original protocol");
     }
 
@@ -206,11 +206,11 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
         TransactionTicket? ticket,
         TransactionSettings settings,
         RequiredHoldings? required = null,
-        TransactionRole? role = null) =>
+        BuilderRole? role = null) =>
         _session is { } session
         ? new ProgramCommitHost(session, ticket?.Id, settings.Timeout)
         {
-            Role = role ?? TransactionRole.Outermost.Instance,
+            Role = role ?? BuilderRole.Outermost.Instance,
             Required = required ?? new(),
             WaitsForParticipants = settings.WaitForParticipants,
             DetectsRollbacks = _options.DetectRollbacks,
@@ -316,14 +316,14 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
 
     /// <summary>Begins a transaction in a role, and marks the caller's flow.</summary>
     internal Task<TransactionBuilder> BeginAsync(
-        TransactionRole role, TransactionSettings? settings, CancellationToken cancellationToken) =>
+        BuilderRole role, TransactionSettings? settings, CancellationToken cancellationToken) =>
         AmbientWork.IsRunning
             ? Task.FromException<TransactionBuilder>(AmbientWork.Refuse(
                 "this RunAsync or BeginAsync", "run its work directly, with the transaction of the outer work"))
             : BeginInFlowAsync(new TransactionFlow().Enter(), role, settings, cancellationToken);
 
     private async Task<TransactionBuilder> BeginInFlowAsync(
-        TransactionFlow flow, TransactionRole role, TransactionSettings? settings, CancellationToken cancellationToken)
+        TransactionFlow flow, BuilderRole role, TransactionSettings? settings, CancellationToken cancellationToken)
     {
         settings ??= new TransactionSettings();
         settings.Validate();

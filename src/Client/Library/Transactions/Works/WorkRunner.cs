@@ -86,7 +86,7 @@ internal abstract class WorkRunner<T>
 
             // The caller of an endpoint cannot tell this from a failure, which it would repeat.
             case TransactionOutcome.InDoubt when transaction.Enlisted is { Outcome: Decision.Commit } commit
-                && (commit.IsOnlyServiceLate || transaction.Role is TransactionRole.Endpoint):
+                && (commit.IsOnlyServiceLate || transaction.Role is BuilderRole.Endpoint):
                 commit.Logger?.LogWarning(
                     "Transaction {Id} has committed, and its work ends before all changes are visible: a service is "
                         + "late, or has died",
@@ -105,7 +105,7 @@ internal abstract class WorkRunner<T>
     /// <summary>Returns the exception that replaces a failure, or null.</summary>
     private Exception? Explain(TransactionBuilder transaction, Exception failure)
     {
-        var isOutermost = transaction.Role is TransactionRole.Outermost;
+        var isOutermost = transaction.Role is BuilderRole.Outermost;
         if (HasWorked && failure is CommitInDoubtException)
         {
             return null;

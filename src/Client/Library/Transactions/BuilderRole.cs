@@ -3,9 +3,9 @@ using GrainKeeper.Common.AtomicCommit.Programs;
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>Who has begun a transaction, and who decides it. Each role refuses the steps that it cannot take.</summary>
-internal abstract record TransactionRole
+internal abstract record BuilderRole
 {
-    private TransactionRole()
+    private BuilderRole()
     {
     }
 
@@ -58,20 +58,20 @@ internal abstract record TransactionRole
     }
 
     /// <summary>Of <c>BeginAsync</c>, <c>RunAsync</c> or a <c>TransactionScope</c>.</summary>
-    public sealed record Outermost : TransactionRole
+    public sealed record Outermost : BuilderRole
     {
         public static Outermost Instance { get; } = new();
     }
 
     /// <summary>Continued with a ticket. Another process may have committed it.</summary>
-    public sealed record Resumed : TransactionRole;
+    public sealed record Resumed : BuilderRole;
 
     /// <summary>Of an endpoint with <see cref="BranchOptions.Begins"/>.</summary>
     /// <param name="SeesNoCalls">See <see cref="IsIndependent"/>.</param>
-    public sealed record Endpoint(bool SeesNoCalls) : TransactionRole;
+    public sealed record Endpoint(bool SeesNoCalls) : BuilderRole;
 
     /// <summary>The part of a called service.</summary>
-    public abstract record Called : TransactionRole
+    public abstract record Called : BuilderRole
     {
         public required CallToken Token { get; init; }
 
