@@ -21,6 +21,7 @@
   expanded: true
   items:
   - { name: Transactions, href: transactions.md }
+  - { name: Works, href: transactions-works.md }
   - { name: Your own connections, href: transactions-programs.md }
   - { name: Across services, href: transactions-services.md }
   - { name: Grains of your own cluster, href: transactions-cluster.md }

@@ -72,12 +72,12 @@ internal static class Services
         {
             try
             {
-                await keeper.Transactions.RunAsync(store, async (transaction, token) =>
+                await keeper.Transactions.RunAsync(store, async (_, token) =>
                 {
                     await store.AddEntryAsync(order, token);
                     foreach (var service in called)
                     {
-                        await transaction.CallAsync(() => PostAsync($"{service}/{order}", token), token);
+                        await PostAsync($"{service}/{order}", token);
                     }
 
                     if (order == Killed)

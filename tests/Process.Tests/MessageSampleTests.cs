@@ -117,7 +117,7 @@ public sealed class MessageSampleTests(MessageSampleTests.Servers servers)
     [InlineData("WolverineService.cs", "WolverineAdapter<Store>")]
     public void Manual_registers_an_adapter_as_the_sample_does(string host, string name)
     {
-        var page = Repository.Read("docs/use/transactions-services.md");
+        var page = Repository.Read("docs/use/transactions-works.md");
         var registration = Repository.Read("samples/Messages/" + host).Split('\n')
             .Single(line => line.Contains(name, Ordinal));
 

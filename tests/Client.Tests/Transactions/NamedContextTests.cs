@@ -58,11 +58,9 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
     [Theory]
     [InlineData(StoreKind.PooledPostgres)]
     [InlineData(StoreKind.PooledMySql)]
-    public async Task Contexts_of_a_factory_join_each_attempt_as_the_manual_shows(StoreKind kind)
+    public async Task Contexts_of_a_factory_join_each_attempt(StoreKind kind)
     {
         await StartAsync(kind);
-        var save = Remedy("SaveAsync", typeof(CartStore))
-            .CreateDelegate<Func<TransactionBuilder, IDbContextFactory<CartStore>, object, Task>>();
         var (factory, attempts) = (new PooledDbContextFactory<CartStore>(Options()), 0);
         await using var orders = shop.Orders.CreateConnection();
 
@@ -71,7 +69,10 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
             // More than a transaction has connections.
             for (var i = 0; i < 70; i++)
             {
-                await save(transaction, factory, new CartLine { Cart = _cart, Item = $"{i}", N = attempts });
+                await using var context = factory.CreateDbContext();
+                await transaction.EnlistAsync(context);
+                context.Add(new CartLine { Cart = _cart, Item = $"{i}", N = attempts });
+                await context.SaveChangesAsync(CancellationToken.None);
             }
 
             attempts += attempts == 0 ? throw Busy(ref attempts) : 0;
