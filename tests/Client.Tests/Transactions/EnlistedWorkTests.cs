@@ -65,6 +65,7 @@ public sealed class EnlistedWorkTests(ShopDatabases shop, GrainKeeperTestServer 
 
         Assert.Equal((3, ConnectionState.Closed), (result, context.Database.GetDbConnection().State));
         Assert.Equal(2, await context.Set<Item>().CountAsync(item => item.Id == ids[0] || item.Id == ids[1]));
+        context.Add(new Item(shop.NextOrder()));
         var refusal = await Assert.ThrowsAsync<InvalidOperationException>(
             () => _client.Transactions.RunAsync(context, (_, _) => Task.CompletedTask));
         Assert.Contains("ChangeTracker.Clear()", refusal.Message, StringComparison.Ordinal);

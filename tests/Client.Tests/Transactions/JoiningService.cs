@@ -143,7 +143,7 @@ public sealed class CartLine
 /// <summary>The context of <see cref="JoiningService"/>.</summary>
 public sealed class CartStore(DbContextOptions<CartStore> options) : DbContext(options)
 {
-    protected override void OnModelCreating(ModelBuilder modelBuilder)
+    internal static void Map(ModelBuilder modelBuilder)
     {
         var line = modelBuilder.Entity<CartLine>().ToTable("line");
         line.HasKey(l => new { l.Cart, l.Item });
@@ -151,6 +151,8 @@ public sealed class CartStore(DbContextOptions<CartStore> options) : DbContext(o
         line.Property(l => l.Item).HasColumnName("item");
         line.Property(l => l.N).HasColumnName("n").IsConcurrencyToken();
     }
+
+    protected override void OnModelCreating(ModelBuilder modelBuilder) => Map(modelBuilder);
 }
 
 /// <summary>The repository of a request's cart.</summary>

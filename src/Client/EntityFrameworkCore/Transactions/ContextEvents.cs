@@ -25,6 +25,13 @@ internal static class ContextEvents
             return;
         }
 
+        // A context raises no event of its own if an interceptor replaces the exception.
+        if (data is DbContextErrorEventData { Context: { } rejected } failed
+            && name == CoreEventId.SaveChangesFailed.Name)
+        {
+            FailedSave.Note(rejected, failed.Exception);
+        }
+
         switch (data)
         {
             case IErrorEventData error when !LockFailures.IsNoWait(error.Exception):

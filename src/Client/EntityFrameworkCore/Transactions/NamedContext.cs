@@ -19,7 +19,8 @@ internal sealed class NamedContext(DbContext context) : INamedContext
     private bool _reportsCommit;
     private (string Text, LentConnection Connection)? _last;
 
-    /// <summary>The work, after it has joined.</summary>
+    public Type Type => context.GetType();
+
     public AmbientWork Work { get; private set; } = null!;
 
     /// <summary>The result of <c>GetDbConnection()</c>, which the program may use at any time.</summary>
@@ -33,10 +34,9 @@ internal sealed class NamedContext(DbContext context) : INamedContext
         }
     }
 
-    /// <summary>Whether an endpoint has named it, whose code also runs without a transaction.</summary>
     public bool IsOfEndpoint { get; init; }
 
-    private string Name => context.GetType().Name;
+    private string Name => Type.Name;
 
     // An endpoint may dispose of its context, which a pool then passes on.
     private bool IsOwn
@@ -66,10 +66,10 @@ internal sealed class NamedContext(DbContext context) : INamedContext
         : JoiningContext.Of(context) is { } joining ? joining.FindObstacle()
         : "call UseGrainKeeperTransactions() on its options";
 
-    public void Join(AmbientWork work, IsolationLevel isolation) => Join(work, isolation, mustBeFresh: false);
+    public void Join(AmbientWork work, IsolationLevel isolation) => Join(work, isolation, detaches: false);
 
-    /// <summary>Joins, and may refuse tracked entities, which a repeated work would lose.</summary>
-    public void Join(AmbientWork work, IsolationLevel isolation, bool mustBeFresh)
+    /// <summary>Joins, and may detach the <see cref="OlderEntities"/>.</summary>
+    public void Join(AmbientWork work, IsolationLevel isolation, bool detaches)
     {
         (Work, _isolation) = (work, isolation);
         ContextEvents.Listen();
@@ -85,13 +85,15 @@ internal sealed class NamedContext(DbContext context) : INamedContext
             throw Refuse(obstacle);
         }
 
-        if (mustBeFresh && IsInUse && context.ChangeTracker.Entries().Any())
+        if (IsInUse && (detaches ? OlderEntities.TryDetach(context) : FindStaleEntity()) is { } older)
         {
-            throw Refuse("it tracks entities that are older. Use a new context, or call ChangeTracker.Clear()");
+            throw Refuse($"it {older}");
         }
 
         work.Add(this);
+        work.Transaction?.Connections.Name(this);
         _all.AddOrUpdate(context, this);
+        context.SaveChangesFailed += FailedSave.Note;
 
         // Even a save of one statement needs a savepoint, because its error would fail PostgreSQL's transaction.
         if (_hasForcedTransactions = context.Database.AutoTransactionBehavior == AutoTransactionBehavior.WhenNeeded)
@@ -111,6 +113,7 @@ internal sealed class NamedContext(DbContext context) : INamedContext
 
             if (IsInUse)
             {
+                context.SaveChangesFailed -= FailedSave.Note;
                 var isOpen = context.Database.CurrentTransaction is Savepoint;
                 await (JoiningContext.Of(context)?.LeaveAsync() ?? Task.CompletedTask).ConfigureAwait(false);
                 if (work.IsCompletedSuccessfully)
@@ -204,24 +207,24 @@ internal sealed class NamedContext(DbContext context) : INamedContext
     private string? FindEarlierUse()
     {
         var own = JoiningContext.Of(context)!.Connection;
-        if ((own.State != ConnectionState.Closed && !Work.Statements.IsEnlisted(own))
-            || GuardedContext.Of(context) is { Holdings.Count: > 0 })
-        {
-            return "it has an open connection, a transaction or a lock from before: skip that step in requests with a "
-                + "transaction";
-        }
-
-        // It would hide the changes of earlier calls. A reload would miss new children, and replace a checked version.
-        return Work.Transaction is { Role: BuilderRole.Open, Connections.All.Count: > 0 }
-            && context.ChangeTracker.Entries().FirstOrDefault(entry => entry.State != EntityState.Added) is { } loaded
-            ? $"it tracks a {loaded.Metadata.DisplayName()} from before its endpoint, which misses the earlier calls "
-                + "of its branch. Load it with AsNoTracking, or in the endpoint, or in a filter of actions or endpoints"
+        return (own.State != ConnectionState.Closed && !Work.Statements.IsEnlisted(own))
+            || GuardedContext.Of(context) is { Holdings.Count: > 0 }
+            ? "it has an open connection, a transaction or a lock from before: skip that step in requests with a "
+                + "transaction"
             : null;
     }
 
-    /// <summary>The drivers refuse some steps of an endpoint that are right without a transaction.</summary>
+    // It would hide the changes of earlier calls. A reload would miss new children, and replace a checked version.
+    private string? FindStaleEntity() =>
+        Work.Transaction is { Role: BuilderRole.Open, Connections.All.Count: > 0 }
+        && context.ChangeTracker.Entries().FirstOrDefault(entry => entry.State != EntityState.Added) is { } loaded
+        ? $"tracks a {loaded.Metadata.DisplayName()} from before its endpoint, which misses the earlier calls "
+            + "of its branch. Load it with AsNoTracking, or in the endpoint, or in a filter of actions or endpoints"
+        : null;
+
+    /// <summary>The drivers refuse some steps that are right without a transaction.</summary>
     private string? FindRemedy(Exception failure) =>
-        !IsOfEndpoint || Work.TemporaryFailure is not null ? null
+        Work.TemporaryFailure is not null ? null
         : failure.GetBaseException() switch
         {
             DbException { SqlState: "25P02" } =>
@@ -244,11 +247,13 @@ internal sealed class NamedContext(DbContext context) : INamedContext
                 + "roll it back in the work, or in a filter of actions or endpoints");
         }
 
+        OlderEntities.RequireUnused(context);
         if (context.ChangeTracker.HasChanges())
         {
-            throw new InvalidOperationException(
+            var failed = FailedSave.FindPending(context) ?? throw new InvalidOperationException(
                 $"{Name} has unsaved changes at the end of its work, and a later save would commit alone: save them "
                 + "in the work, or in a filter of actions or endpoints. To discard them, call ChangeTracker.Clear()");
+            context.SavingChanges += failed.RefuseRepetition;
         }
     }
 }

@@ -16,5 +16,10 @@ internal sealed class MySqlDriver : IDatabaseDriver
         return settings.ConnectionString;
     }
 
+    public int? PoolSizeOf(DbConnection connection) =>
+        new MySqlConnectionStringBuilder(connection.ConnectionString) is { Pooling: true } own
+            ? int.CreateSaturating(own.MaximumPoolSize)
+            : null;
+
     public void Listen() => MySqlStatements.Listen();
 }

@@ -15,5 +15,8 @@ internal sealed class NpgsqlDriver : IDatabaseDriver
         return new NpgsqlConnectionStringBuilder(text ?? connection.ConnectionString) { Password = null }.ToString();
     }
 
-    public void Listen() => NpgsqlStatements.Listen();
+    public int? PoolSizeOf(DbConnection connection) =>
+        new NpgsqlConnectionStringBuilder(SettingsOf(connection)) is { Pooling: true } own ? own.MaxPoolSize : null;
+
+    public void Listen() => NpgsqlListener.Listen();
 }

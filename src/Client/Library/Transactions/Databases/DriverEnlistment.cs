@@ -40,6 +40,9 @@ internal sealed record DriverEnlistment(
     public static string SettingsOf(DbConnection connection) =>
         DriverOf(connection)?.SettingsOf(connection) ?? connection.ConnectionString;
 
+    /// <summary>Returns the most connections of a connection's pool; null without a pool.</summary>
+    public static int? PoolSizeOf(DbConnection connection) => DriverOf(connection)?.PoolSizeOf(connection);
+
     /// <summary>Makes the drivers that the program references report to <see cref="WorkStatements"/>.</summary>
     public static bool ListenToStatements()
     {

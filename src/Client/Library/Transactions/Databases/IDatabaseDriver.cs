@@ -23,6 +23,9 @@ internal interface IDatabaseDriver
     /// <inheritdoc cref="DriverEnlistment.SettingsOf"/>
     string SettingsOf(DbConnection connection);
 
+    /// <inheritdoc cref="DriverEnlistment.PoolSizeOf"/>
+    int? PoolSizeOf(DbConnection connection);
+
     /// <summary>Makes the driver report to <see cref="WorkStatements"/>.</summary>
     void Listen();
 }

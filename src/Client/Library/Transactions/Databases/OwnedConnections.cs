@@ -12,6 +12,8 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed class OwnedConnections(TransactionBuilder transaction)
 {
     private readonly Lock _lock = new();
+    private readonly List<INamedContext> _named = [];
+    private readonly List<LentConnection> _opening = [];
     private volatile BranchConnection[] _all = [];
     private bool _hasEnded;
 
@@ -31,6 +33,22 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
     public Action? Exposing { get; set; }
 
     public IReadOnlyList<BranchConnection> All => _all;
+
+    /// <summary>The context whose own connection is enlisted, so that it borrows none; or null.</summary>
+    public (object Context, DbConnection Connection)? Unnamed { get; set; }
+
+    /// <summary>Whether an endpoint has named a context. Those that its code enlists then count as its own.</summary>
+    public bool ServesEndpoint { get; private set; }
+
+    /// <summary>Notes a context that may borrow connections until <see cref="Release"/>.</summary>
+    public void Name(INamedContext context)
+    {
+        lock (_lock)
+        {
+            _named.Add(context);
+            ServesEndpoint |= context.IsOfEndpoint;
+        }
+    }
 
     /// <summary>Opens a connection, and begins its transaction. It is disposed of if that fails.</summary>
     public async Task AddAsync(BranchConnection connection, IsolationLevel isolation, CancellationToken token)
@@ -55,6 +73,7 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
 
     /// <summary>
     /// Returns a connection with the settings of a context's own, which no other context has until this one leaves.
+    /// It is the one that the type of the context has used before.
     /// </summary>
     /// <param name="context">The context.</param>
     /// <param name="own">Its closed connection.</param>
@@ -65,12 +84,18 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
         INamedContext context, DbConnection own, object? source, IsolationLevel isolation, CancellationToken token)
     {
         var settings = (Text: DriverEnlistment.SettingsOf(own), source);
+        var around = context.Work.Transactions.Select(each => each.Connections).Where(each => each != this).ToList();
+        around.ForEach(each => each.RequireRowsVisible(context, settings.Text, canLend: false));
+        LentConnection created;
         lock (_lock)
         {
-            var fitting = _all.OfType<LentConnection>().Where(each => each.Settings == settings).ToList();
-            if ((fitting.Find(each => each.User == context) ?? fitting.Find(each => each.User is null)) is { } known)
+            RequireRowsVisible(context, settings.Text, canLend: true);
+            var fitting = _all.OfType<LentConnection>()
+                .Where(each => each.Settings == settings && (each.User ?? context) == context).ToList();
+            if ((fitting.Find(each => each.Types.Contains(context.Type)) ?? fitting.FirstOrDefault()) is { } known)
             {
                 known.User = context;
+                known.Types.Add(context.Type);
                 return known;
             }
 
@@ -85,11 +110,32 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
                     + "that need not see each other may have different values of Application Name instead");
                 throw AmbientWork.Current?.Refuse(refusal) ?? refusal;
             }
+
+            var clone = (DbConnection)((ICloneable)own).Clone();
+            _opening.Add(created = new(clone, settings) { User = context, Types = { context.Type } });
         }
 
-        var created = new LentConnection((DbConnection)((ICloneable)own).Clone(), settings) { User = context };
-        await AddAsync(created, isolation, token).OnPool();
-        return created;
+        try
+        {
+            if (PoolAdmission.Of(own, settings) is { } pool)
+            {
+                // The works around this one hold their connections while it waits.
+                var named = around.Append(this).Sum(each => each.CountTypes());
+                var seconds = created.Run.Connection.ConnectionTimeout;
+                var limit = seconds > 0 ? TimeSpan.FromSeconds(seconds) : Timeout.InfiniteTimeSpan;
+                created.Hold(await pool.EnterAsync(context.Work.Statements, named, limit, token).OnPool());
+            }
+
+            await AddAsync(created, isolation, token).OnPool();
+            return created;
+        }
+        finally
+        {
+            lock (_lock)
+            {
+                _opening.Remove(created);
+            }
+        }
     }
 
     /// <summary>Lets the contexts of later calls borrow the connections of one that leaves.</summary>
@@ -97,6 +143,7 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
     {
         lock (_lock)
         {
+            _named.Remove(context);
             foreach (var lent in _all.OfType<LentConnection>().Where(each => each.User == context))
             {
                 lent.User = null;
@@ -150,6 +197,36 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
         return Task.WhenAll(_all.Select(each => each.EndAsync(hasCommitted)));
     }
 
+    private int CountTypes()
+    {
+        lock (_lock)
+        {
+            return _named.DistinctBy(each => each.Type).Count();
+        }
+    }
+
+    /// <summary>Throws if the type of a context has used a connection that this context cannot get.</summary>
+    private void RequireRowsVisible(INamedContext context, string settings, bool canLend)
+    {
+        lock (_lock)
+        {
+            var used = _all.OfType<LentConnection>().Concat(_opening)
+                .FirstOrDefault(each => each.Settings.Text == settings && each.Types.Contains(context.Type));
+
+            // An open branch refuses every second connection, in Use.
+            var isTaken = used is not null
+                && (!canLend || (transaction.Role is not BuilderRole.Open && (used.User ?? context) != context));
+            if (isTaken || (Unnamed is var (unnamed, connection) && unnamed.GetType() == context.Type
+                && DriverEnlistment.SettingsOf(connection) == settings))
+            {
+                throw context.Work.Refuse(new InvalidOperationException(
+                    $"a second {context.Type.Name} would miss the rows of the first, because "
+                    + $"{(used?.User?.Type ?? context.Type).Name} still has their connection: use one context of that "
+                    + "type for the whole work, or dispose of each context before you use the next"));
+            }
+        }
+    }
+
     private Task ForAllAsync(Func<BranchConnection, Task> step) => Task.WhenAll(_all.Select(async each =>
     {
         AmbientWork.Leave();
@@ -173,6 +250,9 @@ internal sealed class LentConnection(DbConnection connection, (string, object?) 
     /// <summary>The context that has it in the running work; null if it is free.</summary>
     public INamedContext? User { get; set; }
 
+    /// <summary>The types of the contexts that have had it. Further ones of these types need their rows.</summary>
+    public HashSet<Type> Types { get; } = [];
+
     /// <summary>Whether the last opening may have left settings in the session, which a pool would reset.</summary>
     public bool IsSetUp
     {
@@ -193,8 +273,19 @@ internal sealed class LentConnection(DbConnection connection, (string, object?) 
     /// <summary>Whether any may have. The return to a call's savepoint can make them pending again.</summary>
     public bool MayHaveTriggers { get; private set; }
 
+    /// <summary>Keeps a place of <see cref="PoolAdmission"/> until the connection closes.</summary>
+    public void Hold(IDisposable place) => ((LentRun)Run).Place = place;
+
     private sealed class LentRun(DbConnection connection) : EnlistedRun(connection, new())
     {
+        public IDisposable? Place { get; set; }
+
+        internal override async Task EndAsync(bool hasCommitted)
+        {
+            using var place = Place;
+            await base.EndAsync(hasCommitted).OnPool();
+        }
+
         internal override async Task EnlistAsync(DriverEnlistment enlistment, CancellationToken token)
         {
             enlistment = enlistment with { NeedsLocal = true, RefusesCommit = enlistment.IsOfRequest };

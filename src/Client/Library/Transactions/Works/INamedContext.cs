@@ -5,6 +5,15 @@ namespace GrainKeeper.Client.Transactions;
 /// <summary>A context of EF Core that one work names. It may not have been initialized yet.</summary>
 internal interface INamedContext
 {
+    /// <summary>The type of the context.</summary>
+    Type Type { get; }
+
+    /// <summary>Whether it belongs to an endpoint, whose code also runs without a transaction.</summary>
+    bool IsOfEndpoint { get; }
+
+    /// <summary>The work, after it has joined.</summary>
+    AmbientWork Work { get; }
+
     /// <summary>Returns why the options of the context prevent it from joining, or null. Initializes it.</summary>
     string? FindObstacle();
 

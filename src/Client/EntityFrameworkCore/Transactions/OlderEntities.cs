@@ -1,0 +1,76 @@
+using System.Runtime.CompilerServices;
+using GrainKeeper.Client.Recipes;
+using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.ChangeTracking;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>
+/// The entities that works have detached from a context, because queries would return their old values, even with
+/// <c>FOR UPDATE</c>. Like tracked ones, they stay in memory while the context is in use.
+/// </summary>
+internal sealed class OlderEntities
+{
+    private static readonly ConditionalWeakTable<DbContext, OlderEntities> _all = [];
+    private readonly Dictionary<object, EntitySnapshot> _detached = new(EntityMembers.Identity);
+
+    // A pooled context gets a new id for each user, and loses the handlers of its events.
+    private readonly DbContextId _lease;
+
+    private OlderEntities(DbContext context)
+    {
+        _lease = context.ContextId;
+        _all.AddOrUpdate(context, this);
+        context.SavingChanges += (_, _) => RequireUnused(context);
+    }
+
+    /// <summary>Detaches all entities of a context and returns null, or detaches none and returns the reason.</summary>
+    public static string? TryDetach(DbContext context)
+    {
+        context.ChangeTracker.DetectChanges();
+        var entries = context.ChangeTracker.Entries().ToList();
+        var obstacle = entries.Select(FindObstacle).FirstOrDefault(each => each is not null);
+        if (obstacle is null && entries is not [])
+        {
+            var older = Of(context) ?? new(context);
+            entries.ForEach(each => older._detached.TryAdd(each.Entity, new(each)));
+            context.ChangeTracker.Clear();
+        }
+
+        return obstacle;
+    }
+
+    /// <summary>Throws if a save would lose the change of a detached entity, or could write its old values.</summary>
+    public static void RequireUnused(DbContext context)
+    {
+        if (Of(context)?._detached is not { } detached)
+        {
+            return;
+        }
+
+        var tracked = context.ChangeTracker.Entries().FirstOrDefault(each => detached.ContainsKey(each.Entity));
+        if ((tracked?.Metadata ?? detached.Values.FirstOrDefault(each => !each.IsUnchanged)?.Type) is { } type)
+        {
+            var refusal = new InvalidOperationException(
+                $"a {type.DisplayName()} from before a work {(tracked is null ? "has changed" : "is tracked again")}, "
+                + $"but that work has detached it from {context.GetType().Name}, because its values may be old: load "
+                + "it again and use that object, or refer to it by its key");
+            throw AmbientWork.Current?.Refuse(refusal) ?? refusal;
+        }
+    }
+
+    private static OlderEntities? Of(DbContext context) =>
+        _all.TryGetValue(context, out var older) && older._lease == context.ContextId ? older : null;
+
+    // The lazy loader of a detached entity would return nothing.
+    private static string? FindObstacle(EntityEntry entry) =>
+        entry.State != EntityState.Unchanged
+            ? $"tracks an unsaved change of a {entry.Metadata.DisplayName()} from before the work, which a second "
+                + "attempt would lose: make that change in the work, save it first, or call ChangeTracker.Clear()"
+        : entry.Metadata.GetServiceProperties().Any()
+            || entry.Metadata.GetFlattenedComplexProperties().Any(each => each.IsCollection)
+            ? $"tracks a {entry.Metadata.DisplayName()} from before the work, which cannot be detached, because it "
+                + "has a lazy loader, another service or a complex collection: use a new context or call "
+                + "ChangeTracker.Clear(), and read it in the work"
+        : null;
+}
