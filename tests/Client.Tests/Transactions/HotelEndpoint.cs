@@ -35,6 +35,21 @@ internal enum HotelRuns
     Always = Alone | Continued,
 }
 
+/// <summary>What runs an endpoint whose request has no transaction.</summary>
+public enum HotelWork
+{
+    None,
+
+    /// <summary>The attribute, with <c>Begins</c>.</summary>
+    Begins,
+
+    /// <summary>A behaviour of a pipeline, which calls <c>RunAsync</c> after the filters.</summary>
+    Behaviour,
+
+    /// <summary>No transaction, but the context stays open, and saves once more at the end.</summary>
+    OpenContext,
+}
+
 /// <summary>An endpoint, which must work as without a transaction unless it states a refusal.</summary>
 /// <param name="Name">Its path.</param>
 /// <param name="Run">Its handler.</param>
@@ -63,6 +78,15 @@ internal sealed record HotelEndpoint(string Name, Func<HotelVisit, Task<object>>
 
     /// <summary>When it must be refused, and with which words of the remedy. The first match counts.</summary>
     public (HotelRuns Runs, string Remedy)[] Refused { get; init; } = [];
+
+    /// <summary>
+    /// When a behaviour gives it the result of <see cref="HotelWork.OpenContext"/>. As in any transaction, a SET lasts
+    /// in <c>RunAsync</c>, whose own save runs interceptors that may have messages to store.
+    /// </summary>
+    public HotelRuns LikeOpenContext { get; init; }
+
+    /// <summary>When it waits for its own lock. Only a called endpoint's answer can name that cause.</summary>
+    public HotelRuns BlocksItself { get; init; }
 
     /// <summary>When the refusal comes only with the prepare, so that the commit fails instead of the call.</summary>
     public HotelRuns FailsCommit { get; init; }

@@ -240,13 +240,14 @@ internal static class HotelEndpoints
             return (booked, await v.BookAsync());
         })
         {
-            Refused = [(HotelRuns.Xa, UndoIt)],
+            Refused = [(HotelRuns.Xa, UndoIt)], LikeOpenContext = HotelRuns.Alone,
         },
         new("setting-before-each-command", BookAsync)
         {
             Interceptor = v => new BeforeCommand(command =>
                 command.Connection!.ExecuteAsync(v.Choose(Tenancy.Setting), transaction: command.Transaction)),
             Refused = [(HotelRuns.Xa, UndoIt)],
+            LikeOpenContext = HotelRuns.Xa,
         },
         new("setting-in-a-batch-of-dapper", async v =>
         {
@@ -256,6 +257,7 @@ internal static class HotelEndpoints
         })
         {
             Refused = [(HotelRuns.Always, "Call Database.OpenConnection() before it")],
+            LikeOpenContext = HotelRuns.Alone,
         },
         new("setting-with-counted-closings", v => MoveAsync(v, () => v.Tenant = null))
         {
@@ -275,6 +277,7 @@ internal static class HotelEndpoints
         {
             Second = typeof(PooledDesk),
             Refused = [(HotelRuns.Continued, OneWay), (HotelRuns.Xa, "use each row in only one call and context")],
+            BlocksItself = HotelRuns.Xa,
         },
         new("second-context-not-named", BookWithMealAsync) { Refused = [(HotelRuns.Always, NameIt)] },
         new("new-context-shares-the-transaction", async v =>
@@ -308,6 +311,7 @@ internal static class HotelEndpoints
         {
             Interceptor = v => new AfterSave(_ => v.BookAsync(v.Get<Kitchen>())),
             Second = typeof(Kitchen),
+            LikeOpenContext = HotelRuns.Alone,
             Refused = [(HotelRuns.Continued, OneWay)],
         },
         new("dapper-on-its-own-connection", async v =>
@@ -356,6 +360,7 @@ internal static class HotelEndpoints
         new("history-before-a-save", BookAsync)
         {
             Interceptor = v => new BeforeSave(async db => v.Add("before", await v.CountAsync(), db)),
+            LikeOpenContext = HotelRuns.Alone,
         },
         new("outbox-after-a-save", BookAsync)
         {
@@ -438,6 +443,7 @@ internal static class HotelEndpoints
         {
             Middleware = v => v.Database.OpenConnectionAsync(),
             Refused = [(HotelRuns.Always, "skip that step in requests with a transaction")],
+            LikeOpenContext = HotelRuns.Alone,
         },
     ];
 

@@ -15,6 +15,9 @@ namespace GrainKeeper.Client.Tests.Transactions;
 /// <summary>A web service with <see cref="HotelEndpoints"/>, and its caller.</summary>
 internal sealed class HotelService(HotelDatabases databases) : IAsyncDisposable
 {
+    /// <summary>The message of an endpoint that is asked to fail at its end.</summary>
+    public const string Overbooked = "the hotel is overbooked";
+
     private WebApplication? _app;
     private HttpClient _http = null!;
 
@@ -35,15 +38,10 @@ internal sealed class HotelService(HotelDatabases databases) : IAsyncDisposable
         _app.Use(RunAsync);
         foreach (var endpoint in HotelEndpoints.All.Append(HotelEndpoints.Lobby))
         {
-            var mapped = _app.MapPost(endpoint.Name, async (HotelVisit visit) =>
-                $"{await endpoint.Run(visit)} {string.Join(',', visit.Notes)}").WithMetadata(endpoint);
-            mapped.AddEndpointFilter((call, next) =>
-            {
-                endpoint.Filter?.Invoke(call.GetArgument<HotelVisit>(0));
-                return next(call);
-            });
-            Join(mapped, endpoint.Context, options);
-            Join(mapped, endpoint.Second, options);
+            Map(endpoint, HotelWork.None, options, AnswerAsync);
+            Map(endpoint, HotelWork.Begins, options with { Begins = true }, AnswerAsync);
+            Map(endpoint, HotelWork.Behaviour, null, visit => WrapAsync(visit, options));
+            Map(endpoint, HotelWork.OpenContext, null, KeepOpenAsync);
         }
 
         await _app.StartAsync();
@@ -51,9 +49,11 @@ internal sealed class HotelService(HotelDatabases databases) : IAsyncDisposable
     }
 
     /// <summary>Returns the status and the body of the response.</summary>
-    public async Task<string> PostAsync(HotelEndpoint endpoint, string tenant, int day)
+    public async Task<string> PostAsync(
+        HotelEndpoint endpoint, string tenant, int day, HotelWork work = HotelWork.None, bool fails = false)
     {
-        using var response = await _http.PostAsync($"{endpoint.Name}?tenant={tenant}&day={day}", null);
+        var path = $"{work}/{endpoint.Name}?tenant={tenant}&day={day}&fails={fails}";
+        using var response = await _http.PostAsync(path, null);
         return $"{(int)response.StatusCode} {await response.Content.ReadAsStringAsync()}";
     }
 
@@ -61,6 +61,20 @@ internal sealed class HotelService(HotelDatabases databases) : IAsyncDisposable
     {
         await (_app?.StopAsync() ?? Task.CompletedTask);
         await (_app?.DisposeAsync() ?? default);
+    }
+
+    private static async Task<string> AnswerAsync(HotelVisit visit)
+    {
+        var answer = $"{await visit.Endpoint.Run(visit)} {string.Join(',', visit.Notes)}";
+        return visit.Fails ? throw new OverflowException(Overbooked) : answer;
+    }
+
+    private static async Task<string> KeepOpenAsync(HotelVisit visit)
+    {
+        await visit.Database.OpenConnectionAsync();
+        var answer = await AnswerAsync(visit);
+        await visit.Db.SaveChangesAsync();
+        return answer;
     }
 
     private static void Join(RouteHandlerBuilder endpoint, Type? context, BranchOptions options) =>
@@ -87,6 +101,30 @@ internal sealed class HotelService(HotelDatabases databases) : IAsyncDisposable
             await Results.Text($"{error.Message} {error.InnerException?.Message}", statusCode: 500).ExecuteAsync(http);
         }
     }
+
+    private void Map(HotelEndpoint endpoint, HotelWork work, BranchOptions? options, Func<HotelVisit, Task<string>> run)
+    {
+        var mapped = _app!.MapPost($"{work}/{endpoint.Name}", (HotelVisit visit) => run(visit)).WithMetadata(endpoint);
+        mapped.AddEndpointFilter((call, next) =>
+        {
+            endpoint.Filter?.Invoke(call.GetArgument<HotelVisit>(0));
+            return next(call);
+        });
+        if (options is not null)
+        {
+            Join(mapped, endpoint.Context, options);
+            Join(mapped, endpoint.Second, options);
+        }
+    }
+
+    private Task<string> WrapAsync(HotelVisit visit, BranchOptions options) => Keeper.Transactions.RunAsync(
+        visit.Db,
+        async (transaction, token) =>
+        {
+            await transaction.EnlistAsync(visit.Get(visit.Endpoint.Second ?? visit.Endpoint.Context), token);
+            return await AnswerAsync(visit);
+        },
+        new EnlistedWorkOptions { MaxAttempts = 1, Settings = new() { LockWait = options.LockWait } });
 
     private void Recover(TransactionRecoveryOptions options) => options
         .Recover(databases.Sources.OfType<NpgsqlDataSource>()).Recover(databases.Sources.OfType<MySqlDataSource>());

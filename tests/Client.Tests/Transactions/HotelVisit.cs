@@ -22,6 +22,9 @@ internal sealed class HotelVisit(HotelDatabases databases, IHttpContextAccessor 
     /// <summary>The tenant that the request asks for.</summary>
     public string Asked => _http.Request.Query["tenant"]!;
 
+    /// <summary>Whether the endpoint should throw at its end.</summary>
+    public bool Fails => bool.Parse(_http.Request.Query["fails"]!);
+
     public string Other => Asked == HotelDatabases.North ? HotelDatabases.South : HotelDatabases.North;
 
     /// <summary>The tenant that the program has chosen so far; or null.</summary>
@@ -36,12 +39,14 @@ internal sealed class HotelVisit(HotelDatabases databases, IHttpContextAccessor 
     public CancellationTokenSource Deadline { get; } = new();
 
     /// <summary>The endpoint's first context.</summary>
-    public Hotel Db => (Hotel)_http.RequestServices.GetRequiredService(Endpoint.Context);
+    public Hotel Db => Get(Endpoint.Context);
 
     public DatabaseFacade Database => Db.Database;
 
     public T Get<T>()
         where T : notnull => _http.RequestServices.GetRequiredService<T>();
+
+    public Hotel Get(Type context) => (Hotel)_http.RequestServices.GetRequiredService(context);
 
     public string Choose(Tenancy tenancy) => databases.Choose(tenancy, Tenant);
 

@@ -24,15 +24,8 @@ public sealed class OrdinaryEndpointTests(ShopDatabases shop, GrainKeeperTestSer
     public async Task Endpoint_works_as_without_a_transaction_or_is_refused_with_its_remedy(string kind, bool continues)
     {
         await using var databases = new HotelDatabases(shop, isMySql: kind == "MySQL");
-        await databases.CreateAsync();
         await using var service = new HotelService(databases);
-        (_databases, _service) = (databases, service);
-        await service.StartAsync(
-            server.ConnectString, new() { Continues = continues, LockWait = TimeSpan.FromSeconds(1) });
-        _unchanged = await databases.ReadAsync(databases.NextDay());
-        var runs = !databases.IsMySql ? HotelRuns.Postgres
-            : await shop.MySql.IsMariaDbAsync() ? HotelRuns.MariaDb
-            : HotelRuns.MySql;
+        var runs = await StartAsync(databases, service, continues);
 
         foreach (var endpoint in HotelEndpoints.All)
         {
@@ -51,6 +44,58 @@ public sealed class OrdinaryEndpointTests(ShopDatabases shop, GrainKeeperTestSer
 
         Assert.True(_faults.Count == 0, string.Join('\n', _faults));
         Assert.Equal(0, await shop.CountPreparedAsync());
+    }
+
+    [Theory]
+    [InlineData("PostgreSQL", HotelWork.Begins)]
+    [InlineData("PostgreSQL", HotelWork.Behaviour)]
+    [InlineData("MySQL", HotelWork.Begins)]
+    [InlineData("MySQL", HotelWork.Behaviour)]
+    public async Task Endpoint_has_the_rows_or_the_refusal_of_a_call_in_its_own_transaction(string kind, HotelWork work)
+    {
+        await using var databases = new HotelDatabases(shop, isMySql: kind == "MySQL");
+        await using var service = new HotelService(databases);
+        var run = await StartAsync(databases, service, continues: false) & HotelRuns.Alone;
+
+        foreach (var endpoint in HotelEndpoints.All)
+        {
+            var next = (await RunPlainAsync(databases.NextDay(), [new(endpoint, South)]))[0];
+            var isOpen = work == HotelWork.Behaviour && endpoint.LikeOpenContext.HasFlag(run);
+            var plain = await RunAsync(isOpen ? HotelWork.OpenContext : HotelWork.None);
+            var remedy = isOpen ? null
+                : endpoint.BlocksItself.HasFlag(run) ? "try again"
+                : Array.Find(endpoint.Refused, refusal => refusal.Runs.HasFlag(run)).Remedy;
+            var (committed, failed) = (await RunAsync(work), await RunAsync(work, fails: true));
+            var after = (await RunPlainAsync(databases.NextDay(), [new(endpoint, South)]))[0];
+
+            var isRight = remedy is null ? plain.IsSuccess && committed == plain : committed.IsRefusal(remedy);
+            Require(isRight, endpoint, run, $"{committed} instead of {remedy ?? $"{plain}"}");
+            var isAborted = failed.IsRefusal(HotelService.Overbooked) || (remedy is { } own && failed.IsRefusal(own));
+            Require(isAborted, endpoint, run, $"abort: {failed}");
+            Require(after == next, endpoint, run, $"after the abort: {after} instead of {next}");
+
+            async Task<Result> RunAsync(HotelWork below, bool fails = false)
+            {
+                var day = databases.NextDay();
+                return new(await service.PostAsync(endpoint, North, day, below, fails), await ReadChangesAsync(day));
+            }
+        }
+
+        Assert.True(_faults.Count == 0, string.Join('\n', _faults));
+        Assert.Equal(0, await shop.CountPreparedAsync());
+    }
+
+    /// <summary>Returns the runs for the kind of the databases.</summary>
+    private async Task<HotelRuns> StartAsync(HotelDatabases databases, HotelService service, bool continues)
+    {
+        (_databases, _service) = (databases, service);
+        await databases.CreateAsync();
+        await service.StartAsync(
+            server.ConnectString, new() { Continues = continues, LockWait = TimeSpan.FromSeconds(1) });
+        _unchanged = await databases.ReadAsync(databases.NextDay());
+        return !databases.IsMySql ? HotelRuns.Postgres
+            : await shop.MySql.IsMariaDbAsync() ? HotelRuns.MariaDb
+            : HotelRuns.MySql;
     }
 
     /// <summary>Makes calls without a transaction, in one that commits, and in one that aborts.</summary>
@@ -141,5 +186,8 @@ public sealed class OrdinaryEndpointTests(ShopDatabases shop, GrainKeeperTestSer
     private sealed record Result(string Response, string Rows)
     {
         public bool IsSuccess => Response is ['2', ..];
+
+        public bool IsRefusal(string words) =>
+            !IsSuccess && Rows.Length == 0 && Response.Contains(words, StringComparison.Ordinal);
     }
 }
