@@ -142,10 +142,12 @@ public sealed class ServiceStartTests(ShopDatabases shop) : IAsyncLifetime
         await StartAsync();
         var order = shop.NextOrder();
         await using var connection = shop.Stock.CreateConnection();
+        var client = _app!.Services.GetRequiredService<IGrainKeeperClient>();
+        await using var transaction = await client.Transactions.BeginAsync();
+        await transaction.EnlistAsync(connection);
+        await ShopDatabases.RunAsync(connection, $"INSERT INTO taken VALUES ({order})");
 
-        var error = await Assert.ThrowsAsync<CommitAbortedException>(
-            () => _app!.Services.GetRequiredService<IGrainKeeperClient>().Transactions.RunAsync(
-                connection, (_, _) => ShopDatabases.RunAsync(connection, $"INSERT INTO taken VALUES ({order})")));
+        var error = await Assert.ThrowsAsync<CommitAbortedException>(() => transaction.CommitAsync());
 
         Assert.Contains("GrainKeeper:JoinTransactions is false", error.Message, StringComparison.Ordinal);
         Assert.False((await shop.FindAsync(order)).Taken);

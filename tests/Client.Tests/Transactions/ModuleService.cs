@@ -40,7 +40,7 @@ internal sealed class ModuleService(ShopDatabases shop, string servers, string s
     public static async Task<T> JoinAsync<T>(T context)
         where T : DbContext
     {
-        await AmbientWork.Current!.Transaction!.EnlistAsync(context);
+        await TransactionWork.Current!.EnlistAsync(context);
         return context;
     }
 

@@ -24,7 +24,9 @@ public static class HttpCalls
     {
         ArgumentNullException.ThrowIfNull(transaction);
         ArgumentNullException.ThrowIfNull(call);
-        return transaction.RunCallAsync(SendAsync, cancellationToken);
+        return transaction.Role is BuilderRole.Local
+            ? call()
+            : transaction.RunCallAsync(SendAsync, cancellationToken);
 
         async Task<T> SendAsync(ServiceCall own)
         {

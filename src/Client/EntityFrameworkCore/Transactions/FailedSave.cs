@@ -13,14 +13,14 @@ internal sealed class FailedSave
 {
     private static readonly ConditionalWeakTable<DbContext, FailedSave> _last = [];
 
-    // Stands for the work, and for those around and within it.
-    private readonly WorkStatements _works;
+    // Stands for the work, and for those around and within it. Null in a LocalWork.
+    private readonly WorkStatements? _works;
 
     // An owned object can have several entries, of different types.
     private readonly ILookup<object, Change> _changes;
 
-    private FailedSave(DbContext context, AmbientWork work) => (_works, _changes) = (
-        work.Statements,
+    private FailedSave(DbContext context) => (_works, _changes) = (
+        AmbientWork.Current?.Statements,
         ChangesOf(context).ToLookup(each => each.Entity, each => new Change(each), EntityMembers.Identity));
 
     /// <summary>Whether the database would reject the same changes again.</summary>
@@ -33,9 +33,9 @@ internal sealed class FailedSave
     /// <summary>Follows a failed save.</summary>
     public static void Note(DbContext context, Exception failure)
     {
-        if (AmbientWork.Current is { } work && IsRejection(failure))
+        if (IsRejection(failure))
         {
-            _last.AddOrUpdate(context, new(context, work));
+            _last.AddOrUpdate(context, new(context));
         }
     }
 

@@ -40,6 +40,15 @@ internal sealed class OlderEntities
         return obstacle;
     }
 
+    /// <summary>Like <see cref="TryDetach"/>, but throws the reason.</summary>
+    public static void Detach(DbContext context)
+    {
+        if (TryDetach(context) is { } obstacle)
+        {
+            throw new InvalidOperationException($"{context.GetType().Name} {obstacle}");
+        }
+    }
+
     /// <summary>Throws if a save would lose the change of a detached entity, or could write its old values.</summary>
     public static void RequireUnused(DbContext context)
     {

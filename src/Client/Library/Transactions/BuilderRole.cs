@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Hosting;
 using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;
@@ -19,9 +20,21 @@ internal abstract record BuilderRole
         "a transaction across services cannot require a lock, because the next holder could read before the services "
         + "have applied the commit: lock rows in the databases instead");
 
+    /// <summary>Throws unless the servers know the transaction.</summary>
+    public void RequireServers()
+    {
+        if (this is Local)
+        {
+            throw new InvalidOperationException(
+                $"this work commits only its own context or connection, because {TransactionSwitch.Key} is false: "
+                + "remove that setting, and use a test server for nodes, locks, grains and further connections");
+        }
+    }
+
     /// <summary>Throws unless the program may add a tree, or a grain or database of the servers.</summary>
     public void AdmitParticipant(string name)
     {
+        RequireServers();
         if (this is Called)
         {
             throw new NotSupportedException(
@@ -62,6 +75,9 @@ internal abstract record BuilderRole
     {
         public static Outermost Instance { get; } = new();
     }
+
+    /// <summary>Of a <see cref="LocalWork"/>.</summary>
+    public sealed record Local : BuilderRole;
 
     /// <summary>Continued with a ticket. Another process may have committed it.</summary>
     public sealed record Resumed : BuilderRole;

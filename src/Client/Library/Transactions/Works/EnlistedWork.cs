@@ -44,7 +44,11 @@ public static class EnlistedWork
     {
         ArgumentNullException.ThrowIfNull(connection);
         ArgumentNullException.ThrowIfNull(options);
-        return new EnlistedRun(connection, options).RunAsync(transactions, grains, work, cancellationToken);
+        ArgumentNullException.ThrowIfNull(work);
+        return LocalWork.IsChosen(transactions)
+            ? LocalWork.RunAsync(transactions, options, own =>
+                LocalWork.CommitAsync(connection, () => work(own, cancellationToken), cancellationToken))
+            : new EnlistedRun(connection, options).RunAsync(transactions, grains, work, cancellationToken);
     }
 
     /// <summary>Commits work with grains and rows, with options, and returns its result.</summary>
