@@ -2,6 +2,7 @@ using BenchmarkDotNet.Running;
 using GrainKeeper.Benchmarks.Clients;
 using GrainKeeper.Benchmarks.Databases;
 using GrainKeeper.Benchmarks.Growth;
+using GrainKeeper.Benchmarks.Listeners;
 using GrainKeeper.Benchmarks.Ratios;
 using GrainKeeper.Benchmarks.Restart;
 using GrainKeeper.Benchmarks.Transactions;
@@ -14,7 +15,7 @@ namespace GrainKeeper.Benchmarks;
 /// <c>databases</c> the ways to commit in two databases; both need servers that were started with <c>serve</c>. All other arguments are passed to BenchmarkDotNet, which lists the benchmarks of hot paths,
 /// except <c>lock</c>, which holds a lock while a script disturbs the servers, and <c>ratios</c>, which
 /// generates the loads of the transaction rows of <c>bench/run</c>, and <c>growth</c>, which measures its table of
-/// growth.
+/// growth, and <c>listeners</c>, which measures other libraries outside of a work.
 /// </summary>
 internal static class Program
 {
@@ -58,6 +59,17 @@ internal static class Program
         if (args is ["growth", .. var growth])
         {
             return await GrowthCommand.Create().Parse(growth).InvokeAsync();
+        }
+
+        if (args is ["listeners", .. var listeners])
+        {
+            return await ListenersCommand.Create().Parse(listeners).InvokeAsync();
+        }
+
+        if (args is ["unrelated", var state, var gateways, var first, var second, var address])
+        {
+            await UnrelatedProgram.RunAsync(state, gateways, first, second, new Uri(address));
+            return 0;
         }
 
         if (args is ["checkout", var servers, var postgres, var database, .. var called])
