@@ -1,4 +1,5 @@
 using System.Text;
+using GrainKeeper.Client.Scheduling;
 using Microsoft.AspNetCore.Http;
 using Microsoft.Net.Http.Headers;
 
@@ -15,7 +16,7 @@ internal static class BranchRefusals
     /// <summary>Writes the response, and returns the exception that ends the endpoint.</summary>
     public static async Task<Exception> RefuseAsync(HttpContext http, JoinFailedException failure, Exception cause)
     {
-        await AnswerAsync(http, failure).ConfigureAwait(false);
+        await AnswerAsync(http, failure).OnPool();
         return Create(cause, http.Response.StatusCode);
     }
 
@@ -67,8 +68,8 @@ internal static class BranchRefusals
             response.Headers.Connection = "close";
         }
 
-        await response.Body.WriteAsync(body).ConfigureAwait(false);
-        await response.CompleteAsync().ConfigureAwait(false);
+        await response.Body.WriteAsync(body).OnPool();
+        await response.CompleteAsync().OnPool();
     }
 
     private static BadHttpRequestException Create(Exception cause, int status) =>

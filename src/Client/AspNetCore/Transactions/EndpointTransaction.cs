@@ -39,7 +39,7 @@ internal sealed class EndpointTransaction(HttpContext http)
                 "failed calls of gRPC have the status 200 too, so they would commit: remove Begins, and call RunAsync");
         }
 
-        if (await FirstConnection.FindFailuresAsync(http).ConfigureAwait(false) is { } failures)
+        if (await FirstConnection.FindFailuresAsync(http).OnPool() is { } failures)
         {
             throw new ConnectionLossException(
                 $"the endpoint cannot begin a transaction, because no server has accepted the session ({failures}): "
@@ -104,7 +104,7 @@ internal sealed class EndpointTransaction(HttpContext http)
             + "Begins, answer with a status 2xx, 302 or 303, and not after an exception or Challenge. Those redirects "
             + "also need an IAuthenticationService without further interfaces, registered in the host's Services";
         Logger?.LogError("{Endpoint} answers 500: {Reason}", http.GetEndpoint(), Text);
-        await AnswerAsync(StatusCodes.Status500InternalServerError, Text).ConfigureAwait(false);
+        await AnswerAsync(StatusCodes.Status500InternalServerError, Text).OnPool();
         return true;
     }
 
@@ -118,7 +118,7 @@ internal sealed class EndpointTransaction(HttpContext http)
         (response.StatusCode, response.ContentType) = (status, "text/plain; charset=utf-8");
         response.ContentLength = body.Length;
         BranchRefusals.AskForPause(response, pause);
-        await response.Body.WriteAsync(body).ConfigureAwait(false);
+        await response.Body.WriteAsync(body).OnPool();
     }
 
     private sealed class Runner(TransactionClient transactions, BranchOptions options, IncomingRequest request)

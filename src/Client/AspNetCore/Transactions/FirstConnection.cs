@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Scheduling;
 using Microsoft.AspNetCore.Http;
 using Microsoft.Extensions.DependencyInjection;
 
@@ -18,8 +19,8 @@ internal static class FirstConnection
             return null;
         }
 
-        await session.FirstConnected.WaitAsync(Wait, http.RequestAborted)
-            .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await session.FirstConnected.InContext().WaitAsync(Wait, ProgramContext.Time, http.RequestAborted)
+            .EndedOnPool();
         return session.FirstConnected.IsCompleted ? null : $"{session.Failures}";
     }
 }

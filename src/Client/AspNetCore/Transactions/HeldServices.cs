@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Scheduling;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Hosting;
 using Microsoft.AspNetCore.Http;
@@ -42,10 +43,10 @@ internal sealed class HeldServices(IServiceScopeFactory scopes) : IServiceScopeF
 
         lock (held._ended)
         {
-            held._users = held._users is { } earlier ? Task.WhenAll(earlier, user) : user;
+            held._users = held._users is { } earlier ? Task.WhenAll(earlier.InContext(), user.InContext()) : user;
         }
 
-        return held._ended.Task;
+        return held._ended.Task.InContext();
     }
 
     public IServiceScope CreateScope()
@@ -72,8 +73,8 @@ internal sealed class HeldServices(IServiceScopeFactory scopes) : IServiceScopeF
 
     private async Task DisposeLaterAsync(Task users)
     {
-        await users.ConfigureAwait(false);
-        await _scope.DisposeAsync().ConfigureAwait(false);
+        await users.OnPool();
+        await _scope.DisposeAsync().OnPool();
     }
 
     private sealed class Filter(IServiceScopeFactory scopes) : IStartupFilter

@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Scheduling;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -33,7 +34,7 @@ public static class HttpCalls
             WorkScope.Current = WorkScope.Current with { Http = (own, StayOutside: false) };
             try
             {
-                return await call().ConfigureAwait(false);
+                return await call().OnPool();
             }
             catch (Exception e)
             {
@@ -52,7 +53,7 @@ public static class HttpCalls
 
         async Task<bool> SendAsync()
         {
-            await call().ConfigureAwait(false);
+            await call().OnPool();
             return true;
         }
     }

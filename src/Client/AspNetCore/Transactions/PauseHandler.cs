@@ -1,3 +1,5 @@
+using GrainKeeper.Client.Scheduling;
+
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
@@ -28,7 +30,7 @@ internal sealed class PauseHandler : DelegatingHandler
     private async Task<HttpResponseMessage> SendAsync(
         ServiceCall call, HttpRequestMessage request, CancellationToken token)
     {
-        var response = await base.SendAsync(request, token).ConfigureAwait(false);
+        var response = await base.SendAsync(request, token).OnPool();
         Note(call, response);
         return response;
     }

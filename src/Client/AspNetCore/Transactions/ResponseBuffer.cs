@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Scheduling;
 using Microsoft.AspNetCore.Http;
 
 namespace GrainKeeper.Client.Transactions;
@@ -40,7 +41,7 @@ internal sealed class ResponseBuffer : MemoryStream
     {
         if (Length > 0)
         {
-            await response.Body.WriteAsync(GetBuffer().AsMemory(0, (int)Length)).ConfigureAwait(false);
+            await response.Body.WriteAsync(GetBuffer().AsMemory(0, (int)Length)).OnPool();
         }
     }
 

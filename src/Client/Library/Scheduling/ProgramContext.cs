@@ -74,6 +74,17 @@ internal static class ProgramTasks
 
     internal static Task OrCompleted(this Task? task) => task ?? Task.CompletedTask;
 
+    /// <summary>
+    /// Prepares a task with <c>RunContinuationsAsynchronously</c> for <c>WhenAll</c>, <c>WhenAny</c> or
+    /// <c>WaitAsync</c>, which would leave a <see cref="ProgramContext"/>.
+    /// </summary>
+    internal static Task InContext(this Task task)
+    {
+        return Stays ? FollowAsync(task) : task;
+
+        static async Task FollowAsync(Task task) => await task.ConfigureAwait(true);
+    }
+
     /// <summary>Ignores the task's failure or cancellation.</summary>
     internal static ConfiguredTaskAwaitable EndedOnPool(this Task task) =>
         Stays ? task.Ended() : task.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);

@@ -94,7 +94,7 @@ internal sealed class ContinuedBranch : IDisposable
             }
 
             // The first request waits in any case, because its connection may be opening.
-            await (isNew ? open._begun.Task : open.FollowBeginAsync().WaitAsync(token)).OnPool();
+            await (isNew ? open._begun.Task : open._begun.Task.InContext().WaitAsync(token)).OnPool();
             return await open.CallInTurnAsync(request, options, work, token).OnPool();
         }
         catch (OperationCanceledException e) when (!token.IsCancellationRequested)
@@ -214,9 +214,6 @@ internal sealed class ContinuedBranch : IDisposable
         _core = new OpenBranch(_record, key) { BeginsWithoutDatabase = _connection is null };
         _begun.SetResult();
     }
-
-    // WaitAsync on the task itself would leave the ProgramContext.
-    private async Task FollowBeginAsync() => await _begun.Task.OnPool();
 
     private async Task<PreparedBranch<T>> CallInTurnAsync<T>(
         CallRequest request, BranchOptions options, Work<T> work, CancellationToken token)
