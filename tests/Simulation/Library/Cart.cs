@@ -19,6 +19,12 @@ internal sealed class Cart(string name, EventLoop loop)
     /// <summary>Whether the service that the called one calls continues its branches too.</summary>
     public bool AuditContinues { get; init; }
 
+    /// <summary>Whether its services join by <c>JoinTransaction</c>, and not by a callback.</summary>
+    public bool HasContexts { get; init; }
+
+    /// <summary>Whether its caller has made all calls, and wants to commit.</summary>
+    public bool IsWanted { get; set; }
+
     /// <summary>Whether it has committed, as its caller has learned; null if that has not.</summary>
     public bool? Outcome { get; set; }
 
@@ -35,6 +41,9 @@ internal sealed class Cart(string name, EventLoop loop)
 
     /// <summary>Whether a row belongs to a call that has returned to the outermost caller.</summary>
     public bool Counts(string row) => _counted.Contains(row);
+
+    /// <summary>Whether it meets a failure that may abort it.</summary>
+    public bool Meets(SimRandom random, double chance) => !IsMild && random.Chance(chance);
 
     /// <summary>Names a row. Each run of a request writes its own.</summary>
     public string NextRow(string database) => $"{database}{++_rows}";

@@ -181,31 +181,36 @@ internal class CartSession(CartDatabase database, Cart cart, Func<Task> travel) 
     }
 }
 
-/// <summary>The connection that a branch owns, with the parts of a driver that the library uses.</summary>
-internal sealed class CartConnection : DbConnection
+/// <summary>A connection, with the parts of a driver that the library uses.</summary>
+/// <param name="database">The database.</param>
+/// <param name="begin">Returns the cart of each opening.</param>
+/// <param name="travel">Carries a command or its answer, and may fail.</param>
+internal sealed class CartConnection(CartDatabase database, Func<Cart> begin, Func<Cart, Task> travel) : DbConnection
 {
     private ConnectionState _state;
 
-    public CartConnection(CartDatabase database, Cart cart, Func<Task> travel) =>
-        (Session, ConnectionString) = (new Resource(this, database, cart, travel), database.Name);
-
-    public CartSession Session { get; }
+    /// <summary>The transaction of its last opening.</summary>
+    public CartSession Session { get; private set; } = null!;
 
     [AllowNull]
-    public override string ConnectionString { get; set; }
+    public override string ConnectionString { get; set; } = database.Name;
 
-    public override string Database => Session.Name;
+    public override string Database => database.Name;
 
-    public override string DataSource => Session.Name;
+    public override string DataSource => database.Name;
 
     public override string ServerVersion => string.Empty;
 
     public override ConnectionState State => _state;
 
     /// <summary>Returns the steps that enlist it.</summary>
-    public EnlistedRun CreateRun() => new Run(this);
+    public EnlistedRun CreateRun(EnlistedWorkOptions? options = null) => new Run(this, options ?? new());
 
-    public override void Open() => _state = ConnectionState.Open;
+    public override void Open()
+    {
+        var cart = begin();
+        (_state, Session) = (ConnectionState.Open, new Resource(this, database, cart, () => travel(cart)));
+    }
 
     public override void Close() => _state = ConnectionState.Closed;
 
@@ -234,7 +239,7 @@ internal sealed class CartConnection : DbConnection
         public Task<bool> HasClaimAsync(string lockId, CancellationToken token) => Task.FromResult(false);
     }
 
-    private sealed class Run(CartConnection connection) : EnlistedRun(connection, new())
+    private sealed class Run(CartConnection connection, EnlistedWorkOptions options) : EnlistedRun(connection, options)
     {
         internal override Task EnlistAsync(DriverEnlistment enlistment, CancellationToken token)
         {

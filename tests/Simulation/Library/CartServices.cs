@@ -1,8 +1,11 @@
 using System.Data;
 using System.Data.Common;
+using System.Text.Json;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Transactions;
+using Microsoft.AspNetCore.Http;
+using Microsoft.Extensions.DependencyInjection;
 
 namespace GrainKeeper.Simulation.Library;
 
@@ -20,23 +23,23 @@ internal interface ICartProcess
 }
 
 /// <summary>
-/// The services <c>stock</c> and <c>audit</c>, which the first one calls, and the requests to them. It replaces HTTP,
-/// and uses the library as <c>TransactionHandler</c> and <c>HttpBranches</c> do.
+/// The services <c>stock</c> and <c>audit</c>, which the first one calls, and the requests to them. These pass the
+/// library's handler and its <see cref="CartHost"/>. The endpoints join by <c>JoinTransaction</c>, or by a callback.
 /// </summary>
 /// <param name="carts">The callers, with the processes and databases.</param>
 /// <param name="loop">The clock.</param>
 /// <param name="random">Random numbers.</param>
 internal sealed class CartServices(Carts carts, EventLoop loop, SimRandom random)
 {
+    public const string Shop = "shop";
     public const string Stock = "stock";
     public const string Audit = "audit";
 
     /// <summary>The database of a resource without savepoints.</summary>
     public const string Files = "files";
 
-    private const long Millisecond = EventLoop.Millisecond;
-
     private readonly List<(CartConnection Connection, ICartProcess Process)> _connections = [];
+    private readonly Dictionary<(ICartProcess, string), CartHost> _hosts = [];
 
     /// <summary>The connections that living processes have not closed.</summary>
     public IEnumerable<string> Open =>
@@ -45,15 +48,21 @@ internal sealed class CartServices(Carts carts, EventLoop loop, SimRandom random
         select $"a connection of {each.Connection.Session.Cart.Name} to {each.Connection.Database}";
 
     /// <summary>Makes a call with up to two requests. Returns null if it has failed.</summary>
+    /// <remarks>A work may send them without <c>CallAsync</c>, and then fails with them.</remarks>
     public async Task<CartReply?> CallAsync(TransactionBuilder caller, CartCall call)
     {
+        if (TransactionWork.Current is not null && call.Cart.Meets(random, 0.3))
+        {
+            return await SendAsync();
+        }
+
         CartReply? reply = null;
-        await carts.TryAsync(call.Cart, async () => reply = await caller.RunCallAsync(SendAsync, default));
+        await carts.TryAsync(call.Cart, async () => reply = await caller.CallAsync(SendAsync));
         return reply;
 
-        async Task<CartReply> SendAsync(ServiceCall own)
+        async Task<CartReply> SendAsync()
         {
-            var answer = await RequestAsync(own, call) ?? await RequestAsync(own, call)
+            var answer = await RequestAsync(call) ?? await RequestAsync(call)
                 ?? throw new IOException("the service does not answer");
             return random.Chance(0.05) ? throw new IOException("the caller rejects the response") : answer;
         }
@@ -62,145 +71,119 @@ internal sealed class CartServices(Carts carts, EventLoop loop, SimRandom random
     /// <summary>Carries a command of a database, or its answer.</summary>
     public async Task TravelAsync(Cart cart, ICartProcess process)
     {
-        await ProgramContext.DelayAsync(random.Below(Meets(cart, 0.02) ? 300 : 4), default);
-        if (carts.IsFaulty() && Meets(cart, 0.001))
+        await ProgramContext.DelayAsync(random.Below(cart.Meets(random, 0.02) ? 300 : 4), default);
+        if (carts.IsFaulty() && cart.Meets(random, 0.001))
         {
             process.Die();
             await new TaskCompletionSource().Task;
         }
 
-        _ = Meets(cart, 0.002) ? throw new IOException("the connection broke") : 0;
+        _ = cart.Meets(random, 0.002) ? throw new IOException("the connection broke") : 0;
     }
 
-    /// <summary>Whether a cart meets a failure that may abort it.</summary>
-    private bool Meets(Cart cart, double chance) => !cart.IsMild && random.Chance(chance);
-
-    private async Task<CartReply?> RequestAsync(ServiceCall own, CartCall call)
+    /// <summary>Returns a closed connection, which must be closed again at the end.</summary>
+    /// <param name="process">Its process.</param>
+    /// <param name="database">The name of its database.</param>
+    /// <param name="begin">Returns the cart of each transaction that it begins.</param>
+    public CartConnection Connect(ICartProcess process, string database, Func<Cart> begin)
     {
-        var (number, header) = await own.Calls.BeginRequestAsync(call.Service == Audit ? Stock : "shop", default);
-        var hasVotes = false;
-        try
-        {
-            // A handler below the library's may repeat the request, with its number.
-            var response = await ExchangeAsync(own.Token.ToString(), header, call)
-                ?? (random.Chance(0.5) ? await ExchangeAsync(own.Token.ToString(), header, call) : null);
-            if (response?.Reply is null)
-            {
-                (response?.Failure == JoinFailure.Misdirected ? own.Calls : null)?.NoteMisdirected();
-                return null;
-            }
-
-            var votes = own.Accept(response.Vote, number, response.Keys);
-            hasVotes = true;
-            if (random.Chance(0.05))
-            {
-                // The body of the response is cut off.
-                own.Withdraw(votes);
-                return null;
-            }
-
-            return response.Reply;
-        }
-        finally
-        {
-            (hasVotes ? null : own.Calls)?.Fail(number);
-        }
+        var created = new CartConnection(carts.Databases[database], begin, cart => TravelAsync(cart, process));
+        _connections.Add((created, process));
+        return created;
     }
 
-    /// <summary>Returns the first response to a request and its hedge; null if none arrives in time.</summary>
-    private async Task<Response?> ExchangeAsync(string token, string header, CartCall call)
+    public CartHost HostOf(ICartProcess process, string service) =>
+        _hosts.GetValueOrDefault((process, service)) ?? (_hosts[(process, service)] = new(process, service));
+
+    /// <summary>Runs one copy of a call's request, on the thread pool of a process.</summary>
+    public Task ServeAsync(
+        ICartProcess process,
+        CartCall call,
+        (string, string)[] headers,
+        Action<MemoryExchange> respond,
+        CancellationToken aborted)
     {
-        var (cart, first) = (call.Cart, new TaskCompletionSource<Response?>());
-        var isHedged = random.Chance(0.1);
-        loop.After((cart.IsMild && call.Service == Stock ? 4_000 : 600) * Millisecond, () => first.TrySetResult(null));
-        for (var copies = isHedged ? 2 : 1; copies > 0; copies--)
-        {
-            var instance = Meets(cart, 0.04) ? call.Instance + 1 : call.Instance;
-            var aborted = new CancellationTokenSource();
-            var isLost = !(isHedged && cart.IsMild) && random.Chance(0.1);
-            Carry(cart, () =>
-            {
-                var service = carts.Instance(instance);
-                service.Run(() => ServeAsync(service, new(token, header, call, aborted.Token), response =>
-                    Carry(cart, () => first.TrySetResult(isLost ? null : response))));
-                if (!Meets(cart, 0.3))
-                {
-                    service.Run(CancelAsync);
-                }
-
-                async Task CancelAsync()
-                {
-                    await first.Task;
-                    Carry(cart, () => service.Run(() => ProgramContext.CancelAsync(aborted)));
-                }
-            });
-        }
-
-        var response = await first.Task;
-
-        // In a mild cart, no copy arrives after the next request.
-        await ProgramContext.DelayAsync(cart.IsMild ? 15 : 0, default);
-        return response;
-    }
-
-    private void Carry(Cart cart, Action arrive)
-    {
-        if (!Meets(cart, 0.01))
-        {
-            loop.After(random.Between(0, (Meets(cart, 0.04) ? 1_500 : 3) * Millisecond), arrive);
-        }
-    }
-
-    private async Task ServeAsync(ICartProcess process, Request request, Action<Response> respond)
-    {
-        var (cart, service) = (request.Call.Cart, request.Call.Service);
-        var incoming = new IncomingRequest(request.Header, service, new object()) { EndsWithWork = random.Chance(0.5) };
+        var (cart, service) = (call.Cart, call.Service);
         var options = new BranchOptions
         {
-            Request = incoming, Timeout = TimeSpan.FromSeconds(Meets(cart, 0.05) ? 0.3 : cart.IsMild ? 120 : 10),
+            Timeout = TimeSpan.FromSeconds(cart.Meets(random, 0.05) ? 0.3 : cart.IsMild ? 120 : 10),
         };
 
         // One endpoint of the stock lacks the option.
         options = service == Audit ? options with { Continues = cart.AuditContinues }
-            : Meets(cart, 0.06) ? options
+            : cart.Meets(random, 0.06) ? options
             : options with { Continues = true };
-        CartSession? used = null;
-        Response response = new(null);
-        await carts.TryAsync(cart, async () =>
-        {
-            try
-            {
-                var branch = await process.Client.Transactions.JoinAsync(
-                    request.Token, new BranchDatabase<DbConnection>(Create), RunAsync, options, request.Aborted);
-                if (branch.EndTurn is { } endTurn)
-                {
-                    // A lazy result reads on the connection while the response is written.
-                    await used!.ExecuteAsync("SELECT").EndedOnPool();
-                    endTurn();
-                }
+        var endpoint = cart.HasContexts
+            ? CartHost.Map(http => RunWithContextAsync(http, call, process), options)
+            : CartHost.Map(http => RunCallbackAsync(http, call, process, options), null);
+        return carts.TryAsync(cart, () => HostOf(process, service).ServeAsync(endpoint, headers, Respond, aborted));
 
-                response = new(branch.Result, branch.Vote, string.Join(',', incoming.Keys));
-            }
-            catch (JoinFailedException e)
-            {
-                response = new(null, Failure: e.Reason);
-                throw;
-            }
+        void Respond(MemoryExchange exchange)
+        {
+            carts.Check(cart, exchange.Failure);
+            respond(exchange);
+        }
+    }
+
+    private static Task AnswerAsync(HttpContext http, CartReply? reply)
+    {
+        http.Response.StatusCode = reply is null ? StatusCodes.Status409Conflict : StatusCodes.Status200OK;
+        return http.Response.Body.WriteAsync(JsonSerializer.SerializeToUtf8Bytes(reply)).AsTask();
+    }
+
+    private async Task<CartReply?> RequestAsync(CartCall call)
+    {
+        using var http = new HttpMessageInvoker(new TransactionHandler(call.Service == Audit ? Stock : Shop)
+        {
+            InnerHandler = new CartNetwork(carts, loop, random, call),
         });
-        respond(response);
+        using var request = new HttpRequestMessage(HttpMethod.Post, $"http://{call.Service}.invalid/");
+        try
+        {
+            using var response = await http.SendAsync(request, default);
+            var body = await response.EnsureSuccessStatusCode().Content.ReadAsByteArrayAsync();
+            return JsonSerializer.Deserialize<CartReply>(body);
+        }
+        catch (HttpRequestException)
+        {
+            return null;
+        }
+    }
+
+    private async Task RunWithContextAsync(HttpContext http, CartCall call, ICartProcess process)
+    {
+        var context = http.RequestServices.GetRequiredService<CartContext>();
+        var session =
+            await context.OpenAsync(() => Connect(process, call.Service, () => call.Cart), http.RequestAborted);
+        await AnswerAsync(http, await WorkAsync(context.Transaction, session, call, process));
+    }
+
+    private async Task RunCallbackAsync(HttpContext http, CartCall call, ICartProcess process, BranchOptions options)
+    {
+        CartSession? used = null;
+        var result = await http.JoinTransactionAsync(new BranchDatabase<DbConnection>(Create), RunAsync, options);
+        if (options.Continues && result is CartReply)
+        {
+            // A lazy result reads on the connection while the response is written.
+            await used!.ExecuteAsync("SELECT").EndedOnPool();
+        }
+
+        // An endpoint may still fail after its branch has voted.
+        await AnswerAsync(http, random.Chance(0.02) ? null : result as CartReply);
 
         Task<(DbConnection, EnlistedRun)> Create(CancellationToken token)
         {
-            var created = new CartConnection(carts.Databases[service], cart, () => TravelAsync(cart, process));
-            _connections.Add((created, process));
+            var created = Connect(process, call.Service, () => call.Cart);
             return Task.FromResult(((DbConnection)created, created.CreateRun()));
         }
 
-        Task<CartReply> RunAsync(TransactionBuilder branch, DbConnection connection, CancellationToken token) =>
-            WorkAsync(branch, used = ((CartConnection)connection).Session, request.Call, process);
+        async Task<object> RunAsync(TransactionBuilder branch, DbConnection connection, CancellationToken token) =>
+            await WorkAsync(branch, used = ((CartConnection)connection).Session, call, process)
+            ?? (object)TypedResults.Conflict();
     }
 
-    private async Task<CartReply> WorkAsync(
+    /// <summary>Returns null if it refuses by its status.</summary>
+    private async Task<CartReply?> WorkAsync(
         TransactionBuilder branch, CartSession session, CartCall call, ICartProcess process)
     {
         var (cart, row) = (call.Cart, call.IsForbidden ? Cart.Forbidden : call.Cart.NextRow(call.Service));
@@ -215,7 +198,7 @@ internal sealed class CartServices(Carts carts, EventLoop loop, SimRandom random
             });
         }
 
-        if (call.Service == Stock && Meets(cart, 0.08))
+        if (call.Service == Stock && cart.Meets(random, 0.08))
         {
             var (files, file) =
                 (new CartSession(carts.Databases[Files], cart, () => TravelAsync(cart, process)), cart.NextRow(Files));
@@ -232,13 +215,8 @@ internal sealed class CartServices(Carts carts, EventLoop loop, SimRandom random
 
         // The work may catch the error of a statement, after which its transaction cannot continue.
         await (random.Chance(0.05) ? session.ExecuteAsync("FAIL") : Task.CompletedTask).EndedOnPool();
-        return random.Chance(0.08) ? throw new IOException("the service refuses") : reply;
+        return !random.Chance(0.08) ? reply : random.Chance(0.5) ? null : throw new IOException("the service refuses");
     }
-
-    private sealed record Request(string Token, string Header, CartCall Call, CancellationToken Aborted);
-
-    private sealed record Response(
-        CartReply? Reply, string Vote = "", string? Keys = null, JoinFailure? Failure = null);
 }
 
 /// <summary>What a caller asks of a service.</summary>

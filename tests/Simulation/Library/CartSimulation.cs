@@ -7,6 +7,7 @@ namespace GrainKeeper.Simulation.Library;
 /// repair, carts must commit although calls fail and responses are lost.
 /// </summary>
 /// <remarks>
+/// Works run in the library's runner, and requests pass its handler and its web host, without sockets.
 /// Callers make up to eight calls to a service with Continues, which has three instances and calls a further service.
 /// Exactly the calls that count commit, or none, and an action of AfterCommit runs only for these. A committed call has
 /// seen all earlier calls, and no failed one. Connections run one command at a time. At the end all are closed, and
@@ -40,7 +41,7 @@ public sealed class CartSimulation
         _root.Servers.ForEach(s => s.Start());
         _carts = new Carts(_loop, trace, _random.Fork(), () => true)
         {
-            Instance = number => _running[number % 3]!, IsFaulty = () => _isFaulty,
+            Instance = number => _running[number % 3]!, IsFaulty = () => _isFaulty, HasTickets = true,
         };
     }
 
@@ -95,7 +96,7 @@ public sealed class CartSimulation
     {
         Restart();
         return _carts.Databases.Values.SelectMany(database => database.Prepared.Select(each => each.Name))
-            .Concat(_carts.Open).Concat(_programs.SelectMany(program => program.Pending(CallKind.Finite)))
+            .Concat(_carts.Services.Open).Concat(_programs.SelectMany(program => program.Pending(CallKind.Finite)))
             .Concat(_running.Where(p => p!.Client.State != Client.ClientState.Connected).Select(p => p!.Name));
     });
 
