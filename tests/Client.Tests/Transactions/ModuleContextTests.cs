@@ -40,7 +40,7 @@ public sealed class ModuleContextTests(ShopDatabases shop, GrainKeeperTestServer
 
     [Theory]
     [InlineData(CommandWork.Behaviour, "beside", "Sales")]
-    [InlineData(CommandWork.Begins, "at once", "Sales")]
+    [InlineData(CommandWork.Begins, "beside", "Sales")]
     [InlineData(CommandWork.Called, "between", "Books")]
     [InlineData(CommandWork.CalledWithTwoBranches, "beside", "Sales")]
     public async Task Context_is_refused_while_another_has_the_connection_of_its_type(
@@ -50,15 +50,14 @@ public sealed class ModuleContextTests(ShopDatabases shop, GrainKeeperTestServer
         await service.StartAsync(async (sales, books, cart) =>
         {
             await using var second = await JoinAsync(new Sales(service.Options()));
-            var saving = sales.SaveAsync(cart, "a");
-            await (way == "at once" ? Task.CompletedTask : saving);
+            await sales.SaveAsync(cart, "a");
             if (way == "between")
             {
                 await sales.DisposeAsync();
                 await (await JoinAsync(books)).CountAsync(cart);
             }
 
-            await Record.ExceptionAsync(() => Task.WhenAll(saving, second.CountAsync(cart)));
+            await Record.ExceptionAsync(() => second.CountAsync(cart));
             return "caught";
         });
 
@@ -66,6 +65,29 @@ public sealed class ModuleContextTests(ShopDatabases shop, GrainKeeperTestServer
 
         Assert.StartsWith($"500 {Second}, because {user} still has their connection", response);
         Assert.Equal(Unchanged, lines);
+    }
+
+    [Fact]
+    public async Task Context_is_refused_while_another_of_its_type_still_connects()
+    {
+        await using var service = new ModuleService(shop, server.ConnectString, "Maximum Pool Size=1");
+        await service.StartAsync(async (sales, _, _) =>
+        {
+            await using var second = await JoinAsync(new Sales(service.Options()));
+            await using var only = new NpgsqlConnection(sales.Database.GetConnectionString());
+            using (TransactionWork.Separately())
+            {
+                await only.OpenAsync();
+            }
+
+            var opening = sales.Database.OpenConnectionAsync();
+            await Record.ExceptionAsync(() => second.Database.OpenConnectionAsync());
+            await only.CloseAsync();
+            await opening;
+            return "caught";
+        });
+
+        Assert.StartsWith($"500 {Second}", (await service.PostAsync(CommandWork.Begins)).Response);
     }
 
     [Theory]
