@@ -70,7 +70,7 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
             for (var i = 0; i < 70; i++)
             {
                 await using var context = factory.CreateDbContext();
-                await transaction.EnlistAsync(context);
+                await transaction.EnlistAsync(context, CancellationToken.None);
                 context.Add(new CartLine { Cart = _cart, Item = $"{i}", N = attempts });
                 await context.SaveChangesAsync(CancellationToken.None);
             }
