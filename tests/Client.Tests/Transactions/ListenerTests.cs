@@ -194,6 +194,45 @@ public sealed class ListenerTests(ShopDatabases shop, GrainKeeperTestServer serv
     }
 
     [Fact]
+    public async Task Request_of_a_work_has_its_mark_after_other_works_have_ended()
+    {
+        await using var service = await StartServiceAsync();
+        await using var first = await service.Keeper.Transactions.BeginAsync();
+        await using var second = await service.Keeper.Transactions.BeginAsync();
+        var (began, ended) = (new TaskCompletionSource(), new TaskCompletionSource());
+        await first.CallAsync(() => Task.CompletedTask);
+
+        var mark = first.CallAsync(async () =>
+        {
+            began.SetResult();
+            await ended.Task;
+            return await ReadMarkAsync(service);
+        });
+        await Task.WhenAny(began.Task, mark);
+        await second.CallAsync(() => Task.CompletedTask);
+        ended.SetResult();
+
+        Assert.Equal("[missing]", await mark);
+    }
+
+    [Fact]
+    public void Library_has_a_listener_only_while_a_rule_is_attached()
+    {
+        using var library = new DiagnosticListener($"{Guid.NewGuid()}");
+        var (events, count, states) = (new LibraryEvents(library.Name), 0, new List<(bool, int)>());
+        var rule = new EventRule(_ => true, (_, _) => count++);
+
+        foreach (var step in new[] { events.Attach, events.Detach, events.Attach, events.Detach })
+        {
+            step(rule);
+            library.Write("event", null);
+            states.Add((library.IsEnabled(), count));
+        }
+
+        Assert.Equal([(true, 1), (false, 1), (true, 2), (false, 2)], states);
+    }
+
+    [Fact]
     public void Rule_receives_each_wanted_event_once_and_no_event_of_another_rule()
     {
         var (name, seen) = ($"{Guid.NewGuid()}", new List<string>());

@@ -18,9 +18,6 @@ internal static class NpgsqlStatements
     [ThreadStatic]
     private static string? _starting;
 
-    /// <inheritdoc cref="NpgsqlListener.Listen"/>
-    public static void Listen() => NpgsqlListener.Listen();
-
     /// <summary>Admits a command that begins (1), or notes its end (-1).</summary>
     public static void Measure(int change)
     {

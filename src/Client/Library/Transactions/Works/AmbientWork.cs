@@ -219,6 +219,7 @@ internal sealed class AmbientWork
             await context.LeaveAsync(running).ConfigureAwait(true);
         }
 
+        WorkRequests.StopListening();
         try
         {
             if ((_refusal ?? (running.IsCompletedSuccessfully ? _failure : null)) is { } failure)

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using System.Runtime.CompilerServices;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -7,17 +8,16 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="Observe">Receives the name and the data of a wanted event. Its exception reaches the program.</param>
 internal sealed record EventRule(Predicate<string> Wants, Action<string, object?> Observe);
 
-/// <summary>
-/// The only listener to the diagnostic events of one library. It starts with its first rule, and lasts as long as the
-/// process. Thread-safe.
-/// </summary>
-internal sealed class LibraryEvents : IObserver<DiagnosticListener>, IObserver<KeyValuePair<string, object?>>
+/// <summary>The only listener to the diagnostic events of one library, while it has a rule. Thread-safe.</summary>
+internal sealed class LibraryEvents(string source)
+    : IObserver<DiagnosticListener>, IObserver<KeyValuePair<string, object?>>
 {
     private readonly Lock _lock = new();
-    private readonly string _source;
-    private volatile EventRule[] _rules = [];
 
-    private LibraryEvents(string source) => _source = source;
+    // Weak, because each host has a source of its own.
+    private readonly ConditionalWeakTable<DiagnosticListener, IDisposable> _subscriptions = [];
+    private volatile EventRule[] _rules = [];
+    private IDisposable? _discovery;
 
     public static LibraryEvents EntityFramework { get; } = new("Microsoft.EntityFrameworkCore");
 
@@ -36,20 +36,34 @@ internal sealed class LibraryEvents : IObserver<DiagnosticListener>, IObserver<K
         lock (_lock)
         {
             // A caller that finds its rule relies on the subscription, so that comes first.
+            _discovery ??= DiagnosticListener.AllListeners.Subscribe(this);
+            _rules = [.. _rules.Union([rule])];
+        }
+    }
+
+    /// <summary>Undoes <see cref="Attach"/>, which must not run for the same rule at the same time.</summary>
+    public void Detach(EventRule rule)
+    {
+        lock (_lock)
+        {
+            _rules = [.. _rules.Except([rule])];
             if (_rules is [])
             {
-                DiagnosticListener.AllListeners.Subscribe(this);
+                _discovery?.Dispose();
+                _discovery = null;
+                foreach (var (_, subscription) in _subscriptions)
+                {
+                    subscription.Dispose();
+                }
             }
-
-            _rules = [.. _rules.Union([rule])];
         }
     }
 
     public void OnNext(DiagnosticListener value)
     {
-        if (value.Name == _source)
+        if (value.Name == source)
         {
-            value.Subscribe(this, IsWanted);
+            _subscriptions.AddOrUpdate(value, value.Subscribe(this, IsWanted));
         }
     }
 

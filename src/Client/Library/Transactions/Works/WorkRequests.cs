@@ -24,6 +24,9 @@ internal static class WorkRequests
     private static readonly EventRule _rule =
         new(name => name is Events or Start or Stop && AmbientWork.IsRunning, Observe);
 
+    private static readonly Lock _lock = new();
+    private static int _works;
+
     /// <exception cref="NotSupportedException">The events of <see cref="HttpClient"/> have changed.</exception>
     public static void RequireSupport() => _ = _started is null || _stopped is null || _response is null
         ? throw new NotSupportedException(
@@ -31,11 +34,28 @@ internal static class WorkRequests
             + "DiagnosticsHandler: use .NET 10, or upgrade GrainKeeper")
         : 0;
 
+    /// <summary>Notes that a work begins. Any listener slows all requests, so there is none without a work.</summary>
     /// <inheritdoc cref="RequireSupport"/>
     public static void Listen()
     {
         RequireSupport();
-        LibraryEvents.HttpClient.Attach(_rule);
+        lock (_lock)
+        {
+            LibraryEvents.HttpClient.Attach(_rule);
+            _works++;
+        }
+    }
+
+    /// <summary>Notes that a work has ended, after its <see cref="Listen"/>.</summary>
+    public static void StopListening()
+    {
+        lock (_lock)
+        {
+            if (--_works == 0)
+            {
+                LibraryEvents.HttpClient.Detach(_rule);
+            }
+        }
     }
 
     private static void Observe(string name, object? data)
