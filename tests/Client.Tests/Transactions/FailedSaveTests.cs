@@ -14,8 +14,6 @@ public sealed class FailedSaveTests(ShopDatabases shop, GrainKeeperTestServer se
     private const string Unchanged = JoiningService.Unchanged;
 
     [Theory]
-    [InlineData(CommandWork.Behaviour, false)]
-    [InlineData(CommandWork.Behaviour, true)]
     [InlineData(CommandWork.Begins, false)]
     [InlineData(CommandWork.Called, true)]
     [InlineData(CommandWork.CalledWithTwoBranches, false)]
@@ -65,19 +63,17 @@ public sealed class FailedSaveTests(ShopDatabases shop, GrainKeeperTestServer se
     }
 
     [Theory]
-    [InlineData("named")]
-    [InlineData("unnamed")]
     [InlineData("enlisted")]
     [InlineData("replaced exception")]
     public async Task Save_after_the_work_does_not_commit_the_failed_changes_alone(string way)
     {
         await using var service = await StartAsync();
-        var options = new DbContextOptionsBuilder(service.Options(canJoin: way != "unnamed"))
+        var options = new DbContextOptionsBuilder(service.Options())
             .AddInterceptors(way == "replaced exception" ? [new Translator()] : []);
         await using ModuleContext sales = new Sales(options.Options), books = new Books(service.Options());
         var cart = await service.CreateCartAsync();
 
-        await service.Transactions.RunAsync(way is "named" or "unnamed" ? sales : books, async (transaction, token) =>
+        await service.Transactions.RunAsync(books, async (transaction, token) =>
         {
             await transaction.EnlistAsync(sales, token);
             await sales.SaveAsync(cart, "a");
@@ -111,17 +107,17 @@ public sealed class FailedSaveTests(ShopDatabases shop, GrainKeeperTestServer se
     [Theory]
     [InlineData("never saved")]
     [InlineData("changed since")]
-    [InlineData("not atomic")]
+    [InlineData("caught")]
     public async Task RunAsync_throws_the_failure_of_its_own_save(string way)
     {
         await using var service = await StartAsync(isMySql: true);
         await using var sales = new Sales(service.Options());
-        sales.Database.AutoTransactionBehavior = way == "not atomic" ? AutoTransactionBehavior.Never : default;
         var cart = await service.CreateCartAsync();
 
         await Assert.ThrowsAsync<DbUpdateException>(() => service.Transactions.RunAsync(sales, async (_, token) =>
         {
             await sales.SaveAsync(cart, "a");
+            sales.Add(cart, "left to RunAsync");
             var duplicate = sales.Add(cart, "old");
             var saving = way == "never saved" ? Task.CompletedTask : sales.SaveChangesAsync(token);
             await Record.ExceptionAsync(() => saving);

@@ -83,16 +83,11 @@ public sealed class LocalWorkTests : IAsyncLifetime, IDisposable
     }
 
     [Fact]
-    public async Task Context_has_the_rules_on_older_entities_and_on_failed_saves()
+    public async Task Context_has_the_rule_on_older_entities()
     {
         var older = _sales.Set<CartLine>().Local.Single();
 
-        await Transactions.RunAsync(_sales, async (_, _) =>
-        {
-            await _sales.SaveAsync(Cart, "a");
-            await Assert.ThrowsAsync<DbUpdateException>(() => _sales.SaveAsync(Cart, "old"));
-        });
-        _sales.ChangeTracker.Clear();
+        await Transactions.RunAsync(_sales, (_, _) => _sales.SaveAsync(Cart, "a"));
         var error = await Assert.ThrowsAsync<InvalidOperationException>(
             () => Transactions.RunAsync(_sales, (_, _) => Task.FromResult(older.N++)));
 

@@ -13,7 +13,7 @@ internal sealed class FailedSave
 {
     private static readonly ConditionalWeakTable<DbContext, FailedSave> _last = [];
 
-    // Stands for the work, and for those around and within it. Null in a LocalWork.
+    // Stands for the work, and for those around and within it.
     private readonly WorkStatements? _works;
 
     // An owned object can have several entries, of different types.
@@ -47,13 +47,11 @@ internal sealed class FailedSave
             ? last
             : null;
 
-    /// <summary>Whether the context still has a change of one of its entities.</summary>
-    public bool IsUnsaved(DbContext context) => ChangesOf(context).Exists(each => _changes.Contains(each.Entity));
-
     /// <summary>Handles <see cref="DbContext.SavingChanges"/> after the work, whose part would commit alone.</summary>
     public void RefuseRepetition(object? sender, SavingChangesEventArgs saving)
     {
-        if (!AmbientWork.IsRunning && sender is DbContext context && IsUnsaved(context))
+        if (!AmbientWork.IsRunning && sender is DbContext context
+            && ChangesOf(context).Exists(each => _changes.Contains(each.Entity)))
         {
             throw new InvalidOperationException(
                 $"{context.GetType().Name} still has the changes of a save that has failed in a work, and this save "
