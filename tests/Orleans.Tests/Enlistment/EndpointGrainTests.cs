@@ -61,6 +61,34 @@ public sealed class EndpointGrainTests(GrainKeeperFixture keeper)
     }
 
     [Fact]
+    public async Task Endpoint_releases_a_grain_that_it_has_read_for_a_writer_that_waits()
+    {
+        var servers = await PurseCluster.CreateChrootAsync(keeper);
+        using var postgres = await ExternalStoreProcess.StartPostgresAsync("max_prepared_transactions=10");
+        await using var database =
+            NpgsqlDataSource.Create($"Host=127.0.0.1:{postgres.Port};Username=gk;Database=postgres");
+        await using var bank = await new PurseCluster(servers, new()).StartAsync();
+        var (purse, read, written) = (bank.NewPurse(), new TaskCompletionSource(), new TaskCompletionSource());
+        await using var app = Build(servers, database);
+        app.MapPost("/", async () =>
+        {
+            await purse.Read();
+            read.SetResult();
+            await written.Task;
+        }).JoinTransaction<Store>(new() { Begins = true });
+        await app.StartAsync();
+        var http = app.Services.GetRequiredService<IHttpClientFactory>().CreateClient("own");
+
+        var request = http.PostAsync(app.Urls.Single(), null);
+        await Task.WhenAny(read.Task, request);
+        var failure = await Record.ExceptionAsync(() => purse.Add(5));
+        written.SetResult();
+
+        using var response = await request;
+        Assert.Equal((null, HttpStatusCode.OK, 5), (failure, response.StatusCode, await purse.Read()));
+    }
+
+    [Fact]
     public async Task One_clause_catches_the_exception_of_a_grain_in_and_around_every_work()
     {
         var servers = await PurseCluster.CreateChrootAsync(keeper);
