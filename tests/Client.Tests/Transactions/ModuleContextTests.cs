@@ -39,6 +39,28 @@ public sealed class ModuleContextTests(ShopDatabases shop, GrainKeeperTestServer
     }
 
     [Theory]
+    [InlineData(CommandWork.Behaviour)]
+    [InlineData(CommandWork.Begins)]
+    [InlineData(CommandWork.Called)]
+    public async Task Module_keeps_its_connection_although_the_context_of_the_work_runs_in_between(CommandWork kind)
+    {
+        await using var service = new ModuleService(shop, server.ConnectString);
+        await service.StartAsync(async (sales, _, cart) =>
+        {
+            await using (var books = await JoinAsync(new Books(service.Options())))
+            {
+                await books.SaveAsync(cart, "a");
+            }
+
+            await sales.SaveAsync(cart, "b");
+            await using var later = await JoinAsync(new Books(service.Options()));
+            return await later.CountAsync(cart);
+        });
+
+        Assert.Equal(("200 2", "a=1 b=1 old=1"), await service.PostAsync(kind));
+    }
+
+    [Theory]
     [InlineData(CommandWork.Behaviour, "beside", "Sales")]
     [InlineData(CommandWork.Begins, "beside", "Sales")]
     [InlineData(CommandWork.Called, "between", "Books")]
@@ -137,10 +159,10 @@ public sealed class ModuleContextTests(ShopDatabases shop, GrainKeeperTestServer
     [Theory]
     [InlineData(CommandWork.Begins)]
     [InlineData(CommandWork.Called)]
-    public async Task Setting_of_an_enlisted_context_does_not_reach_that_of_its_endpoint(CommandWork kind)
+    public async Task Setting_of_an_enlisted_context_does_not_reach_the_next_one_of_its_endpoint(CommandWork kind)
     {
         await using var service = new ModuleService(shop, server.ConnectString);
-        await service.StartAsync(async (sales, _, cart) =>
+        await service.StartAsync(async (_, _, cart) =>
         {
             await using (var books = await JoinAsync(new Books(service.Options())))
             {
@@ -148,7 +170,8 @@ public sealed class ModuleContextTests(ShopDatabases shop, GrainKeeperTestServer
                 await books.Database.ExecuteSqlAsync($"SET search_path = nowhere");
             }
 
-            return await sales.SaveAsync(cart, "a");
+            await using var later = await JoinAsync(new Sales(service.Options()));
+            return await later.SaveAsync(cart, "a");
         });
 
         Assert.Equal(("200 1", "a=1 old=1"), await service.PostAsync(kind));

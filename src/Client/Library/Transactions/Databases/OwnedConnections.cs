@@ -91,7 +91,8 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
         {
             RequireRowsVisible(context, settings.Text, canLend: true);
             var fitting = _all.OfType<LentConnection>()
-                .Where(each => each.Settings == settings && (each.User ?? context) == context).ToList();
+                .Where(each => each.Settings == settings && (each.User ?? context) == context && MayTake(each))
+                .ToList();
             if ((fitting.Find(each => each.Types.Contains(context.Type)) ?? fitting.FirstOrDefault()) is { } known)
             {
                 known.User = context;
@@ -101,7 +102,7 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
 
             // Either may choose a tenant, so they cannot share a session. But a second one could miss the first's rows.
             if (_all.OfType<LentConnection>().Any(each =>
-                each.Settings.Text == settings.Text && (each.User is null || each.User == context)))
+                each.Settings.Text == settings.Text && each.Settings != settings && (each.User ?? context) == context))
             {
                 var refusal = new InvalidOperationException(
                     "an earlier context or call of the transaction has the same connection string, but another data "
@@ -136,6 +137,10 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
                 _opening.Remove(created);
             }
         }
+
+        // A context that was in use beside its last user may outlast the next one of that type, which needs it.
+        bool MayTake(LentConnection lent) =>
+            lent.Types.Contains(context.Type) || !lent.Beside.Contains(context) || transaction.Role is BuilderRole.Open;
     }
 
     /// <summary>Lets the contexts of later calls borrow the connections of one that leaves.</summary>
@@ -146,7 +151,7 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
             _named.Remove(context);
             foreach (var lent in _all.OfType<LentConnection>().Where(each => each.User == context))
             {
-                lent.User = null;
+                (lent.User, lent.Beside) = (null, [.. _named]);
                 lent.HasTriggers = lent.MayHaveTriggers;
                 lent.IsSetUp |= lent is { MayHaveSettings: true, Resource.Reset: not null };
             }
@@ -249,6 +254,9 @@ internal sealed class LentConnection(DbConnection connection, (string, object?) 
 
     /// <summary>The context that has it in the running work; null if it is free.</summary>
     public INamedContext? User { get; set; }
+
+    /// <summary>The contexts that were named when its last user left.</summary>
+    public INamedContext[] Beside { get; set; } = [];
 
     /// <summary>The types of the contexts that have had it. Further ones of these types need their rows.</summary>
     public HashSet<Type> Types { get; } = [];
