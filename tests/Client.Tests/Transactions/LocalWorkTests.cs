@@ -136,9 +136,21 @@ public sealed class LocalWorkTests : IAsyncLifetime, IDisposable
 
         Task RunAsync(Func<Task> end) => Transactions.RunAsync(connection, async (_, _) =>
         {
-            await InsertAsync();
+            await Transactions.RunAsync(connection, (_, _) => InsertAsync());
             await end();
         });
+    }
+
+    [Fact]
+    public async Task Context_does_not_report_success_after_a_caught_error_of_PostgreSQL()
+    {
+        var options = new DbContextOptionsBuilder().UseNpgsql(_shop.Stock).EnableServiceProviderCaching(false);
+        await using var sales = new Sales(options.Options);
+
+        var error = await Assert.ThrowsAnyAsync<DbException>(() => Transactions.RunAsync(
+            sales, (_, token) => Record.ExceptionAsync(() => sales.Database.ExecuteSqlAsync($"SELECT 1 / 0", token))));
+
+        Assert.Equal("25P02", error.SqlState);
     }
 
     private async Task<string> ReadAsync() =>

@@ -1,13 +1,11 @@
-using System.Runtime.CompilerServices;
 using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.Storage;
 
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary><see cref="LocalWork"/> for a context of any provider.</summary>
 internal static class LocalContextWork
 {
-    private static readonly ConditionalWeakTable<DbContext, TransactionBuilder> _running = [];
-
     public static async Task RunAsync(
         ITransactions transactions,
         DbContext context,
@@ -16,9 +14,7 @@ internal static class LocalContextWork
         CancellationToken token)
     {
         ArgumentNullException.ThrowIfNull(work);
-
-        // A nested behaviour calls RunAsync too, because it sees no running work.
-        if (_running.TryGetValue(context, out var outer))
+        if (LocalWork.FindRunning(context) is { } outer)
         {
             await work(outer, token).ConfigureAwait(true);
             await context.SaveChangesAsync(token).ConfigureAwait(false);
@@ -26,9 +22,8 @@ internal static class LocalContextWork
         }
 
         OlderEntities.Detach(context);
-        await LocalWork.RunAsync(transactions, options, async transaction =>
+        await LocalWork.RunAsync(transactions, context, options, async transaction =>
         {
-            _running.Add(context, transaction);
             try
             {
                 await SingleAttempt.Of(context).ExecuteAsync(() => CommitAsync(transaction)).ConfigureAwait(true);
@@ -37,10 +32,6 @@ internal static class LocalContextWork
             {
                 context.ChangeTracker.Clear();
                 throw;
-            }
-            finally
-            {
-                _running.Remove(context);
             }
         }).ConfigureAwait(false);
 
@@ -53,7 +44,12 @@ internal static class LocalContextWork
             try
             {
                 await LastSave.FollowAsync(context, () => work(transaction, token), token).ConfigureAwait(true);
-                await (local?.CommitAsync(token) ?? Task.CompletedTask).ConfigureAwait(true);
+                if (local is not null)
+                {
+                    await LocalWork.RequireUsableAsync(context.Database.GetDbConnection(), local.GetDbTransaction())
+                        .ConfigureAwait(true);
+                    await local.CommitAsync(token).ConfigureAwait(true);
+                }
             }
             finally
             {

@@ -45,10 +45,11 @@ public static class EnlistedWork
         ArgumentNullException.ThrowIfNull(connection);
         ArgumentNullException.ThrowIfNull(options);
         ArgumentNullException.ThrowIfNull(work);
-        return LocalWork.IsChosen(transactions)
-            ? LocalWork.RunAsync(transactions, options, own =>
-                LocalWork.CommitAsync(connection, () => work(own, cancellationToken), cancellationToken))
-            : new EnlistedRun(connection, options).RunAsync(transactions, grains, work, cancellationToken);
+        return !LocalWork.IsChosen(transactions)
+            ? new EnlistedRun(connection, options).RunAsync(transactions, grains, work, cancellationToken)
+            : LocalWork.FindRunning(connection) is { } outer ? work(outer, cancellationToken)
+            : LocalWork.RunAsync(transactions, connection, options, own =>
+                LocalWork.CommitAsync(connection, () => work(own, cancellationToken), cancellationToken));
     }
 
     /// <summary>Commits work with grains and rows, with options, and returns its result.</summary>

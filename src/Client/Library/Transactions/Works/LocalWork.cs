@@ -1,5 +1,6 @@
 using System.Data;
 using System.Data.Common;
+using System.Runtime.CompilerServices;
 
 namespace GrainKeeper.Client.Transactions;
 
@@ -9,29 +10,42 @@ namespace GrainKeeper.Client.Transactions;
 /// </summary>
 internal static class LocalWork
 {
+    private static readonly ConditionalWeakTable<object, TransactionBuilder> _running = [];
+
     public static bool IsChosen(ITransactions transactions) =>
         transactions is TransactionClient { Session.Workers.DisabledBy: not null };
 
-    /// <summary>Runs work that commits by itself, and then the actions that it has added.</summary>
+    /// <summary>Returns the transaction of the work that runs with a context or connection, or null.</summary>
+    /// <remarks>A nested behaviour calls <c>RunAsync</c> too, because it sees no running work.</remarks>
+    public static TransactionBuilder? FindRunning(object database) =>
+        _running.TryGetValue(database, out var transaction) ? transaction : null;
+
+    /// <summary>Runs work that commits a context or connection, and then the actions that it has added.</summary>
     public static async Task RunAsync(
-        ITransactions transactions, EnlistedWorkOptions options, Func<TransactionBuilder, Task> commit)
+        ITransactions transactions, object database, EnlistedWorkOptions options, Func<TransactionBuilder, Task> commit)
     {
         var transaction = new TransactionBuilder(
             (TransactionClient)transactions,
             options.Settings ?? new(),
             new("local", [], 0, []),
             new BuilderRole.Local());
+        _running.Add(database, transaction);
         try
         {
             await commit(transaction).ConfigureAwait(true);
         }
         finally
         {
+            _running.Remove(database);
             await transaction.EndAsync().ConfigureAwait(true);
         }
 
         await transaction.EndActionsAsync(isEmpty: true).ConfigureAwait(true);
     }
+
+    /// <summary>Precedes a commit. PostgreSQL would answer that of a failed transaction by a silent rollback.</summary>
+    public static Task RequireUsableAsync(DbConnection connection, DbTransaction? transaction = null) =>
+        ExecuteAsync(connection, "SELECT 1", transaction);
 
     /// <summary>Runs work in a transaction of a connection.</summary>
     public static async Task CommitAsync(DbConnection connection, Func<Task> work, CancellationToken token)
@@ -41,18 +55,17 @@ internal static class LocalWork
         try
         {
             // The commands of a work name no transaction object, which MySqlConnector would require.
-            await ExecuteAsync("BEGIN").ConfigureAwait(true);
+            await ExecuteAsync(connection, "BEGIN").ConfigureAwait(true);
             try
             {
                 await work().ConfigureAwait(true);
                 token.ThrowIfCancellationRequested();
-
-                // PostgreSQL answers the COMMIT of a failed transaction by a silent rollback.
-                await ExecuteAsync("SELECT 1; COMMIT").ConfigureAwait(true);
+                await RequireUsableAsync(connection).ConfigureAwait(true);
+                await ExecuteAsync(connection, "COMMIT").ConfigureAwait(true);
             }
             catch
             {
-                await ExecuteAsync("ROLLBACK").ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                await ExecuteAsync(connection, "ROLLBACK").ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 throw;
             }
         }
@@ -60,13 +73,13 @@ internal static class LocalWork
         {
             await (wasClosed ? connection.CloseAsync() : Task.CompletedTask).ConfigureAwait(false);
         }
+    }
 
-        async Task ExecuteAsync(string statement)
-        {
-            var command = connection.CreateCommand();
-            await using var end = command.ConfigureAwait(false);
-            command.CommandText = statement;
-            await command.ExecuteNonQueryAsync(CancellationToken.None).ConfigureAwait(false);
-        }
+    private static async Task ExecuteAsync(DbConnection connection, string statement, DbTransaction? transaction = null)
+    {
+        var command = connection.CreateCommand();
+        await using var end = command.ConfigureAwait(false);
+        (command.CommandText, command.Transaction) = (statement, transaction);
+        await command.ExecuteNonQueryAsync(CancellationToken.None).ConfigureAwait(false);
     }
 }
