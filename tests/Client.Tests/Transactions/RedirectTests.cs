@@ -1,7 +1,9 @@
 using System.Security.Claims;
+using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Testing;
 using Microsoft.AspNetCore.Authentication;
+using Microsoft.AspNetCore.Authentication.Cookies;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.DataProtection;
 using Microsoft.AspNetCore.Http;
@@ -28,6 +30,8 @@ public sealed class RedirectTests(ShopDatabases shop, GrainKeeperTestServer serv
     [InlineData("cookies", "308", "500", Unchanged)]
     [InlineData("cookies", "forbid", "302 /Account/AccessDenied", Unchanged)]
     [InlineData("cookies", "challenge", "500", Unchanged)]
+    [InlineData("body", "forbid", "403", Unchanged)]
+    [InlineData("body", "challenge", "401", Unchanged)]
     [InlineData("unseen", "302", "500", Unchanged)]
     [InlineData("unseen", "forbid", "500", Unchanged)]
     public async Task Redirect_commits_only_if_it_reports_success(
@@ -55,6 +59,17 @@ public sealed class RedirectTests(ShopDatabases shop, GrainKeeperTestServer serv
         Assert.Equal((500, false), ((int)response.StatusCode, response.Headers.Contains(TransactionHeaders.Vote)));
         await transaction.CommitAsync();
         Assert.Equal(Unchanged, await service.ReadAsync(cart));
+    }
+
+    [Fact]
+    public void Authentication_that_precedes_the_client_is_observed_without_the_events_of_a_host()
+    {
+        var services = new ServiceCollection().AddLogging().AddAuthenticationCore();
+
+        services.AddGrainKeeperClient();
+
+        using var provider = services.BuildServiceProvider();
+        Assert.Equal("ObservedAuthentication", provider.GetRequiredService<IAuthenticationService>().GetType().Name);
     }
 
     private static async Task<IResult> SaveAsync(HttpContext http, Cart cart, string answer)
@@ -85,7 +100,9 @@ public sealed class RedirectTests(ShopDatabases shop, GrainKeeperTestServer serv
                 // They follow the registration of the client.
                 if (authentication != "none")
                 {
-                    builder.Services.AddAuthentication().AddCookie();
+                    builder.Services.AddAuthentication().AddCookie(options => options.Events = authentication != "body"
+                        ? options.Events
+                        : new() { OnRedirectToAccessDenied = Deny, OnRedirectToLogin = Deny });
                     builder.Services.AddDataProtection().UseEphemeralDataProtectionProvider();
                 }
 
@@ -95,6 +112,8 @@ public sealed class RedirectTests(ShopDatabases shop, GrainKeeperTestServer serv
                 }
             });
         return service;
+
+        static Task Deny(BaseContext<CookieAuthenticationOptions> context) => context.Response.WriteAsync("denied");
     }
 
     private sealed class OwnAuthentication(

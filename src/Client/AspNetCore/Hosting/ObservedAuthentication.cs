@@ -44,10 +44,10 @@ internal sealed class ObservedAuthentication(IAuthenticationService own) : IAuth
         own.SignOutAsync(context, scheme, properties);
 }
 
-/// <summary>How an endpoint has refused its user.</summary>
+/// <summary>How an endpoint has refused its user. The values are the usual statuses.</summary>
 internal enum EndpointDenial
 {
     None,
-    Forbid,
-    Challenge,
+    Challenge = StatusCodes.Status401Unauthorized,
+    Forbid = StatusCodes.Status403Forbidden,
 }

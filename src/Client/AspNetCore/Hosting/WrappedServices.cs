@@ -20,17 +20,22 @@ internal static class WrappedServices
     public static void Register(IServiceCollection services)
     {
         LibraryEvents.Hosting.Attach(_rule);
-        Wrap(services, typeof(IDistributedCache), SeparateCache.Wrap);
+        Wrap(services);
     }
 
     private static void Observe(string name, object? data) => (data as IHostBuilder)?.ConfigureServices(all =>
     {
         if (all.Any(each => each.ServiceType == typeof(RequestEnd)))
         {
-            Wrap(all, typeof(IDistributedCache), SeparateCache.Wrap);
-            Wrap(all, typeof(IAuthenticationService), (create, _) => ObservedAuthentication.Wrap(create()));
+            Wrap(all);
         }
     });
+
+    private static void Wrap(IServiceCollection services)
+    {
+        Wrap(services, typeof(IDistributedCache), SeparateCache.Wrap);
+        Wrap(services, typeof(IAuthenticationService), (create, _) => ObservedAuthentication.Wrap(create()));
+    }
 
     private static void Wrap(IServiceCollection services, Type type, Wrapper wrap)
     {

@@ -102,7 +102,8 @@ internal sealed class EndpointTransaction(HttpContext http)
 
         const string Text = "the endpoint has answered with a redirect, so its transaction is rolled back: with "
             + "Begins, answer with a status 2xx, 302 or 303, and not after an exception or Challenge. Those redirects "
-            + "also need an IAuthenticationService without further interfaces, registered in the host's Services";
+            + "also need an IAuthenticationService without further interfaces. With a Startup class, register "
+            + "MVC and authentication before the client";
         Logger?.LogError("{Endpoint} answers 500: {Reason}", http.GetEndpoint(), Text);
         await AnswerAsync(StatusCodes.Status500InternalServerError, Text).OnPool();
         return true;
