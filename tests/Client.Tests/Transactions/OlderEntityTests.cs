@@ -1,4 +1,5 @@
 using System.ComponentModel.DataAnnotations.Schema;
+using System.Runtime.CompilerServices;
 using Dapper;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
@@ -104,6 +105,44 @@ public sealed class OlderEntityTests(ShopDatabases shop, GrainKeeperTestServer s
 
         var error = Assert.Throws<InvalidOperationException>(() => forum.SaveChanges());
         Assert.EndsWith("load it again and use that object, or refer to it by its key", error.Message);
+    }
+
+    [Fact]
+    public async Task Work_that_writes_a_shadow_property_of_an_older_entity_fails()
+    {
+        await using var forum = new Forum(Options());
+        var older = forum.Attach(new Post { Id = 1, Author = await forum.Set<Member>().SingleAsync() }).Entity;
+        await RunAsync(Way.Named, forum, () => Task.CompletedTask);
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(() => RunAsync(
+            Way.Named, forum, () => Task.FromResult(forum.Entry(older).Property("AuthorId").CurrentValue = 2)));
+
+        Assert.StartsWith("a Post from before a work has changed", error.Message);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Context_keeps_an_entity_of_an_earlier_work_only_if_that_has_changed(bool changes)
+    {
+        await using var forum = new Forum(Options());
+        var older = DetachTwice();
+
+        GC.Collect();
+
+        Assert.Equal(changes, older.IsAlive);
+        Assert.Equal(changes, Record.Exception(() => forum.SaveChanges()) is InvalidOperationException);
+
+        [MethodImpl(MethodImplOptions.NoInlining)]
+        WeakReference DetachTwice()
+        {
+            var first = forum.Attach(new Member { Id = 1 }).Entity;
+            OlderEntities.Detach(forum);
+            first.Visits += changes ? 1 : 0;
+            forum.Attach(new Member { Id = 2 });
+            OlderEntities.Detach(forum);
+            return new(first);
+        }
     }
 
     [Fact]

@@ -2,17 +2,24 @@ using System.Runtime.CompilerServices;
 using GrainKeeper.Client.Recipes;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.ChangeTracking;
+using Microsoft.EntityFrameworkCore.Metadata;
 
 namespace GrainKeeper.Client.Transactions;
 
 /// <summary>
 /// The entities that works have detached from a context, because queries would return their old values, even with
-/// <c>FOR UPDATE</c>. Like tracked ones, they stay in memory while the context is in use.
+/// <c>FOR UPDATE</c>. It keeps those of the last work, and knows the others while the program has them.
 /// </summary>
 internal sealed class OlderEntities
 {
     private static readonly ConditionalWeakTable<DbContext, OlderEntities> _all = [];
-    private readonly Dictionary<object, EntitySnapshot> _detached = new(EntityMembers.Identity);
+    private readonly ConditionalWeakTable<object, EntitySnapshot> _detached = [];
+
+    // The program may change an object, and drop it before the save. A loop of works must not keep all of them.
+    private EntitySnapshot[] _kept = [];
+
+    // What the context shows for their shadow properties. It accepts writes to these, and never saves them.
+    private (EntitySnapshot Owner, IProperty Property, object? Value)[] _shadows = [];
 
     // A pooled context gets a new id for each user, and loses the handlers of its events.
     private readonly DbContextId _lease;
@@ -33,8 +40,17 @@ internal sealed class OlderEntities
         if (obstacle is null && entries is not [])
         {
             var older = Of(context) ?? new(context);
-            entries.ForEach(each => older._detached.TryAdd(each.Entity, new(each)));
+            EntitySnapshot[] added = [.. entries.Select(each => older._detached.GetValue(each.Entity, _ => new(each)))];
+            older._kept = [.. older._kept.Where(each => !each.IsUnchanged), .. added];
             context.ChangeTracker.Clear();
+            older._shadows =
+            [
+                .. from each in added
+                   where !each.Type.HasSharedClrType && !each.Type.IsOwned()
+                   from property in each.Type.GetProperties()
+                   where property.IsShadowProperty()
+                   select (each, property, context.Entry(each.Entity).Property(property).CurrentValue),
+            ];
         }
 
         return obstacle;
@@ -52,24 +68,31 @@ internal sealed class OlderEntities
     /// <summary>Throws if a save would lose the change of a detached entity, or could write its old values.</summary>
     public static void RequireUnused(DbContext context)
     {
-        if (Of(context)?._detached is not { } detached)
+        if (Of(context) is not { } older)
         {
             return;
         }
 
-        var tracked = context.ChangeTracker.Entries().FirstOrDefault(each => detached.ContainsKey(each.Entity));
-        if ((tracked?.Metadata ?? detached.Values.FirstOrDefault(each => !each.IsUnchanged)?.Type) is { } type)
+        var tracked = context.ChangeTracker.Entries()
+            .FirstOrDefault(each => older._detached.TryGetValue(each.Entity, out _));
+        if ((tracked?.Metadata ?? older.FindChanged(context)?.Type) is { } type)
         {
             var refusal = new InvalidOperationException(
                 $"a {type.DisplayName()} from before a work {(tracked is null ? "has changed" : "is tracked again")}, "
-                + $"but that work has detached it from {context.GetType().Name}, because its values may be old: load "
-                + "it again and use that object, or refer to it by its key");
+                + $"but that work has detached it from {context.GetType().Name}, because its values may be old. The "
+                + "context saves nothing while that lasts, so leave it unchanged: load it again and use that object, "
+                + "or refer to it by its key");
             throw AmbientWork.Current?.Refuse(refusal) ?? refusal;
         }
     }
 
     private static OlderEntities? Of(DbContext context) =>
         _all.TryGetValue(context, out var older) && older._lease == context.ContextId ? older : null;
+
+    private EntitySnapshot? FindChanged(DbContext context) =>
+        _detached.Select(each => each.Value).FirstOrDefault(each => !each.IsUnchanged)
+        ?? Array.Find(_shadows, each => !each.Property.AreEqual(
+            context.Entry(each.Owner.Entity).Property(each.Property).CurrentValue, each.Value)).Owner;
 
     // The lazy loader of a detached entity would return nothing.
     private static string? FindObstacle(EntityEntry entry) =>
