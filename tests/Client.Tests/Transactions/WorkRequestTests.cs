@@ -158,7 +158,7 @@ public sealed class WorkRequestTests(ShopDatabases shop, GrainKeeperTestServer s
 
         Assert.Contains("return from the work", committing.Result, StringComparison.Ordinal);
         Assert.Equal((Unchanged, null, null), (committing.Lines, separate, TransactionWork.Current));
-        Assert.NotEqual("done", disposing.Result);
+        Assert.Contains("within its own work", disposing.Result, StringComparison.Ordinal);
     }
 
     [Fact]
