@@ -107,6 +107,30 @@ public sealed class OlderEntityTests(ShopDatabases shop, GrainKeeperTestServer s
         Assert.EndsWith("load it again and use that object, or refer to it by its key", error.Message);
     }
 
+    [Theory]
+    [InlineData(Way.Named, false)]
+    [InlineData(Way.Open, false)]
+    [InlineData(Way.Enlisted, false)]
+    [InlineData(Way.Named, true)]
+    public async Task Attempt_may_change_an_entity_of_a_failed_one_only_if_it_tracks_that(Way way, bool tracks)
+    {
+        await using var forum = new Forum(Options());
+        var (kept, attempts) = ((Member?)null, 0);
+
+        var error = await Record.ExceptionAsync(() => RunAsync(way, forum, async () =>
+        {
+            kept ??= await forum.Set<Member>().SingleAsync();
+            _ = tracks ? forum.Attach(kept) : null;
+            kept.Visits = ++attempts;
+            forum.Add(new Post { Id = 1 });
+            await forum.SaveChangesAsync();
+            await (attempts == 1 ? throw new ThrottledException("busy", null) : Task.CompletedTask);
+        }));
+
+        Assert.Equal(tracks ? null : "the work has changed a Member of a failed attempt", error?.Message.Split(',')[0]);
+        Assert.Equal((2, tracks ? "2 visits, 1 posts" : Unchanged), (attempts, await ReadAsync()));
+    }
+
     [Fact]
     public async Task Work_that_writes_a_shadow_property_of_an_older_entity_fails()
     {

@@ -18,6 +18,7 @@ internal static class LastSave
             await work().ConfigureAwait(true);
             context.ChangeTracker.DetectChanges();
             await context.SaveChangesAsync(token).ConfigureAwait(false);
+            AbandonedEntities.RequireUnchanged(context);
         }
         finally
         {

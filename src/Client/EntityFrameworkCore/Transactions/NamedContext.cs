@@ -146,7 +146,13 @@ internal sealed class NamedContext(DbContext context) : INamedContext
         Work.Transaction?.Connections.Release(this);
     }
 
-    public void Clear() => (IsInUse ? context : null)?.ChangeTracker.Clear();
+    public void Clear()
+    {
+        if (IsInUse)
+        {
+            AbandonedEntities.Detach(context);
+        }
+    }
 
     /// <summary>Returns the exception for a step of the context that cannot join, and makes the work fail.</summary>
     public Exception Refuse(string reason) =>
@@ -248,6 +254,7 @@ internal sealed class NamedContext(DbContext context) : INamedContext
         }
 
         OlderEntities.RequireUnused(context);
+        AbandonedEntities.RequireUnchanged(context);
         if (context.ChangeTracker.HasChanges())
         {
             var failed = FailedSave.FindPending(context) ?? throw new InvalidOperationException(

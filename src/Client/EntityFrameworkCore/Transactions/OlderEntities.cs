@@ -86,6 +86,10 @@ internal sealed class OlderEntities
         }
     }
 
+    /// <summary>Whether a snapshot shows all changes of an entity after it is detached.</summary>
+    public static bool CanCompare(EntityEntry entry) => !entry.Metadata.GetServiceProperties().Any()
+        && !entry.Metadata.GetFlattenedComplexProperties().Any(each => each.IsCollection);
+
     private static OlderEntities? Of(DbContext context) =>
         _all.TryGetValue(context, out var older) && older._lease == context.ContextId ? older : null;
 
@@ -99,8 +103,7 @@ internal sealed class OlderEntities
         entry.State != EntityState.Unchanged
             ? $"tracks an unsaved change of a {entry.Metadata.DisplayName()} from before the work, which a second "
                 + "attempt would lose: make that change in the work, save it first, or call ChangeTracker.Clear()"
-        : entry.Metadata.GetServiceProperties().Any()
-            || entry.Metadata.GetFlattenedComplexProperties().Any(each => each.IsCollection)
+        : !CanCompare(entry)
             ? $"tracks a {entry.Metadata.DisplayName()} from before the work, which cannot be detached, because it "
                 + "has a lazy loader, another service or a complex collection: use a new context or call "
                 + "ChangeTracker.Clear(), and read it in the work"
