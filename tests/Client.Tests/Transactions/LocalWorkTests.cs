@@ -136,7 +136,7 @@ public sealed class LocalWorkTests : IAsyncLifetime, IDisposable
 
         Task RunAsync(Func<Task> end) => Transactions.RunAsync(connection, async (_, _) =>
         {
-            await Transactions.RunAsync(connection, (_, _) => InsertAsync());
+            await Transactions.RunAsync(connection, (_, _) => InsertAsync(), CancellationToken.None);
             await end();
         });
     }
