@@ -89,6 +89,7 @@ public static class GrainTransactionHosting
         services.AddSingleton<IConfigurationValidator, TransactionClientValidator>();
         TransactionWork.HasEnlistedGrains = () =>
             JoiningTransactionClient.IsInEnlistedTransaction && !JoinedMethod.IsLeft;
+        TransactionWork.RefuseInMethod = PlainCalls.RefuseInMethod;
         services.AddSingleton<IGeneralizedCodec, ClientExceptionCodec>();
         return true;
     }

@@ -61,6 +61,27 @@ public sealed class PlainCallTests(PurseFixture fixture) : IClassFixture<PurseFi
         }
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Joined_method_may_begin_a_transaction_only_separately(bool isSeparate)
+    {
+        var begin = Below(1, catches: true, step: async grain =>
+        {
+            using var separation = isSeparate ? TransactionWork.Separately() : null;
+            await using var inner = await grain!.Keeper.Transactions.BeginAsync();
+        });
+
+        var failure = await Record.ExceptionAsync(() => WorkAsync(enlists: false, async () =>
+        {
+            await _alice.Add(30);
+            await Record.ExceptionAsync(begin);
+        }));
+
+        Assert.Equal(isSeparate ? null : "this RunAsync or BeginAsync", failure?.Message.Split(" would")[0]);
+        await AssertEffectsAsync(alice: isSeparate ? 30 : 0, bob: 0, counted: 0);
+    }
+
     [Fact]
     public async Task Refusal_fails_the_work_after_an_earlier_failure_in_the_same_method()
     {

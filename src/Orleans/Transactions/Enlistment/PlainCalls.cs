@@ -26,22 +26,30 @@ internal static class PlainCalls
     /// <summary>Throws for a plain call in a transaction, which then fails even if the caller catches that.</summary>
     public static void Check(IOutgoingGrainCallContext context)
     {
-        var (isInWork, method) = (JoiningTransactionClient.IsInWork, JoinedMethod.Running);
-        if ((!isInWork && method is null) || !IsPlain(context))
+        var isInWork = JoiningTransactionClient.IsInWork;
+        if ((!isInWork && JoinedMethod.Running is null) || !IsPlain(context))
         {
             return;
         }
 
-        var refusal = AmbientWork.Refuse($"the call of {context.InterfaceName}.{context.MethodName}", Remedy);
-        if (method is not null)
-        {
-            refusal.Data[Mark] = TransactionContext.GetRequiredTransactionInfo().Id;
-        }
-
-        if (method?.TryFail(refusal) == true || isInWork)
+        var step = $"the call of {context.InterfaceName}.{context.MethodName}";
+        if ((RefuseInMethod(step, Remedy) ?? (isInWork ? AmbientWork.Refuse(step, Remedy) : null)) is { } refusal)
         {
             throw refusal;
         }
+    }
+
+    /// <inheritdoc cref="TransactionWork.RefuseInMethod"/>
+    public static Exception? RefuseInMethod(string step, string remedy)
+    {
+        if (JoinedMethod.Running is not { } method)
+        {
+            return null;
+        }
+
+        var refusal = AmbientWork.Refuse(step, remedy);
+        refusal.Data[Mark] = TransactionContext.GetRequiredTransactionInfo().Id;
+        return method.TryFail(refusal) ? refusal : null;
     }
 
     /// <summary>Returns the refusal with which a call has failed, unless it is that of another transaction.</summary>

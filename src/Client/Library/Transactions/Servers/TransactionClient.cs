@@ -316,11 +316,17 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
 
     /// <summary>Begins a transaction in a role, and marks the caller's flow.</summary>
     internal Task<TransactionBuilder> BeginAsync(
-        BuilderRole role, TransactionSettings? settings, CancellationToken cancellationToken) =>
-        AmbientWork.IsRunning
-            ? Task.FromException<TransactionBuilder>(AmbientWork.Refuse(
-                "this RunAsync or BeginAsync", "run its work directly, with the transaction of the outer work"))
-            : BeginInFlowAsync(new TransactionFlow().Enter(), role, settings, cancellationToken);
+        BuilderRole role, TransactionSettings? settings, CancellationToken cancellationToken)
+    {
+        const string Step = "this RunAsync or BeginAsync";
+        var refusal = AmbientWork.IsRunning
+            ? AmbientWork.Refuse(Step, "run its work directly, with the transaction of the outer work")
+            : TransactionWork.RefuseInMethod?.Invoke(
+                Step, "run its SQL in the caller's work, or in a grain's method without [Transaction]");
+        return refusal is null
+            ? BeginInFlowAsync(new TransactionFlow().Enter(), role, settings, cancellationToken)
+            : Task.FromException<TransactionBuilder>(refusal);
+    }
 
     private async Task<TransactionBuilder> BeginInFlowAsync(
         TransactionFlow flow, BuilderRole role, TransactionSettings? settings, CancellationToken cancellationToken)

@@ -20,6 +20,12 @@ public static class TransactionWork
     internal static Func<bool>? HasEnlistedGrains { get; set; }
 
     /// <summary>
+    /// Like <see cref="AmbientWork.Refuse(string, string)"/> for a grain's method that has joined. It returns null
+    /// outside of one, and is null without that package.
+    /// </summary>
+    internal static Func<string, string, Exception?>? RefuseInMethod { get; set; }
+
+    /// <summary>
     /// Calls <see cref="TransactionBuilder.AfterCommit"/> on the transaction of the caller's work.
     /// </summary>
     /// <returns>False outside of a work, and in <see cref="Separately"/>. Then run the action yourself.</returns>
