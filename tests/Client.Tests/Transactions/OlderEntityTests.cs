@@ -132,6 +132,18 @@ public sealed class OlderEntityTests(ShopDatabases shop, GrainKeeperTestServer s
     }
 
     [Fact]
+    public async Task Change_of_an_older_entity_fails_although_the_context_skips_its_save()
+    {
+        await using var forum = new Forum(Options()) { SkipsSaves = true };
+        var older = await forum.Set<Member>().SingleAsync();
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(
+            () => RunAsync(Way.Open, forum, () => Task.FromResult(older.Visits++)));
+
+        Assert.StartsWith("a Member from before a work has changed", error.Message);
+    }
+
+    [Fact]
     public async Task Work_that_writes_a_shadow_property_of_an_older_entity_fails()
     {
         await using var forum = new Forum(Options());
@@ -272,6 +284,11 @@ public sealed class OlderEntityTests(ShopDatabases shop, GrainKeeperTestServer s
 
     private sealed class Forum(DbContextOptions<Forum> options) : DbContext(options)
     {
+        public bool SkipsSaves { get; init; }
+
+        public override Task<int> SaveChangesAsync(CancellationToken cancellationToken = default) =>
+            SkipsSaves ? Task.FromResult(0) : base.SaveChangesAsync(cancellationToken);
+
         protected override void OnModelCreating(ModelBuilder modelBuilder)
         {
             modelBuilder.Entity<Member>();

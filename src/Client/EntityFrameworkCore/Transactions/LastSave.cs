@@ -17,6 +17,9 @@ internal static class LastSave
         {
             await work().ConfigureAwait(true);
             context.ChangeTracker.DetectChanges();
+
+            // A context may skip a save without changes.
+            OlderEntities.RequireUnused(context);
             await context.SaveChangesAsync(token).ConfigureAwait(false);
             AbandonedEntities.RequireUnchanged(context);
         }
