@@ -131,6 +131,25 @@ public sealed class OlderEntityTests(ShopDatabases shop, GrainKeeperTestServer s
         Assert.Equal((2, tracks ? "2 visits, 1 posts" : Unchanged), (attempts, await ReadAsync()));
     }
 
+    [Theory]
+    [InlineData(Way.Named)]
+    [InlineData(Way.Enlisted)]
+    public async Task Entities_of_a_work_that_has_thrown_are_free_and_unchanged(Way way)
+    {
+        await using var forum = new Forum(Options());
+        var (member, post) = ((Member)null!, new Post { Id = 1 });
+        await Assert.ThrowsAsync<OverflowException>(() => RunAsync(way, forum, async () =>
+        {
+            (member = await forum.Set<Member>().SingleAsync()).Posts.Add(post);
+            throw new OverflowException();
+        }));
+
+        member.Visits++;
+        await RunAsync(way, forum, () => Task.FromResult(forum.Add(new Post { Id = 2 }).Context.SaveChanges()));
+
+        Assert.Equal((null, "0 visits, 1 posts"), (post.Author, await ReadAsync()));
+    }
+
     [Fact]
     public async Task Change_of_an_older_entity_fails_although_the_context_skips_its_save()
     {

@@ -21,7 +21,7 @@ internal static class LastSave
             // A context may skip a save without changes.
             OlderEntities.RequireUnused(context);
             await context.SaveChangesAsync(token).ConfigureAwait(false);
-            AbandonedEntities.RequireUnchanged(context);
+            AbandonedEntities.RequireUnchanged(context, AmbientWork.Current?.Series);
         }
         finally
         {

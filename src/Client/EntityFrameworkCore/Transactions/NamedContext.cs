@@ -150,7 +150,7 @@ internal sealed class NamedContext(DbContext context) : INamedContext
     {
         if (IsInUse)
         {
-            AbandonedEntities.Detach(context);
+            AbandonedEntities.Detach(context, Work.Series);
         }
     }
 
@@ -254,7 +254,7 @@ internal sealed class NamedContext(DbContext context) : INamedContext
         }
 
         OlderEntities.RequireUnused(context);
-        AbandonedEntities.RequireUnchanged(context);
+        AbandonedEntities.RequireUnchanged(context, Work.Series);
         if (context.ChangeTracker.HasChanges())
         {
             var failed = FailedSave.FindPending(context) ?? throw new InvalidOperationException(

@@ -227,7 +227,8 @@ internal sealed class OwnedConnections(TransactionBuilder transaction)
                 throw context.Work.Refuse(new InvalidOperationException(
                     $"a second {context.Type.Name} would miss the rows of the first, because "
                     + $"{(used?.User?.Type ?? context.Type).Name} still has their connection: use one context of that "
-                    + "type for the whole work, or dispose of each context before you use the next"));
+                    + "type for the whole work, or dispose of each context before you use the next, or give each type "
+                    + "its own Application Name"));
             }
         }
     }

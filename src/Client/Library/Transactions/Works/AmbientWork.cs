@@ -58,6 +58,9 @@ internal sealed class AmbientWork
     /// <summary>Its statements, and those of the works around and within it.</summary>
     public WorkStatements Statements { get; }
 
+    /// <summary>Is the same object in all attempts of one <c>RunAsync</c>. Null if the work runs only once.</summary>
+    public object? Series { get; init; }
+
     /// <summary>The call of its requests.</summary>
     public WorkCall Call { get; } = new();
 

@@ -137,6 +137,8 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
     {
         private bool _mayHaveCommittedPart;
 
+        protected override object Series => run;
+
         public bool MayRepeat(Exception failure) => !_mayHaveCommittedPart && Work?.HasMissedVote != true
             && CanPass(failure)
             && (!HasWorked || failure is CommitAbortedException { IsNotApplied: true });

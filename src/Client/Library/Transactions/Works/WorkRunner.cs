@@ -19,6 +19,9 @@ internal abstract class WorkRunner<T>
     /// <summary>Whether the work has returned in time, so that a failure is that of its commit.</summary>
     public bool HasWorked { get; private set; }
 
+    /// <inheritdoc cref="AmbientWork.Series"/>
+    protected virtual object? Series => null;
+
     /// <summary>Whether the transaction ends with this work.</summary>
     protected virtual bool EndsTransaction => true;
 
@@ -32,7 +35,7 @@ internal abstract class WorkRunner<T>
         {
             transaction = await BeginAsync(token).ConfigureAwait(true);
             transaction.Flow.Enter();
-            Work = new(transaction);
+            Work = new(transaction) { Series = Series };
 
             // An endpoint's work may contain this one, whose enlistment, commit and cleanup are no steps of that.
             AmbientWork.Leave();
