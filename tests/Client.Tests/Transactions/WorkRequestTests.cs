@@ -162,6 +162,25 @@ public sealed class WorkRequestTests(ShopDatabases shop, GrainKeeperTestServer s
     }
 
     [Fact]
+    public async Task Open_branch_survives_the_scope_of_its_request()
+    {
+        var outcome = await RunAsync(WorkKind.OpenEndpoint, async () =>
+        {
+            var transaction = TransactionWork.Current!;
+            await PostAsync("/save/a");
+            Task disposal;
+            using (ExecutionContext.SuppressFlow())
+            {
+                disposal = Task.Run(() => transaction.DisposeAsync().AsTask());
+            }
+
+            await disposal;
+        });
+
+        Assert.Equal(("done", Saved), outcome);
+    }
+
+    [Fact]
     public async Task Work_that_catches_the_refusal_of_its_commit_fails()
     {
         var (result, lines) = await RunAsync(WorkKind.Run, async () =>
