@@ -13,6 +13,7 @@ namespace GrainKeeper.Client.Transactions;
 internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
 {
     private const int MostAttempts = 100;
+    private const string Final = "GrainKeeper.Final";
     private readonly bool _wasClosed = connection.State == ConnectionState.Closed;
 
     internal DbConnection Connection => connection;
@@ -72,6 +73,9 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
         !IsFinal(error) && (error.IsTransient || CauseOf(error)?.IsTemporary() == true
             || error.Data.Contains(ExceptionOutcomes.Transient));
 
+    /// <summary>Makes <see cref="CanPass"/> false.</summary>
+    internal static void MarkAsFinal(Exception error) => error.Data[Final] = true;
+
     internal static DbException? CauseOf(Exception error) =>
         DatabaseErrors.CauseOf(error is CommitAbortedException ? error.InnerException : error);
 
@@ -104,7 +108,8 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
 
     private static bool IsFinal(Exception? error) => error is not null
         && (error is CommitInDoubtException or CommitUnknownException or LockLostException
-            || ExceptionOutcomes.LacksPreparedTransactions(error) || IsFinal(error.InnerException));
+            || error.Data.Contains(Final) || ExceptionOutcomes.LacksPreparedTransactions(error)
+            || IsFinal(error.InnerException));
 
     /// <summary>Returns null after a commit, or a temporary failure after which nothing has committed.</summary>
     private async Task<Exception?> TryAsync(
@@ -139,8 +144,7 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
 
         protected override object Series => run;
 
-        public bool MayRepeat(Exception failure) => !_mayHaveCommittedPart && Work?.HasMissedVote != true
-            && CanPass(failure)
+        public bool MayRepeat(Exception failure) => !_mayHaveCommittedPart && CanPass(failure)
             && (!HasWorked || failure is CommitAbortedException { IsNotApplied: true });
 
         protected override Task<TransactionBuilder> BeginAsync(CancellationToken token) =>

@@ -114,10 +114,16 @@ internal abstract class WorkRunner<T>
             return null;
         }
 
+        var mayRepeat = Work?.HasMissedVote != true;
+        if (!mayRepeat)
+        {
+            EnlistedRun.MarkAsFinal(failure);
+        }
+
         // The program that calls RunAsync catches the exceptions of its commit and of its driver.
         EnlistedRun.NoteBrokenConnection(transaction, failure);
         return (isOutermost && HasWorked ? null : EnlistedRun.FindPartialCommit(transaction, failure))
-            ?? (!isOutermost && LockFailures.IsTimeout(failure)
+            ?? (mayRepeat && !isOutermost && LockFailures.IsTimeout(failure)
                 ? new JoinFailedException(JoinFailure.LockWait, failure)
                 : null);
     }
