@@ -41,13 +41,16 @@ public sealed class SeparateServicesTests(GrainKeeperTestServer server) : IClass
                 await services.GetRequiredKeyedService<IDistributedCache>("before").SetStringAsync("key", "value");
                 await services.GetRequiredKeyedService<IDistributedCache>("given").RemoveAsync("key");
                 services.GetDataProtector("test").Protect("secret");
+                RefreshSynchronously(services.GetRequiredService<IDistributedCache>());
                 steps.Note("work");
             });
         }
 
-        Assert.Equal(["get", "set", "keys", "store", "work in a work", "dispose"], steps.Distinct());
+        Assert.Equal(["get", "set", "keys", "store", "refresh", "work in a work", "dispose"], steps.Distinct());
         Assert.Equal(2, steps.Count(step => step == "dispose"));
         Assert.Equal(["remove"], given.Steps);
+
+        static void RefreshSynchronously(IDistributedCache cache) => cache.Refresh("key");
     }
 
     [Fact]

@@ -186,6 +186,29 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
     }
 
     [Fact]
+    public async Task Rollback_of_another_context_keeps_the_interceptor_of_a_commit()
+    {
+        await StartAsync(StoreKind.PooledPostgres, _ => { }, new Publisher(_sent));
+        await using var scope = _service.App.Services.CreateAsyncScope();
+        var (store, id) = (scope.ServiceProvider.GetRequiredService<CartStore>(), await _service.CreateCartAsync());
+        var options = new DbContextOptionsBuilder();
+        _service.Configure(options);
+        await using var other = new Books(options.Options);
+
+        await Transactions.RunAsync(other, async (transaction, token) =>
+        {
+            await transaction.EnlistAsync(store, token);
+            await using var undone = await other.Database.BeginTransactionAsync(token);
+            Send("undone");
+            store.Add(new CartLine { Cart = id, Item = "kept", N = 1 });
+            await store.SaveChangesAsync(token);
+        });
+
+        Assert.Equal("kept=1 old=1", await _service.ReadAsync(id));
+        Assert.Equal(["kept, asynchronous"], _sent);
+    }
+
+    [Fact]
     public async Task Context_with_an_open_connection_reports_its_commit_and_drops_the_actions_of_savepoints()
     {
         await StartAsync(StoreKind.Postgres, _ => { }, new Publisher(_sent));
@@ -381,6 +404,57 @@ public sealed class AfterCommitTests(ShopDatabases shop, GrainKeeperTestServer s
         await _service.PostAsync("/", commits: true);
 
         Assert.Equal(["outer rows", "action"], _sent);
+    }
+
+    [Fact]
+    public async Task Action_of_an_inner_branch_does_not_run_if_the_outer_one_leaves_its_rows_to_a_worker()
+    {
+        await StartAsync(StoreKind.Postgres, app => app.MapPost("/", (HttpContext http, CancellationToken _) =>
+            http.JoinTransactionAsync(
+                (outer, _) =>
+                {
+                    outer.Enlist(new HookedResource { OnCommit = () => throw new IOException("lost") });
+                    return http.JoinTransactionAsync((_, _) => Task.FromResult(Send("action")));
+                },
+                new() { Timeout = TimeSpan.FromSeconds(5) })));
+
+        await using (var transaction = await Transactions.BeginAsync(new() { WaitForParticipants = false }))
+        {
+            using var response = await transaction.CallAsync(() => _service.Http.PostAsync("/", null));
+            await transaction.CommitOrThrowAsync();
+        }
+
+        await _service.Keeper.Branches.Idle;
+        Assert.Equal((0, 1), (_sent.Count, _service.CountLogged("a work around it has not committed")));
+    }
+
+    [Fact]
+    public async Task Action_waits_until_its_request_no_longer_uses_its_services()
+    {
+        TaskCompletionSource committed = new(), acted = new();
+        await StartAsync(StoreKind.Postgres, app =>
+        {
+            app.Use(async (http, next) =>
+            {
+                await next(http);
+                await http.Response.CompleteAsync();
+                await committed.Task;
+
+                // The action cannot run before this ends, unless it is early.
+                await Task.WhenAny(acted.Task, Task.Delay(500));
+                _sent.Enqueue("request");
+            });
+            app.MapPost("/", () =>
+            {
+                Send("action");
+                TransactionWork.Current!.Enlist(new HookedResource { OnCommit = () => Task.Run(committed.SetResult) })
+                    .AfterCommit(token => Task.Run(acted.SetResult, token));
+            }).JoinTransaction<CartStore>(new() { Continues = false });
+        });
+
+        await _service.PostAsync("/", commits: true);
+
+        Assert.Equal(["request", "action"], _sent);
     }
 
     [Theory]

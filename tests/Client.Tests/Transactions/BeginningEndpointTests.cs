@@ -111,6 +111,23 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
     }
 
     [Fact]
+    public async Task Endpoint_that_has_committed_a_part_asks_for_no_repetition()
+    {
+        await using var orders = shop.Orders.CreateConnection();
+        var order = shop.NextOrder();
+        await StartAsync(async http =>
+        {
+            await Transaction.EnlistAsync(orders);
+            await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({order}); COMMIT");
+            await http.RequestServices.GetRequiredService<CartStore>().Database.ExecuteSqlRawAsync(Deadlock);
+            return Results.Ok();
+        });
+
+        Assert.Equal((("500", Unchanged), 1), (await _service.PostAsync("/", commits: null), _runs));
+        Assert.Equal((true, false), await shop.FindAsync(order));
+    }
+
+    [Fact]
     public async Task Endpoint_that_aborts_its_request_changes_nothing()
     {
         // Kestrel cancels the request's token on the thread pool. This feature stands for a pool that is busy.

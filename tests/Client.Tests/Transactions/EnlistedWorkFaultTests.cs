@@ -1,5 +1,6 @@
 using System.Data.Common;
 using Dapper;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Testing;
@@ -47,6 +48,32 @@ public sealed class EnlistedWorkFaultTests(ShopDatabases shop, GrainKeeperTestSe
         });
 
         Assert.Equal((3, 2), (_attempts, await other.ExecuteScalarAsync<int>(Count())));
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Work_is_not_repeated_on_a_session_that_replaces_the_one_that_the_program_has_opened(bool mySql)
+    {
+        await using DbConnection own = Connect(mySql), other = Connect(mySql);
+        await own.OpenAsync();
+        var session = await own.ExecuteScalarAsync<int>(mySql ? "SELECT CONNECTION_ID()" : "SELECT pg_backend_pid()");
+
+        var error = await Assert.ThrowsAsync<GrainKeeperException>(() => _client.Transactions.RunAsync(own, WorkAsync));
+
+        Assert.EndsWith("try again later, with a new connection", error.Message, StringComparison.Ordinal);
+        Assert.Equal((1, true, 0), (_attempts, error.IsNotApplied, await other.ExecuteScalarAsync<int>(Count())));
+
+        async Task WorkAsync(TransactionBuilder transaction, CancellationToken token)
+        {
+            using (TransactionWork.Separately())
+            {
+                var kill = mySql ? $"KILL {session}" : $"SELECT pg_terminate_backend({session}, 30000)";
+                await other.ExecuteAsync(++_attempts == 1 ? kill : "SELECT 1");
+            }
+
+            await own.ExecuteAsync($"INSERT INTO taken VALUES ({_ids[0]})");
+        }
     }
 
     [Theory]

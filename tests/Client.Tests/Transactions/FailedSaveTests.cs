@@ -37,6 +37,7 @@ public sealed class FailedSaveTests(ShopDatabases shop, GrainKeeperTestServer se
     [InlineData("further entity")]
     [InlineData("fewer entities")]
     [InlineData("other value")]
+    [InlineData("other key")]
     [InlineData("other state")]
     [InlineData("resolved conflict")]
     public async Task Change_after_the_failure_is_unsaved(string change)
@@ -51,6 +52,7 @@ public sealed class FailedSaveTests(ShopDatabases shop, GrainKeeperTestServer se
                 "further entity" => sales.Add(cart, "b"),
                 "fewer entities" => old.State = EntityState.Detached,
                 "other value" => added.N = 2,
+                "other key" => added.Item = "b",
                 "other state" => old.State = EntityState.Deleted,
                 _ => old.Property(line => line.N).OriginalValue = 1,
             };

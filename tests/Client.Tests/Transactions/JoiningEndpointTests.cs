@@ -200,6 +200,7 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     [InlineData("inner")]
     [InlineData("Throw")]
     [InlineData("Throw?second")]
+    [InlineData("Throw?outer")]
     public async Task Endpoint_that_throws_has_no_effect_although_a_handler_answers_200(string path)
     {
         await using var service = Create(StoreKind.PooledPostgres);
@@ -209,6 +210,9 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
                 app.Use((_, next) => Record.ExceptionAsync(next));
                 var controllers = app.MapControllers();
                 _ = path == "Throw?second" ? controllers.JoinTransaction<ReturnedConnectionTests.Shelf>() : null;
+                _ = path == "Throw?outer"
+                    ? controllers.JoinTransaction<ReturnedConnectionTests.Shelf>(new() { Timeout = new(0, 1, 1) })
+                    : null;
                 app.MapPost("/inner", async (HttpContext http, Cart cart) =>
                 {
                     await http.JoinTransactionAsync(
@@ -223,6 +227,52 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         {
             var error = await Assert.ThrowsAsync<InvalidOperationException>(
                 () => transaction.CallAsync(() => service.Http.PostAsync($"/{path.Split('?')[0]}?cart={cart}", null)));
+            Assert.Contains("without a vote", error.Message, StringComparison.Ordinal);
+            await transaction.CommitOrThrowAsync();
+        }
+
+        Assert.Equal(Unchanged, await service.ReadAsync(cart));
+    }
+
+    [Fact]
+    public async Task Filter_that_throws_after_its_action_fails_the_call_although_another_answers_200()
+    {
+        await using var service = Create();
+        await service.StartAsync(
+            app => app.MapControllers(),
+            builder => builder.Services.AddMvcCore(mvc => mvc.Filters.Add(new Envelope()))
+                .AddMvcOptions(mvc => mvc.Filters.Add(new FailingAudit())));
+        var cart = await service.CreateCartAsync();
+        await using (var transaction = await service.Keeper.Transactions.BeginAsync())
+        {
+            var error = await Assert.ThrowsAsync<InvalidOperationException>(
+                () => transaction.CallAsync(() => service.Http.PostAsync($"/Save?cart={cart}", null)));
+            Assert.Contains("without a vote", error.Message, StringComparison.Ordinal);
+            await transaction.CommitOrThrowAsync();
+        }
+
+        Assert.Equal(Unchanged, await service.ReadAsync(cart));
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Page_of_errors_does_not_vote_for_the_endpoint_that_has_failed(bool throws)
+    {
+        await using var service = Create();
+        await service.StartAsync(app =>
+        {
+            app.UseExceptionHandler("/page").UseStatusCodePagesWithReExecute("/page");
+            var group = app.MapGroup(string.Empty).JoinTransaction<CartStore>();
+            group.MapPost("/page", () => Results.Ok());
+            group.MapPost("/", async (Cart cart) =>
+                await cart.SaveAsync("a") > 0 && throws ? throw new OverflowException() : Results.Conflict());
+        });
+        var cart = await service.CreateCartAsync();
+        await using (var transaction = await service.Keeper.Transactions.BeginAsync())
+        {
+            var error = await Assert.ThrowsAsync<InvalidOperationException>(
+                () => transaction.CallAsync(() => service.Http.PostAsync($"/?cart={cart}", null)));
             Assert.Contains("without a vote", error.Message, StringComparison.Ordinal);
             await transaction.CommitOrThrowAsync();
         }
@@ -276,6 +326,28 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
 
         Assert.Equal(("1", "no-store"), (await joined.Content.ReadAsStringAsync(), $"{joined.Headers.CacheControl}"));
         Assert.Equal(("2", "2"), (await service.Http.GetStringAsync("/"), await service.Http.GetStringAsync("/")));
+    }
+
+    [Fact]
+    public async Task Call_does_not_get_a_stored_response()
+    {
+        await using var service = Create();
+        var runs = 0;
+        await service.StartAsync(
+            app =>
+            {
+                app.UseResponseCaching();
+                app.MapGet("/", (HttpResponse response) =>
+                {
+                    response.Headers.CacheControl = "public,max-age=600";
+                    return $"{++runs}";
+                }).JoinTransaction<CartStore>();
+            },
+            builder => builder.Services.AddResponseCaching());
+        Assert.Equal(("1", "1"), (await service.Http.GetStringAsync("/"), await service.Http.GetStringAsync("/")));
+        await using var transaction = await service.Keeper.Transactions.BeginAsync();
+
+        Assert.Equal("2", await transaction.CallAsync(() => service.Http.GetStringAsync("/")));
     }
 
     [Theory]
@@ -675,6 +747,12 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     private sealed class Envelope : IExceptionFilter
     {
         public void OnException(ExceptionContext context) => context.Result = new OkResult();
+    }
+
+    /// <summary>A global filter, which runs around those of the controller.</summary>
+    private sealed class FailingAudit : ActionFilterAttribute
+    {
+        public override void OnActionExecuted(ActionExecutedContext context) => throw new OverflowException();
     }
 
     private sealed class FailureLog : DbTransactionInterceptor

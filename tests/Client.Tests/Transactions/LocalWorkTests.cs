@@ -153,6 +153,26 @@ public sealed class LocalWorkTests : IAsyncLifetime, IDisposable
         Assert.Equal("25P02", error.SqlState);
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Work_that_ignores_its_cancellation_does_not_commit(bool hasContext)
+    {
+        using var stop = new CancellationTokenSource();
+
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => hasContext
+            ? Transactions.RunAsync(_sales, WorkAsync, stop.Token)
+            : Transactions.RunAsync(_sqlite, WorkAsync, stop.Token));
+
+        Assert.Equal("old", await ReadAsync());
+
+        async Task WorkAsync(TransactionBuilder transaction, CancellationToken token)
+        {
+            await _sales.Set<CartLine>().ExecuteDeleteAsync(token);
+            await stop.CancelAsync();
+        }
+    }
+
     private async Task<string> ReadAsync() =>
         string.Join(' ', await _sqlite.QueryAsync<string>("SELECT item FROM line ORDER BY item"));
 }

@@ -55,6 +55,96 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
         Assert.Equal("old=1 older=1", await Service.ReadAsync(_cart));
     }
 
+    [Fact]
+    public async Task Synchronous_disposal_rolls_an_own_transaction_back()
+    {
+        await StartAsync();
+        await using var store = new CartStore(Options());
+
+        await Transactions.RunAsync(store, async (_, token) =>
+        {
+            var own = await store.Database.BeginTransactionAsync(token);
+            await SaveAsync(store, "undone");
+            await Task.Run(own.Dispose, token);
+            await SaveAsync(store, "a");
+        });
+
+        Assert.Equal("a=1 old=1", await Service.ReadAsync(_cart));
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Work_fails_if_an_own_transaction_cannot_roll_back(bool isSynchronous)
+    {
+        await StartAsync(StoreKind.PooledMySql);
+        await using var store = new CartStore(Options());
+
+        var error = await Assert.ThrowsAnyAsync<DbException>(() => Transactions.RunAsync(store, async (_, token) =>
+        {
+            await store.Database.ExecuteSqlAsync($"SAVEPOINT earlier", token);
+            var own = await store.Database.BeginTransactionAsync(token);
+            await SaveAsync(store, "undone");
+
+            // This also releases the later savepoints, and MySQL continues after the error of the rollback.
+            await store.Database.ExecuteSqlAsync($"RELEASE SAVEPOINT earlier", token);
+            await (isSynchronous ? Task.Run(own.Rollback, token) : own.RollbackAsync(token));
+        }));
+
+        Assert.Contains("does not exist", error.Message, StringComparison.Ordinal);
+        Assert.Equal(Unchanged, await Service.ReadAsync(_cart));
+    }
+
+    [Fact]
+    public async Task Work_fails_if_its_context_still_runs_an_operation()
+    {
+        await StartAsync();
+        var (gate, abandoned) = (new Gate(), Task.CompletedTask);
+        await using var store = new CartStore(
+            new DbContextOptionsBuilder<CartStore>(Options()).AddInterceptors(gate).Options);
+        await using var orders = shop.Orders.CreateConnection();
+
+        var error = await Record.ExceptionAsync(() => Transactions.RunAsync(orders, async (transaction, token) =>
+        {
+            await transaction.EnlistAsync(store, token);
+            await SaveAsync(store, "a");
+            abandoned = store.Database.ExecuteSqlAsync($"INSERT INTO line VALUES ({_cart}, 'b', 1)", token);
+            await gate.Reached.Task;
+        }));
+        gate.Opened.SetResult();
+        await Record.ExceptionAsync(() => abandoned);
+
+        Assert.Equal("CartStore still runs an operation at the end of its work: await it", error?.Message);
+        Assert.Equal(Unchanged, await Service.ReadAsync(_cart));
+    }
+
+    [Fact]
+    public async Task Context_of_a_running_work_is_refused_in_a_concurrent_one()
+    {
+        await StartAsync();
+        await using var store = new CartStore(Options());
+        await using var orders = shop.Orders.CreateConnection();
+        TaskCompletionSource named = new(), tried = new();
+        var first = Transactions.RunAsync(store, async (_, _) =>
+        {
+            named.SetResult();
+            await tried.Task;
+            await SaveAsync(store, "first");
+        });
+        await named.Task;
+
+        var error = await Record.ExceptionAsync(() => Transactions.RunAsync(orders, async (transaction, token) =>
+        {
+            await transaction.EnlistAsync(store, token);
+            store.Add(new CartLine { Cart = _cart, Item = "second", N = 1 });
+        }));
+        tried.SetResult();
+        await first;
+
+        Assert.EndsWith("another work has named it: name it only once", error?.Message, StringComparison.Ordinal);
+        Assert.Equal("first=1 old=1", await Service.ReadAsync(_cart));
+    }
+
     [Theory]
     [InlineData(StoreKind.PooledPostgres)]
     [InlineData(StoreKind.PooledMySql)]
@@ -141,6 +231,43 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
             return SaveAsync(store, "a");
         });
 
+        Assert.Equal("a=1 old=1", await Service.ReadAsync(_cart));
+    }
+
+    [Fact]
+    public async Task Guarded_context_cannot_be_enlisted_in_a_work()
+    {
+        await StartAsync();
+        await using var store = new CartStore(Options());
+        await using var orders = shop.Orders.CreateConnection();
+        await store.CreateLockTableAsync();
+        await using var held = await Service.Keeper.GetLock($"/cart-{_cart}").AcquireAsync();
+        await store.GuardAsync(held);
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(
+            () => Transactions.RunAsync(orders, async (transaction, token) =>
+            {
+                await transaction.EnlistAsync(store, token);
+                await SaveAsync(store, "a");
+            }));
+
+        Assert.Contains("a lock from before", error.Message, StringComparison.Ordinal);
+        Assert.Equal(Unchanged, await Service.ReadAsync(_cart));
+    }
+
+    [Fact]
+    public async Task Context_with_a_transaction_is_refused_and_keeps_it()
+    {
+        await StartAsync();
+        await using var store = new CartStore(Options());
+        await using var own = await store.Database.BeginTransactionAsync();
+        await SaveAsync(store, "a");
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(
+            () => Transactions.RunAsync(store, (_, _) => SaveAsync(store, "b")));
+        await own.CommitAsync();
+
+        Assert.Equal("CartStore has a transaction: end it first", error.Message);
         Assert.Equal("a=1 old=1", await Service.ReadAsync(_cart));
     }
 
@@ -342,6 +469,29 @@ public sealed class NamedContextTests(ShopDatabases shop, GrainKeeperTestServer 
     {
         public override void ConnectionOpened(DbConnection connection, ConnectionEndEventData eventData)
         {
+        }
+    }
+
+    /// <summary>Holds a statement back until the test lets it continue.</summary>
+    private sealed class Gate : DbCommandInterceptor
+    {
+        public TaskCompletionSource Reached { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public TaskCompletionSource Opened { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public override async ValueTask<InterceptionResult<int>> NonQueryExecutingAsync(
+            DbCommand command,
+            CommandEventData eventData,
+            InterceptionResult<int> result,
+            CancellationToken cancellationToken = default)
+        {
+            if (eventData.CommandSource == CommandSource.ExecuteSqlRaw)
+            {
+                Reached.SetResult();
+                await Opened.Task;
+            }
+
+            return result;
         }
     }
 

@@ -225,6 +225,54 @@ public sealed class WorkRequestTests(ShopDatabases shop, GrainKeeperTestServer s
     }
 
     [Theory]
+    [MemberData(nameof(Kinds))]
+    public async Task Temporary_failure_after_a_request_without_a_vote_asks_for_no_repetition(WorkKind kind)
+    {
+        var outcome = await RunAsync(kind, async () =>
+        {
+            await PostAsync("/save/lost");
+            await Assert.ThrowsAsync<InvalidOperationException>(() => PostAsync("/plain"));
+            throw new Errors.ThrottledException("busy", null);
+        });
+
+        Assert.Equal((("busy", Unchanged), 1, 1), (outcome, _runs, _requests));
+    }
+
+    [Fact]
+    public async Task Synchronous_request_is_refused_before_it_is_sent()
+    {
+        var (result, lines) = await RunAsync(WorkKind.Run, async () =>
+        {
+            await PostAsync("/save/lost");
+            using var request = new HttpRequestMessage(HttpMethod.Post, "/plain");
+            using var response = await Task.Run(() => _service.Http.Send(request));
+        });
+
+        Assert.StartsWith("requests in a transaction must be asynchronous", result, StringComparison.Ordinal);
+        Assert.Equal((Unchanged, 0), (lines, _requests));
+    }
+
+    [Fact]
+    public async Task Failed_call_of_an_open_branch_frees_the_rows_of_its_requests_for_the_next_one()
+    {
+        _work = async () =>
+        {
+            await PostAsync("/save/a");
+            _ = ++_runs == 1 ? throw new InvalidDataException() : 0;
+        };
+
+        await using (var transaction = await _service.Keeper.Transactions.BeginAsync())
+        {
+            await Assert.ThrowsAsync<HttpRequestException>(
+                () => transaction.CallAsync(() => PostAsync("/OpenEndpoint")));
+            await transaction.CallAsync(() => PostAsync("/OpenEndpoint"));
+            await transaction.CommitOrThrowAsync();
+        }
+
+        Assert.Equal((2, Saved), (_runs, await _service.ReadAsync(_cart)));
+    }
+
+    [Theory]
     [InlineData(WorkKind.Run)]
     [InlineData(WorkKind.Begins)]
     public async Task Callback_of_CallServiceAsync_passes_the_token_itself(WorkKind kind)

@@ -125,6 +125,24 @@ public sealed class WorkScopeTests
         Assert.Equal([_transaction, inner], around);
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public Task A_work_within_another_passes_on_its_temporary_failure_unless_it_has_left_that(bool isSeparate) =>
+        EnterAsync("work", async () =>
+        {
+            var (outer, busy) = (AmbientWork.Current!, new Errors.ThrottledException("busy", null));
+            using var separation = isSeparate ? TransactionWork.Separately() : null;
+
+            var hasLeft = await new AmbientWork(Create()).RunAsync(() =>
+            {
+                AmbientWork.Current!.Note(busy);
+                return Task.FromResult(outer.IsLeft);
+            });
+
+            Assert.Equal((isSeparate, isSeparate ? null : busy), (hasLeft, outer.TemporaryFailure));
+        });
+
     private static TransactionBuilder Create() => new(null!, new(), new("root:1:1", [], 0, []));
 
     private async Task EnterAsync(string place, Func<Task> body)

@@ -82,6 +82,9 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
         [
             () => inner.AddSeparately(1), () => orleans.RunTransaction(TransactionOption.Create, () => inner.Add(1)),
             () => RunAsync(caller, _ => inner.Add(1)),
+
+            // A grain changes its own state without a call.
+            () => orleans.RunTransaction(TransactionOption.Create, () => Task.CompletedTask),
             () => orleans.RunTransaction(TransactionOption.Suppress, () => RunAsync(caller, _ => inner.Add(1))),
         ];
 
