@@ -90,6 +90,28 @@ public sealed class FailedSaveTests(ShopDatabases shop, GrainKeeperTestServer se
     }
 
     [Fact]
+    public async Task Failure_that_an_earlier_work_has_caught_does_not_excuse_the_same_change()
+    {
+        await using var service = await StartAsync();
+        await using ModuleContext sales = new Sales(service.Options()), books = new Books(service.Options());
+        var duplicate = new CartLine { Cart = await service.CreateCartAsync(), Item = "old", N = 2 };
+        await RunAsync(() => Assert.ThrowsAsync<DbUpdateException>(() => sales.SaveChangesAsync()));
+        sales.ChangeTracker.Clear();
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(
+            () => RunAsync(() => books.SaveAsync(duplicate.Cart, "a")));
+
+        Assert.StartsWith("Sales has unsaved changes", error.Message);
+        Assert.Equal(Unchanged, await service.ReadAsync(duplicate.Cart));
+
+        Task RunAsync(Func<Task> work) => service.Transactions.RunAsync(books, async (_, _) =>
+        {
+            (await ModuleService.JoinAsync(sales)).Add(duplicate);
+            await work();
+        });
+    }
+
+    [Fact]
     public async Task RunAsync_saves_the_changes_if_the_work_has_removed_the_cause()
     {
         await using var service = await StartAsync();
