@@ -7,7 +7,7 @@ using Microsoft.Extensions.DependencyInjection;
 namespace GrainKeeper.Client.Hosting;
 
 /// <summary>
-/// Tells an endpoint's work that it has called <c>Forbid</c> or <c>Challenge</c>. The handler of cookies answers both
+/// Notes that an endpoint's work has called <c>Forbid</c> or <c>Challenge</c>. The handler of cookies answers both
 /// with the status 302, which otherwise means success.
 /// </summary>
 /// <param name="own">The program's service.</param>

@@ -3,7 +3,7 @@ using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;
 
-/// <summary>Who has begun a transaction, and who decides it. Each role refuses the steps that it cannot take.</summary>
+/// <summary>How a transaction has begun, and how it ends. Each role refuses the steps that it cannot take.</summary>
 internal abstract record BuilderRole
 {
     private BuilderRole()

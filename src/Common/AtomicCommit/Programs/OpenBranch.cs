@@ -21,7 +21,7 @@ internal sealed class OpenBranch(string record, string key)
 
     public OpenBranchState State { get; private set; }
 
-    /// <summary>Whether its key names no database. Its contexts then tell which earlier calls it must see.</summary>
+    /// <summary>Whether its key names no database. Its contexts then show which earlier calls it must see.</summary>
     public bool BeginsWithoutDatabase { get; init; }
 
     /// <summary>Whether a request would replace the last call, whose response may still be on its way.</summary>

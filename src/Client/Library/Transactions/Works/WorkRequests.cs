@@ -34,7 +34,7 @@ internal static class WorkRequests
             + "DiagnosticsHandler: use .NET 10, or upgrade GrainKeeper")
         : 0;
 
-    /// <summary>Notes that a work begins. Any listener slows all requests, so there is none without a work.</summary>
+    /// <summary>Notes that a work begins. Any listener slows all requests, so it runs only during works.</summary>
     /// <inheritdoc cref="RequireSupport"/>
     public static void Listen()
     {

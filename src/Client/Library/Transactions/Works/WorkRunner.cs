@@ -87,7 +87,7 @@ internal abstract class WorkRunner<T>
             case TransactionOutcome.Aborted aborted:
                 throw transaction.ErrorOf(aborted);
 
-            // The caller of an endpoint cannot tell this from a failure, which it would repeat.
+            // The caller of an endpoint would take this for a failure, and repeat its request.
             case TransactionOutcome.InDoubt when transaction.Enlisted is { Outcome: Decision.Commit } commit
                 && (commit.IsOnlyServiceLate || transaction.Role is BuilderRole.Endpoint):
                 commit.Logger?.LogWarning(
