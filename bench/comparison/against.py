@@ -74,10 +74,13 @@ def check_out(setting, commit):
     return directory
 
 
+def build_other(setting, commit):
+    build(dataclasses.replace(setting, other=check_out(setting, commit)))
+
+
 def compare(setting, commit, blocks, wanted, results=None, release=None):
     """Returns a table. Bold rows have lost more than the tolerance. With a `release`, adds the gains to `results`."""
-    own = dataclasses.replace(setting, missing=[side for side in SIDE_NAMES if side != OURS],
-                              gains=bool(results))
+    own = dataclasses.replace(setting, missing=[side for side in SIDE_NAMES if side != OURS])
     with tempfile.TemporaryDirectory(prefix='gk-bench-', dir=os.path.dirname(own.directory)) as directory:
         other = dataclasses.replace(own, other=check_out(own, commit), base=own.base + 300, directory=directory)
         if results and not run(['git', '-C', other.checkout, 'rev-parse', 'HEAD'], 30).startswith(COMMITS[release]):

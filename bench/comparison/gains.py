@@ -1,7 +1,7 @@
 """The goals against earlier releases. `--gains` measures them, and stores their figures."""
 from dataclasses import dataclass
 
-COMMITS = {'0.10.0': '6bb95b56', '0.9.0': '6e13b3ec'}
+COMMITS = {'0.11.0': '1afc71ad', '0.10.0': '6bb95b56', '0.9.0': '6e13b3ec'}
 NOTES = {release: f'Compared with {release}' for release in COMMITS}
 RATE, CPU, LATENCY = 'ops_s', 'server_cpu_us_per_op', 'p50_us'
 
@@ -26,6 +26,11 @@ def gains_of(release):
 
 
 GAINS = (
+    Gain('tx-far-services', 'three services with the attribute on the slower network, 1 client', RATE, 1.25, '0.11.0'),
+    Gain('tx-far-services-16', 'the same with 16 clients', RATE, 1.25, '0.11.0'),
+    Gain('tx-services-1', 'three services on loopback, 1 client', RATE, 1, '0.11.0'),
+    Gain('tx-services-16', 'the same with 16 clients', RATE, 1.15, '0.11.0'),
+    Gain('tx-own', 'own connections, 16 clients', RATE, 0.95, '0.11.0'),
     Gain('tx-far-services', 'three services with the attribute on the slower network, 1 client', RATE, 1.25, '0.10.0'),
     Gain('tx-awaited', "2PC that awaits the session's tree, 16 clients", RATE, 1.8),
     Gain('tx-mixed', 'the same if every other client awaits it', RATE, 1),

@@ -10,15 +10,15 @@ from .process import StepFailed, run
 class Postgres:
     """A context manager that stops the server and removes its data on exit. It flushes each commit."""
 
-    def __init__(self, setting, flush_us=0, relay=None):
+    def __init__(self, setting, flush_us=0, relay=None, prepares=True):
         """With `flush_us`, the data is in memory, and each flush takes that time. Clients use the port `relay`."""
         found = sorted(glob.glob('/usr/lib/postgresql/*/bin/pg_ctl'))
         if not found:
             raise StepFailed("this row needs Debian's package postgresql")
-        self._programs, self._port = os.path.dirname(found[-1]), setting.base + 90
+        self._programs, self._port = os.path.dirname(found[-1]), setting.base + (90 if prepares else 94)
         self._parent, self._directory = os.path.dirname(setting.directory), ''
         self._flush_us, self._tools, self._library = flush_us, setting.tools, ''
-        self.relay = relay
+        self.relay, self._prepared = relay, 600 if prepares else 0
         self.connection = f'Host=127.0.0.1;Port={relay or self._port};Username=bench;Database=postgres'
 
     def __enter__(self):
@@ -30,7 +30,7 @@ class Postgres:
                 shutil.chown(self._directory, 'postgres')
             self._run('initdb', '-D', self._directory, '--no-sync', '--auth=trust', '--username=bench')
             options = (f'-p {self._port} -k {self._directory} -c listen_addresses=127.0.0.1 '
-                       '-c max_connections=300 -c max_prepared_transactions=600')
+                       f'-c max_connections=300 -c max_prepared_transactions={self._prepared}')
             self._run('pg_ctl', '-D', self._directory, '-l', f'{self._directory}/log', '-o', options, '-w', 'start',
                       env=self._slow_down() if self._flush_us else None)
             if self._flush_us:

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 TREES, DATABASES, GRAINS = 'Transactions over trees', 'Transactions over own connections', 'Transactions over grains'
 CLUSTER, SERVICES = 'Transactions over a separate cluster', 'Transactions across services'
 CARTS, FAR_SERVICES = 'Carts', 'Services on a slower network'
+WORKS, FAR_WORKS = 'Works with one database', 'Works on a slower network'
 
 
 @dataclass(frozen=True)
@@ -15,6 +16,15 @@ class Ratio:
     base: str
     goal: float | None
     note: str
+
+
+def _works(prefix, note, where):
+    for name, title, load, base, goal in (
+            ('run', '`RunAsync` with one database ÷ its plain transaction', 'run', 'local', 0.75),
+            ('begins', '`Begins` with one database ÷ its plain transaction', 'begins', 'endpoint', 0.75),
+            ('last', 'a grain with the last database ÷ with a prepared one', 'last-grain', 'grain', 0.9)):
+        yield Ratio(f'{prefix}-{name}-1', f'{title}{where}, 1 client', f'{load}-1', f'{base}-1', goal, note)
+        yield Ratio(f'{prefix}-{name}-16', 'the same with 16 clients', f'{load}-16', f'{base}-16', goal, note)
 
 
 RATIOS = {ratio.name: ratio for ratio in (
@@ -48,6 +58,9 @@ RATIOS = {ratio.name: ratio for ratio in (
     Ratio('tx-services-local-16', 'the same with 16 clients', 'services-16', 'unsafe-16', None, SERVICES),
     Ratio('tx-far-services', 'three services with the attribute on the slower network ÷ plain local commits, 1 client',
           'attributes-1', 'unsafe-1', None, FAR_SERVICES),
+    Ratio('tx-far-services-16', 'the same with 16 clients', 'attributes-16', 'unsafe-16', None, FAR_SERVICES),
+    *_works('tx-work', WORKS, ''),
+    *_works('tx-work-far', FAR_WORKS, ' on the slower network'),
     Ratio('tx-carts', 'orders with three calls to one service, 128 callers ÷ 32 callers',
           'carts-128', 'carts-32', 0.8, CARTS),
     Ratio('tx-carts-continued', 'the same with `Continues`', 'continued-carts-128', 'continued-carts-32', 0.8, CARTS),

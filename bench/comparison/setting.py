@@ -15,7 +15,8 @@ class Setting:
     steady_minutes: int = 10
     builds: bool = True
     other: str | None = None  # another checkout, whose servers and clients are measured instead
-    gains: bool = False  # the other checkout is a release of gains.py
+    seconds: float | None = None  # replaces the duration of each figure of transactions
+    warmup: float | None = None  # replaces the duration for which a group of those rows warms up
 
     @property
     def checkout(self):

@@ -41,8 +41,8 @@ def build(setting):
     os.makedirs(setting.tools, exist_ok=True)
     run(['make', '-s', '-C', os.path.join(setting.root, 'bench', 'load'), f'OUT={setting.tools}'], 120)
     follows = f'-p:CustomAfterMicrosoftCommonTargets={setting.root}/bench/comparison/follow.targets'
-    _build(setting, f'{setting.checkout}/bench/GrainKeeper.Benchmarks',
-           *([follows] if setting.other and setting.gains else []))
+    project = f'{setting.checkout}/bench/GrainKeeper.Benchmarks'
+    _build(setting, project, *([] if os.path.exists(f'{project}/Ratios/CheckoutStore.cs') else [follows]))
 
 
 def build_service(setting):
@@ -54,4 +54,6 @@ def build_service(setting):
 
 def _build(setting, project, *options):
     if setting.builds:
-        run(['dotnet', 'build', project, '-c', 'Release', '-v', 'q', '--disable-build-servers', *options], 1200)
+        # Analyzers and the machine code of gk take much of a build, and change no figure.
+        run(['dotnet', 'build', project, '-c', 'Release', '-v', 'q', '--disable-build-servers',
+             '-p:RunAnalyzers=false', '-p:CompileGkAhead=false', *options], 1200)

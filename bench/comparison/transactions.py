@@ -13,13 +13,13 @@ from .block import Block, Recorder
 from .ensemble import Ensemble, server_facts
 from .postgres import Postgres
 from .process import StepFailed, run, started
-from .ratios import CARTS, CLUSTER, DATABASES, FAR_SERVICES, GRAINS, RATIOS, SERVICES, TREES
+from .ratios import CARTS, CLUSTER, DATABASES, FAR_SERVICES, FAR_WORKS, GRAINS, RATIOS, SERVICES, TREES, WORKS
 from .rows import OURS, ROWS
 from .service import FLUSH_US, RELAY_OFFSET, SQL_RELAY, slow_down
 from .summary import is_met, median
 
 ADMINISTRATOR = {'SUPER_DIGEST': 'super:cL126Z+IU/oqNpdKfBqjqSGtCms='}
-HTTP_RELAYS = 60
+HTTP_RELAYS, STOCK_RELAY = 60, 94 - RELAY_OFFSET
 
 # The server's runtime configuration, for the benchmark program when it is a server with grains.
 SERVER_RUNTIME = {'DOTNET_gcServer': '1', 'DOTNET_ThreadPool_UnfairSemaphoreSpinLimit': '0',
@@ -32,10 +32,11 @@ def places_of(ensemble, postgres=None, servers=None):
     return ['--servers', gateways, '--pids', ensemble.pid_list(), *database]
 
 
-def client_of(program, ensemble, postgres):
+def client_of(program, ensemble, postgres, stock=None):
     """Returns the command of `bench ratios`. On the slower network, its services call each other through relays."""
     relays = [f'GK_BENCH_RELAYS={ensemble.base + HTTP_RELAYS}', f'RELAY_OFFSET={RELAY_OFFSET}']
-    return ['env', *(relays if postgres and postgres.relay else []), 'dotnet', program, 'ratios']
+    last = [f'GK_BENCH_STOCK={stock.connection}'] if stock else []
+    return ['env', *(relays if postgres and postgres.relay else []), *last, 'dotnet', program, 'ratios']
 
 
 def follower_of(ensemble):
@@ -45,12 +46,12 @@ def follower_of(ensemble):
     raise StepFailed('no server of the ensemble is a follower')
 
 
-def run_loads(setting, ensemble, loads, rounds, seconds, warmup, postgres=None):
+def run_loads(setting, ensemble, loads, rounds, seconds, warmup, postgres=None, stock=None):
     """Runs loads in turn. Returns their figures by load and round, and the command."""
     options = ['--loads', ','.join(loads), '--rounds', rounds, '--seconds', seconds, '--warmup', warmup]
     places = places_of(ensemble, postgres)
     timeout = 120 + len(loads) * (warmup + rounds * (seconds + 2))
-    client = client_of(setting.benchmarks, ensemble, postgres)
+    client = client_of(setting.benchmarks, ensemble, postgres, stock)
     lines = map(json.loads, run([*client, *options, *places], timeout).splitlines())
     command = f'bench ratios {" ".join(map(str, options))}'
     return {(line.pop('load'), line.pop('round')): line for line in lines}, command
@@ -75,19 +76,23 @@ def waiting_client(program, places, loads, seconds, warmup):
 
 def warmup_of(setting, loads):
     """The seconds of each load until the servers have compiled their code, most of which the loads share."""
-    return round(setting.scale(30 + 20 * len(loads), 6) / len(loads), 1)
+    return round((setting.warmup or setting.scale(30 + 20 * len(loads), 6)) / len(loads), 1)
 
 
 @contextlib.contextmanager
 def servers_of(setting, group):
-    """Starts the ensemble of a group of rows, and PostgreSQL if they need it."""
+    """Starts the ensemble of a group of rows, and PostgreSQL with and without prepare if they need it."""
     with contextlib.ExitStack() as stack:
-        env, postgres = ADMINISTRATOR, None
-        if group == FAR_SERVICES:
+        env, postgres, stock = ADMINISTRATOR, None, None
+        if group in (WORKS, FAR_WORKS):
+            far = (FLUSH_US, setting.base + STOCK_RELAY) if group == FAR_WORKS else ()
+            stock = stack.enter_context(Postgres(setting, *far, prepares=False))
+        if group in (FAR_SERVICES, FAR_WORKS):
             postgres = stack.enter_context(Postgres(setting, FLUSH_US, relay=setting.base + SQL_RELAY))
             switch = pathlib.Path(setting.directory, 'always-slow')
             switch.touch()
-            setting, slow = slow_down(stack, setting, switch, *(setting.base + HTTP_RELAYS + i for i in (1, 2)))
+            relays = (setting.base + port for port in (HTTP_RELAYS + 1, HTTP_RELAYS + 2, STOCK_RELAY))
+            setting, slow = slow_down(stack, setting, switch, *relays)
             env = {**env, **slow}
         elif group != TREES:
             postgres = stack.enter_context(Postgres(setting))
@@ -97,7 +102,7 @@ def servers_of(setting, group):
             env = {**env, **SERVER_RUNTIME, 'GK_PROGRAM': setting.benchmarks.removesuffix('.dll'),
                    'GK_BENCH_STORAGE': f'{postgres.connection};Max Auto Prepare=4;Maximum Pool Size=32'}
         with Ensemble(setting, OURS, 3, env=env) as ensemble:
-            yield ensemble, postgres
+            yield ensemble, postgres, stock
 
 
 class RatiosBlock(Block):
@@ -106,7 +111,7 @@ class RatiosBlock(Block):
 
     def measure(self, setting, results, wanted):
         recorders = [Recorder(results, setting, OURS, number, wanted) for number in range(setting.rounds_of(5))]
-        for group in (TREES, DATABASES, GRAINS, CLUSTER, SERVICES, FAR_SERVICES, CARTS):
+        for group in (TREES, DATABASES, GRAINS, CLUSTER, SERVICES, FAR_SERVICES, WORKS, FAR_WORKS, CARTS):
             ratios = [r for r in RATIOS.values() if r.note == group and recorders[-1].needs(r.name)]
             try:
                 if ratios and isinstance(results, TurnResults):
@@ -120,24 +125,18 @@ class RatiosBlock(Block):
     @staticmethod
     def _take_turns(setting, group, ratios, recorders):
         """Measures one figure at a time, so that the other commit can be measured in between."""
-        def measure(load):
-            found, command = run_loads(setting, ensemble, [load], 1, setting.scale(5, 1), setting.scale(8, 1), postgres)
-            return found[load, 0], command
-
         loads = list(dict.fromkeys(ratio.load for ratio in ratios))
-        with servers_of(setting, group) as (ensemble, postgres), contextlib.ExitStack() as stack:
-            seconds, warmup = setting.scale(2, 1), warmup_of(setting, loads)
+        with servers_of(setting, group) as (ensemble, postgres, stock), contextlib.ExitStack() as stack:
+            seconds, warmup = setting.seconds or setting.scale(2, 1), warmup_of(setting, loads)
             if group == TREES:
                 # Only the client of this checkout has all loads.
                 program = client_of(dataclasses.replace(setting, other=None).benchmarks, ensemble, postgres)
                 measure = stack.enter_context(waiting_client(program, places_of(ensemble), loads, seconds, warmup / 2))
-            elif setting.gains:
+            else:
                 # A session keeps its server, so a random one would favor one version in all rounds.
                 places = places_of(ensemble, postgres, [follower_of(ensemble)])
-                program = client_of(setting.benchmarks, ensemble, postgres)
+                program = client_of(setting.benchmarks, ensemble, postgres, stock)
                 measure = stack.enter_context(waiting_client(program, places, loads, seconds, warmup))
-            else:
-                run_loads(setting, ensemble, loads, 0, 0, warmup, postgres)
             for recorder in recorders:
                 recorder.version = ensemble.version
                 for ratio in ratios:
@@ -153,8 +152,9 @@ class RatiosBlock(Block):
         if group == CARTS:
             # Only orders that begin and end in the measured time count, and one of 128 takes about a second.
             warmup, seconds = warmup / 2, setting.scale(20, 5)
-        with servers_of(setting, group) as (ensemble, postgres):
-            found, command = run_loads(setting, ensemble, loads, len(recorders), seconds, warmup, postgres)
+        seconds = setting.seconds or seconds
+        with servers_of(setting, group) as (ensemble, postgres, stock):
+            found, command = run_loads(setting, ensemble, loads, len(recorders), seconds, warmup, postgres, stock)
         for number, recorder in enumerate(recorders):
             recorder.version = ensemble.version
             for ratio in ratios:

@@ -17,6 +17,7 @@ namespace GrainKeeper.Benchmarks.Ratios;
 /// Three web services, each a process with its own database. Clients send orders to the first, which changes a row in
 /// each database: by calls in a transaction, on its own three connections, or by calls with local commits.
 /// With attributes, all three use EF Core. A cart calls only the second service, once for each of its lines.
+/// The first also has endpoints that call nobody: one with <c>Begins</c>, and one with a transaction of EF Core.
 /// </summary>
 internal sealed class CheckoutServices(ConnectString servers, string postgres) : IAsyncDisposable
 {
@@ -61,6 +62,16 @@ internal sealed class CheckoutServices(ConnectString servers, string postgres) :
                 await Task.WhenAll(
                     called.Select(url => transaction.CallAsync(() => PostAsync(http, $"{url}/joined/{row}"), token)));
             }));
+#if !EARLIER_RELEASE
+        app.MapPost("/begins/{row}", (CheckoutStore store, int row) => store.ChangeAsync(row))
+            .JoinTransaction<CheckoutStore>(new() { Begins = true });
+#endif
+        app.MapPost("/endpoint/{row}", async (CheckoutStore store, int row) =>
+        {
+            await using var transaction = await store.Database.BeginTransactionAsync();
+            await store.ChangeAsync(row);
+            await transaction.CommitAsync();
+        });
         app.MapPost("/enlisted/{row}", async (int row) =>
         {
             await using var stock = sources[Databases[1]].CreateConnection();

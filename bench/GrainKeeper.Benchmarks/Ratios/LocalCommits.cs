@@ -1,5 +1,6 @@
 using GrainKeeper.Client;
 using GrainKeeper.Client.Recipes;
+using GrainKeeper.Client.Transactions;
 using Npgsql;
 
 namespace GrainKeeper.Benchmarks.Ratios;
@@ -29,10 +30,19 @@ internal sealed class LocalCommits(ConnectString servers, string postgres) : IAs
         {
             await using var connection = await _source.OpenConnectionAsync(stop);
             await using var transaction = await connection.BeginTransactionAsync(stop);
-            await using var update = new NpgsqlCommand("update counters set n = n + 1 where id = $1", connection);
-            update.Parameters.AddWithValue(client);
-            await update.ExecuteNonQueryAsync(stop);
+            await UpdateAsync(connection, client, stop);
             await (holdings[client]?.CommitAsync(transaction, stop) ?? transaction.CommitAsync(stop));
+        };
+    }
+
+    /// <summary>Returns the same update as a work of <c>RunAsync</c>.</summary>
+    public async Task<Func<int, CancellationToken, Task>> CreateWorkAsync(int clients, CancellationToken token)
+    {
+        await CreateAsync(guards: false, clients, token);
+        return async (client, stop) =>
+        {
+            await using var connection = await _source.OpenConnectionAsync(stop);
+            await _client.Transactions.RunAsync(connection, (_, end) => UpdateAsync(connection, client, end), stop);
         };
     }
 
@@ -40,5 +50,12 @@ internal sealed class LocalCommits(ConnectString servers, string postgres) : IAs
     {
         await _client.DisposeAsync();
         await _source.DisposeAsync();
+    }
+
+    private static async Task UpdateAsync(NpgsqlConnection connection, int row, CancellationToken token)
+    {
+        await using var update = new NpgsqlCommand("update counters set n = n + 1 where id = $1", connection);
+        update.Parameters.AddWithValue(row);
+        await update.ExecuteNonQueryAsync(token);
     }
 }

@@ -20,7 +20,6 @@ namespace GrainKeeper.Benchmarks.Ratios;
 /// </summary>
 internal sealed class OutboxTransfers(ConnectString servers, string postgres, bool isAtomic) : IAsyncDisposable
 {
-    private const int Silos = 3;
     private const int PairsOfClient = 16;
     private readonly NpgsqlDataSource _source = NpgsqlDataSource.Create(postgres);
     private readonly NpgsqlDataSource _states = NpgsqlDataSource.Create(postgres + ";Max Auto Prepare=4");
@@ -29,6 +28,11 @@ internal sealed class OutboxTransfers(ConnectString servers, string postgres, bo
 
     /// <summary>Whether all transfers go to one grain.</summary>
     public bool IsHot { get; init; }
+
+    /// <summary>Whether a transfer changes only one grain, in a cluster of one silo.</summary>
+    public bool HasOneGrain { get; init; }
+
+    private int Silos => HasOneGrain ? 1 : 3;
 
     public async Task<Operation> StartAsync(int clients, CancellationToken token)
     {
@@ -124,7 +128,10 @@ internal sealed class OutboxTransfers(ConnectString servers, string postgres, bo
     private async Task MoveAsync(int pair)
     {
         await Get<IGrainFactory>().GetGrain<IOrleansAccountGrain>($"{_service}-{pair}a").Add(-1);
-        await Get<IGrainFactory>().GetGrain<IOrleansAccountGrain>($"{_service}-{(IsHot ? 0 : pair)}b").Add(1);
+        if (!HasOneGrain)
+        {
+            await Get<IGrainFactory>().GetGrain<IOrleansAccountGrain>($"{_service}-{(IsHot ? 0 : pair)}b").Add(1);
+        }
     }
 
     private T Get<T>()

@@ -17,7 +17,8 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
 {
     public const string Kinds = "set, 2pc, 3pc, paxos, awaited, mixed, pausing, contended, refused; "
         + "with --postgres bare, own, scope, local, guarded, outbox, dual, "
-        + "hot-outbox, services, attributes, enlisted, unsafe, carts, continued-carts; "
+        + "hot-outbox, services, attributes, enlisted, unsafe, carts, continued-carts, run, begins, endpoint, grain; "
+        + "last-grain if GK_BENCH_STOCK connects to a PostgreSQL without prepared transactions; "
         + "on servers that were started with 'serve' new-grains, old-grains, orleans, eight-grains, eight-orleans, "
         + "hot-grains, hot-orleans";
 
@@ -54,7 +55,14 @@ internal sealed class RatioLoads(ConnectString servers, string? postgres) : IAsy
             await StartClusterAsync(new(servers, postgres, isAtomic: kind == "outbox"), clients, token),
         "hot-outbox" when postgres is not null =>
             await StartClusterAsync(new(servers, postgres, isAtomic: true) { IsHot = true }, clients, token),
-        "services" or "attributes" or "enlisted" or "unsafe" or "carts" or "continued-carts"
+#if !EARLIER_RELEASE
+        "run" when postgres is not null => await (_local ??= new(servers, postgres)).CreateWorkAsync(clients, token),
+        "grain" when postgres is not null =>
+            await StartClusterAsync(new(servers, postgres, isAtomic: true) { HasOneGrain = true }, clients, token),
+        "last-grain" when Environment.GetEnvironmentVariable("GK_BENCH_STOCK") is { } stock =>
+            await StartClusterAsync(new(servers, stock, isAtomic: true) { HasOneGrain = true }, clients, token),
+#endif
+        "services" or "attributes" or "enlisted" or "unsafe" or "carts" or "continued-carts" or "begins" or "endpoint"
             when postgres is not null => await (_checkout ??= new(servers, postgres)).CreateAsync(kind),
         "new-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.NewPrefix, clients),
         "old-grains" => Transfers.ByGrainKeeper(_transactions, AccountGrain.OldPrefix, clients),
