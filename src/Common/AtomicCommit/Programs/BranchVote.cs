@@ -22,6 +22,9 @@ internal sealed record BranchVote(string Record, byte[] Committed)
     /// <summary>The <see cref="CallRequest.Number"/> of the request that has received it, or 0.</summary>
     public int Request { get; init; }
 
+    /// <summary>The first and the last request during which it may have run; null if that is its own.</summary>
+    public (int First, int Last)? During { get; init; }
+
     /// <summary>Whether a caller may write the content of a vote. A barrier could delay any lock.</summary>
     public static bool MayWrite(EnlistedTransactionRecord content, string caller) =>
         content.Caller == caller && content.Barriers is null;
@@ -44,9 +47,11 @@ internal sealed record BranchVote(string Record, byte[] Committed)
         };
 
     /// <summary>Returns the <see cref="OpenCall.Key"/> of each database of a prepared branch.</summary>
-    public IEnumerable<(string Key, bool Follows)> FindUses() => EnlistedTransactionRecord.Decode(Committed) is { } own
-        ? own.Databases.Where(d => !d.IsOfGrains).Select(d => (OpenCall.KeyOf(own.Program, d.Id), own.Follows))
-        : [];
+    public IEnumerable<(string Key, bool Follows, bool IsRead)> FindUses() =>
+        EnlistedTransactionRecord.Decode(Committed) is { } own
+            ? own.Databases.Where(d => !d.IsOfGrains)
+                .Select(d => (OpenCall.KeyOf(own.Program, d.Id), own.Follows, own.Read?.Contains(d.Id) == true))
+            : [];
 
     public override string ToString() => Call is { } call
         ? FormattableString.Invariant($"{Record}~{call.Number}~{call.Key}")

@@ -24,6 +24,23 @@ internal sealed class SecondCalls(bool isIndependent)
     /// <summary>The keys that its response reports, because the caller's next request cannot continue them.</summary>
     public IEnumerable<string> Separate => _used.Where(use => use.Value is null).Select(use => use.Key);
 
+    /// <summary>Returns the <see cref="EnlistedTransactionRecord.Read"/> of a prepared transaction.</summary>
+    /// <param name="record">Its record. The calls of an open branch have already reported their keys.</param>
+    /// <param name="participants">Its participants.</param>
+    /// <param name="readers">The positions of those that have only read.</param>
+    public static string[]? FindRead(
+        EnlistedTransactionRecord record, IReadOnlyList<CommitParticipant> participants, IReadOnlyList<int> readers)
+    {
+        if (readers is [] || record.Caller is null || record.Continues)
+        {
+            return null;
+        }
+
+        var others = participants.Where((_, index) => !readers.Contains(index)).Select(each => each.DatabaseId);
+        string[] read = [.. readers.Select(index => participants[index].DatabaseId).Except(others)];
+        return read is [] ? null : read;
+    }
+
     /// <summary>Precedes each work.</summary>
     /// <param name="request">Null if the caller does not describe its requests, or the work has none.</param>
     /// <param name="around">Those of another branch of the same caller, in whose work this one runs; or null.</param>
@@ -50,6 +67,15 @@ internal sealed class SecondCalls(bool isIndependent)
 
         _used[key] = null;
         return null;
+    }
+
+    /// <summary>Forgets the databases that a prepared branch has only read, so its response omits their keys.</summary>
+    public void ForgetRead(IEnumerable<string> keys)
+    {
+        foreach (var key in keys)
+        {
+            _used.TryRemove(key, out _);
+        }
     }
 
     /// <summary>Notes that a call of an open branch uses a database. Returns why it must not, or null.</summary>

@@ -44,8 +44,11 @@ internal sealed class VoteLedger
     public VoteRefusal? ReceiveWithoutKeys(CallVotes call, IReadOnlyList<BranchVote> votes, CallRequest request)
     {
         var uses = votes.SelectMany(vote => vote.FindUses()).ToList();
+
+        // A callback may have made further calls before it has sent its token.
+        BranchVote[] timed = [.. votes.Select(vote => vote with { During = (request.Number, Calls.Requests) })];
         return uses.TrueForAll(use => request.AdmitsSeparate(use.Key, use.Follows))
-            ? Receive(call, votes, uses.Select(use => use.Key))
+            ? Receive(call, timed, uses.Where(use => !use.IsRead).Select(use => use.Key))
             : Refuse(votes, VoteRefusal.Unseen);
     }
 
@@ -123,7 +126,8 @@ internal sealed class VoteLedger
 
     /// <summary>
     /// At the commit: whether two requests that count have used one database of one service in separate branches,
-    /// although both must see the other. Their headers miss that if they overlap, or if a proxy drops one.
+    /// although both must see the other. Their headers miss that if they overlap, or if a proxy drops one. A request
+    /// that has only read does not concern later ones.
     /// </summary>
     /// <param name="ownKeys">The keys of the caller's own connections, which count as one more request.</param>
     public bool HasUnseenCall(IEnumerable<string> ownKeys)
@@ -146,7 +150,9 @@ internal sealed class VoteLedger
 
         // The open branch has compared the calls below it with each other, so here they count as one request.
         var request = OwnRequest - 1 - _counted.Count;
-        _counted.AddRange(votes.Select(vote => vote with { Request = request }));
+        var calls = _countedCalls.Where(call => call.Record == votes[0].Record).Select(call => call.Request).ToList();
+        var during = calls is [] ? (OwnRequest, int.MaxValue) : (calls.Min(), calls.Max());
+        _counted.AddRange(votes.Select(vote => vote with { Request = request, During = during }));
         return votes.Count > 1 && HasConflict() ? VoteRefusal.Unseen : null;
     }
 
@@ -164,13 +170,12 @@ internal sealed class VoteLedger
     private bool HasConflict()
     {
         var prepared = _counted.Where(vote => !Calls.Known.Contains(vote.Record)).SelectMany(vote => vote.FindUses()
-            .Where(use => use.Follows).Select(use => (use.Key, vote.Request, IsOpen: false)));
-        var open = _countedCalls.Select(vote => (vote.Call!.Key, vote.Request, IsOpen: true));
+            .Where(use => use.Follows).Select(use => new Use(use.Key, vote.Request, vote.During, use.IsRead)));
+        var open = _countedCalls.Select(vote => new Use(vote.Call!.Key, vote.Request, IsOpen: true));
 
         // The calls of an open branch see each other.
-        return _ownKeys.Select(key => (Key: key, Request: OwnRequest, IsOpen: false)).Concat(prepared).Concat(open)
-            .GroupBy(use => use.Key)
-            .Any(uses => uses.Any(use => !use.IsOpen) && uses.Any(use => use.Request != uses.First().Request));
+        return _ownKeys.Select(key => new Use(key, OwnRequest)).Concat(prepared).Concat(open).GroupBy(use => use.Key)
+            .Any(uses => uses.Any(use => !use.IsOpen && uses.Any(use.ConflictsWith)));
     }
 
     private VoteRefusal? Add(CallVotes call, IReadOnlyList<BranchVote> votes)
@@ -193,6 +198,17 @@ internal sealed class VoteLedger
     {
         Drop(votes);
         return refusal;
+    }
+
+    /// <summary>The use of a service's database by a request. See <see cref="BranchVote.During"/>.</summary>
+    private sealed record Use(
+        string Key, int Request, (int First, int Last)? During = null, bool IsRead = false, bool IsOpen = false)
+    {
+        public bool ConflictsWith(Use other) =>
+            Request != other.Request && !ReadsBefore(other) && !other.ReadsBefore(this);
+
+        private bool ReadsBefore(Use other) =>
+            IsRead && (other.IsRead || (During?.Last ?? Request) < (other.During?.First ?? other.Request));
     }
 }
 

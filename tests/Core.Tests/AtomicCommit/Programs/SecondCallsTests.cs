@@ -49,6 +49,32 @@ public sealed class SecondCallsTests
         Assert.Empty(uses.Separate);
     }
 
+    [Theory]
+    [InlineData("caller", false, new[] { 0, 1, 2 }, new[] { "a", "b" })]
+    [InlineData("caller", false, new[] { 0, 2 }, new[] { "b" })]
+    [InlineData("caller", false, new[] { 1 }, null)]
+    [InlineData("caller", true, new[] { 0, 1, 2 }, null)]
+    [InlineData(null, false, new[] { 0, 1, 2 }, null)]
+    public void Database_is_read_if_all_connections_of_a_separate_branch_have_only_read_it(
+        string? caller, bool continues, int[] readers, string[]? read)
+    {
+        CommitParticipant[] participants = [new("a", false), new("a", false), new("b", false)];
+
+        Assert.Equal(
+            read, SecondCalls.FindRead(new() { Caller = caller, Continues = continues }, participants, readers));
+    }
+
+    [Fact]
+    public void Response_omits_the_databases_that_the_branch_has_only_read()
+    {
+        var uses = new SecondCalls(false);
+        Assert.Null(uses.Use("read", false) ?? uses.Use("changed", false));
+
+        uses.ForgetRead(["read"]);
+
+        Assert.Equal(["changed"], uses.Separate);
+    }
+
     [Fact]
     public void Its_calls_must_avoid_its_databases_and_those_of_its_callers_and_of_the_branches_beside_it()
     {

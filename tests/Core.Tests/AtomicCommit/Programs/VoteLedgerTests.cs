@@ -181,7 +181,8 @@ public sealed class VoteLedgerTests
     }
 
     /// <summary>Returns the vote of a new request: RECORD, or RECORD~CALL of an open branch.</summary>
-    // Semicolons separate requests. A branch is SERVICE/DATABASE, with ! if it is independent, or ~ if it is open.
+    // Semicolons separate requests. A branch is SERVICE/DATABASE, with ! if it is independent, or ~ if it is open,
+    // or ? if it has only read.
     [Theory]
     [InlineData("stock/1;stock/1", "", true)]
     [InlineData("front/2,stock/1;back/3,stock/1", "", true)]
@@ -193,6 +194,13 @@ public sealed class VoteLedgerTests
     [InlineData("stock/1;stock/2;billing/1", "shop/1", false)]
     [InlineData("stock/1~;stock/1~", "shop/1", false)]
     [InlineData("stock/1!", "stock/1", false)]
+    [InlineData("stock/1?;stock/1?;stock/1", "", false)]
+    [InlineData("stock/1?;stock/1~", "", false)]
+    [InlineData("stock/1;stock/1?", "", true)]
+    [InlineData("stock/1~;stock/1?", "", true)]
+    [InlineData("stock/1?;stock/1;stock/1?", "", true)]
+    [InlineData("stock/1?,stock/1;stock/1", "", true)]
+    [InlineData("stock/1?", "stock/1", true)]
     [InlineData("stock/orleans:a;stock/orleans:a", "", false)]
     public void Two_requests_must_not_use_a_database_of_one_service_unseen(string requests, string own, bool isUnseen)
     {
@@ -224,16 +232,66 @@ public sealed class VoteLedgerTests
         Assert.Equal(isUnseen ? VoteRefusal.Unseen : null, refusal);
     }
 
+    [Theory]
+    [InlineData("stock/1?;cart/1~", "stock/1", false)]
+    [InlineData("cart/1~;stock/1", "stock/1?", false)]
+    [InlineData("cart/1~;stock/1?;cart/1~", "stock/1?", false)]
+    [InlineData("stock/1;cart/1~", "stock/1?", true)]
+    [InlineData("cart/1~;stock/1?", "stock/1", true)]
+    [InlineData("cart/1~;stock/1;cart/1~", "stock/1?", true)]
+    [InlineData("cart/1~;stock/1?;cart/1~", "stock/1", true)]
+    public void Call_below_an_open_branch_may_have_run_in_any_of_its_calls(string requests, string below, bool isUnseen)
+    {
+        foreach (var (index, use) in requests.Split(';').Index())
+        {
+            var call = _ledger.Begin(null)!;
+            Assert.Equal((null, null), (_ledger.Receive(call, [VoteOf(use, index + 1)], []), _ledger.Return(call)));
+        }
+
+        var refusal = _ledger.CountPrepared([VoteOf("cart/1", 0) with { Record = "open" }, VoteOf(below, 0)]);
+
+        Assert.Equal(isUnseen ? VoteRefusal.Unseen : null, refusal);
+    }
+
+    [Theory]
+    [InlineData("stock/1?", "stock/1?", true)]
+    [InlineData("stock/1?", "stock/1", true)]
+    [InlineData("stock/1", "stock/1?", false)]
+    public void Without_keys_a_read_is_checked_but_does_not_block_a_later_call(string first, string second, bool counts)
+    {
+        Assert.Null(ReceiveWithoutKeys(first, _ledger.Calls.Begin(0)));
+
+        Assert.Equal(counts ? null : VoteRefusal.Unseen, ReceiveWithoutKeys(second, _ledger.Calls.Begin(0)));
+        Assert.False(_ledger.HasUnseenCall([]));
+    }
+
+    [Fact]
+    public void Without_keys_a_read_is_not_earlier_than_the_calls_within_its_callback()
+    {
+        var outer = _ledger.Calls.Begin(0);
+
+        Assert.Null(ReceiveWithoutKeys("stock/1", _ledger.Calls.Begin(0)) ?? ReceiveWithoutKeys("stock/1?", outer));
+
+        Assert.True(_ledger.HasUnseenCall([]));
+    }
+
     private static string KeyOf(string use) => OpenCall.KeyOf(use.Split('/')[0], use.Split('/')[1]);
+
+    private VoteRefusal? ReceiveWithoutKeys(string use, CallRequest request)
+    {
+        var call = _ledger.Begin(null)!;
+        return _ledger.ReceiveWithoutKeys(call, [VoteOf(use, request.Number)], request) ?? _ledger.Return(call);
+    }
 
     private BranchVote VoteOf(string text, int request)
     {
-        var use = text.TrimEnd('!', '~');
+        var use = text.TrimEnd('!', '~', '?');
         var record = new EnlistedTransactionRecord
         {
             Program = use.Split('/')[0],
             Databases = [new("name", use.Split('/')[1])],
             Follows = !text.EndsWith('!'),
+            Read = text.EndsWith('?') ? [use.Split('/')[1]] : null,
         };
         return text.EndsWith('~')
             ? new("open", []) { Request = request, Call = new(KeyOf(use), request) }

@@ -85,6 +85,9 @@ internal interface IConnectionResource : IDatabaseResource
     /// <summary>Where only its pool could reset it: the number of statements that works have run on it.</summary>
     int Statements => 0;
 
+    /// <summary>After the prepare of a branch: whether a later transaction there would miss nothing of it.</summary>
+    bool HasOnlyRead => false;
+
     /// <summary>Whether statements wait in the driver for the next command.</summary>
     bool HasUnsent => false;
 
