@@ -21,6 +21,9 @@ public sealed partial class GrainKeeperClient
     /// <summary>The parts that this client has in the transactions of its callers.</summary>
     internal RunningBranches Branches { get; } = new();
 
+    /// <summary>Reports the commits of these parts, and waits for those of its own calls.</summary>
+    internal BranchReports BranchReports => LazyInitializer.EnsureInitialized(ref field, () => new(this));
+
     /// <summary>Reads a stat that may show later writes of the session, which therefore do not wait for it.</summary>
     internal async Task<Stat?> StatWithoutBlockingAsync(
         string path, ReadConsistency consistency = ReadConsistency.Sequential)

@@ -13,8 +13,11 @@ internal enum PeerFeature
     /// <summary>Since 0.11.0: without a secret, it derives session passwords from a key in the tree.</summary>
     SessionKeys = 256,
 
+    /// <summary>Since 0.12.0: it passes the reports of branches to their callers.</summary>
+    CommitReports = 512,
+
     /// <summary>The features of this version.</summary>
-    All = Common | SessionKeys,
+    All = Common | SessionKeys | CommitReports,
 }
 
 /// <summary>The other servers' features at one moment, and which servers prevent the use of each. Immutable.</summary>
@@ -31,6 +34,14 @@ internal sealed class PeerFeatures(params IEnumerable<PeerFeatures.Peer> peers)
     /// <summary>Returns the servers with trees that have not announced a feature, also stopped ones.</summary>
     public IEnumerable<ServerId> Lacking(PeerFeature feature) =>
         _peers.Where(p => p.HasTrees && p.Announced?.HasFlag(feature) != true).Select(p => p.Id);
+
+    /// <summary>Whether a server has announced a feature.</summary>
+    public bool Has(ServerId server, PeerFeature feature) =>
+        _peers.All(p => p.Id != server || p.Announced?.HasFlag(feature) == true);
+
+    /// <summary>Whether all connected servers that may have clients have announced a feature.</summary>
+    public bool HaveAllConnected(PeerFeature feature) =>
+        _peers.All(p => !p.IsUp || p.Role == MemberRole.Witness || p.Announced?.HasFlag(feature) == true);
 
     /// <summary>Whether a server has announced its features since this server started.</summary>
     public bool IsKnown(ServerId server) => Array.Exists(_peers, p => p.Id == server && p.Announced is not null);

@@ -379,6 +379,7 @@ internal sealed class ReplicaCore : IZabApplication
         _clients.ResumeWaitingClients(now);
         _clients.ContinueSorting();
         _standby.DeletedTrees.Continue(_listsTrees && _treesChanged, _leader, now.Monotonic);
+        _clients.Reports.Flush(_peer, _leader, effects);
         SendRequestsAndProposals(effects);
         _serverChanges.Flush(effects);
         ContinueStandby(effects);
@@ -503,6 +504,10 @@ internal sealed class ReplicaCore : IZabApplication
         if (_leader is not null && _standby.Pair.IsPaired && payload.Span is [(byte)ForwardingMessageKind.Permitted])
         {
             // A learner has offered its permission, which this leader no longer needs.
+        }
+        else if (_clients.Reports.TryReceive(payload.Span, leads: _leader is not null))
+        {
+            // The report is delivered or passed on in this step.
         }
         else if (_listsTrees && _serverChanges.Survey.TryReceive(from, payload.Span, effects))
         {
@@ -630,7 +635,7 @@ internal sealed class ReplicaCore : IZabApplication
                 _host.Addresses.Set(servers.Addresses);
                 break;
             case ReplicaInput.PeersChanged(var features):
-                _host.Peers = features;
+                _host.Peers = _clients.Reports.Peers = features;
                 break;
             case ReplicaInput.ServerListChanged(var list):
                 AdoptServerList(list, effects);

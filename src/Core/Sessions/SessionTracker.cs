@@ -59,6 +59,9 @@ internal sealed class SessionTracker(int tick)
     /// <summary>Whether a server owns sessions.</summary>
     public bool IsAnyAt(ServerId server) => _owned.ContainsKey(server);
 
+    /// <summary>Returns the server to which a session is attached; null if that is unknown.</summary>
+    public ServerId? FindOwner(long sessionId) => _sessions.GetValueOrDefault(sessionId)?.Owner;
+
     /// <summary>Begins to track a session with its full timeout.</summary>
     /// <param name="sessionId">The session.</param>
     /// <param name="timeout">Its timeout in ms.</param>

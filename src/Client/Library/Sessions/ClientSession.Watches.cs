@@ -17,6 +17,8 @@ internal sealed partial class ClientSession
     /// </summary>
     internal long FirstContender { get; private set; }
 
+    internal ReportedCommits ReportedCommits { get; } = new();
+
     /// <summary>Sets a persistent watch, and delivers events from its start position.</summary>
     internal async Task WatchAsync(PersistentWatch watch, CancellationToken token)
     {
@@ -120,6 +122,14 @@ internal sealed partial class ClientSession
     private void Notify(ref JuteReader reader, long zxid, bool withoutQuorum)
     {
         var happened = WatcherEvent.Read(ref reader);
+        if (happened.Type == CommitReport.EventType)
+        {
+            var record = Chroot.FromServer(happened.Path);
+            ReportedCommits.Add(record);
+            Watches.WakeSignals(record);
+            return;
+        }
+
         var change = new WatchEvent((WatchEventType)happened.Type, Chroot.FromServer(happened.Path), zxid)
         {
             Index = reader.Remaining == 0 ? 0 : reader.ReadInt(),

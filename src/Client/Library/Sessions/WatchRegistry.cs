@@ -58,6 +58,15 @@ internal sealed class WatchRegistry
         }
     }
 
+    /// <summary>Makes the recipes that watch the data of a node look again, although it has not changed.</summary>
+    internal void WakeSignals(string path)
+    {
+        lock (_lock)
+        {
+            Signal(ClientWatchKind.Data, path, WatchEventType.None);
+        }
+    }
+
     /// <summary>Returns all persistent watches.</summary>
     internal List<PersistentWatch> All()
     {

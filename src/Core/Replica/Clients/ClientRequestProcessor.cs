@@ -78,7 +78,11 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         _reads = new ReadProcessor(state, connections, features, options, Evidence);
         _resumption = new WatchResumption(state, recentLog, connections, options.SkipAcl);
         _history = new HistoryRequestHandler(state, connections, options.SkipAcl);
+        Reports = new CommitReportRelay(state, connections, options.SkipAcl);
     }
+
+    /// <summary>Passes on the reports of branches.</summary>
+    public CommitReportRelay Reports { get; }
 
     /// <summary>The link to the leader; null without a leader.</summary>
     public LeaderLink? Leader { get; private set; }
@@ -606,6 +610,12 @@ internal sealed class ClientRequestProcessor : ILeaderResponseHandler
         }
 
         Invariant.That(Leader is not null, "a session that can write is open without a leader");
+        if (type == OpCode.Sync && CommitReport.FromSync(body.Span) is { } report)
+        {
+            Answer(client, PendingReplyKind.Ready, xid, type, Reports.Accept(client, report));
+            return;
+        }
+
         var isConditional = ConditionalCreate.TryUnwrap(ref type, ref body);
         var pending = new PendingReply(PendingReplyKind.Leader, xid, type, Body: body)
         {

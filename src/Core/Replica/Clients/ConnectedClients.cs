@@ -36,7 +36,7 @@ internal sealed class ConnectedClients : IWatchSink
 
     /// <summary>A client with fewer bytes of events than this is never closed because of its share of <see cref="EventBytesLimit"/>.</summary>
     private const int MinEventBytesOfClient = 16 * 1024;
-    private const int StateConnected = 3;
+    public const int StateConnected = 3;
     private const long NoZxid = -1;
 
     private readonly ClientRequestLimits _limits;

@@ -265,6 +265,9 @@ internal enum ForwardingMessageKind : byte
     /// </summary>
     Copied = 9,
 
+    /// <summary>Both directions: the report of a branch. See <see cref="CommitReportRelay"/>.</summary>
+    CommitReport = 10,
+
     /// <summary>Leader of the root tree to learner: requests <see cref="LedTrees"/>. See <c>LeaderSurvey</c>.</summary>
     SurveyTrees = 32,
 

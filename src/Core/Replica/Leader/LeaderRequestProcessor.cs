@@ -224,6 +224,9 @@ internal sealed class LeaderRequestProcessor : IInternalRequestProcessor
     /// <summary>Whether a server has sessions.</summary>
     public bool HasClientsAt(ServerId server) => _sessions.IsAnyAt(server);
 
+    /// <inheritdoc cref="SessionTracker.FindOwner"/>
+    public ServerId? FindServerOf(long session) => _sessions.FindOwner(session);
+
     /// <summary>A learner is synchronized.</summary>
     public void LearnerJoined(ServerId learner) => ForwardedRequests.Add(learner);
 

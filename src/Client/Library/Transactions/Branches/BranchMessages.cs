@@ -14,6 +14,9 @@ internal sealed record CallToken(string Record, string Transaction, bool IsAwait
     private const string Wait = "wait";
     private const int MaxLength = 256;
 
+    /// <summary>In a branch: see <see cref="BranchReports.FindReceiver"/>. It is no part of the text.</summary>
+    public long? ReportsTo { get; init; }
+
     /// <summary>Returns null if the text has another form.</summary>
     public static CallToken? TryParse(string? text) =>
         text is { Length: <= MaxLength } && text.Split('/') is [var record, var transaction, .. var flags]

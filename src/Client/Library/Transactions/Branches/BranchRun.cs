@@ -29,6 +29,7 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
     private readonly CancellationTokenSource _released = new();
     private readonly Lock _lock = new();
     private volatile bool _hasCallerEnded;
+    private long? _reportsTo;
     private bool _isDisposed;
 
     /// <summary>Ends when the branch has finished, or is left to a worker. Never fails.</summary>
@@ -102,9 +103,10 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
 
     private TransactionBuilder Begin()
     {
+        var token = caller with { ReportsTo = _reportsTo };
         BuilderRole role = options.Continues
-            ? new BuilderRole.Open { Token = caller, Request = options.First }
-            : new BuilderRole.Branch(options.IsIndependent) { Token = caller, Request = options.Request?.Call };
+            ? new BuilderRole.Open { Token = token, Request = options.First }
+            : new BuilderRole.Branch(options.IsIndependent) { Token = token, Request = options.Request?.Call };
         return new(transactions, options.ToSettings(), new(caller.Transaction, [], 0, []), role)
         {
             Connections = { Unused = options.Unused, Isolation = options.IsolationLevel },
@@ -182,6 +184,7 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
                 owner = await call.GetAsync(path, watch: true).ConfigureAwait(true);
             }
 
+            _reportsTo = owner is null ? null : BranchReports.FindReceiver(owner);
             isOpen.SetResult(owner is not null);
             await (owner is null ? Task.CompletedTask : call.ChangedAsync()).ConfigureAwait(true);
         }
@@ -246,6 +249,7 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
             request?.End(transaction);
             var commit = transaction.CommitAsBranchAsync(async votes =>
             {
+                request?.NotePrepared(votes[0]);
                 prepared.SetResult(new(run, result, string.Join(',', votes)));
                 var deciding = run.WaitForDecisionAsync(votes[0].Record, end);
                 await transaction.Connections.ReturnAsync(deciding).OnPool();

@@ -1,5 +1,4 @@
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Common.AtomicCommit.Programs;
 
@@ -42,6 +41,7 @@ internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationT
     /// <summary>Begins a call within the last one of the caller's flow.</summary>
     public ServiceCall Begin(CallToken token)
     {
+        client.BranchReports.Subscribe();
         var around = Array.Find(WorkScope.Current.Calls, call => call.Calls == this)?.Votes;
         return new(this, WithLedger(own => own.Begin(around)) ?? throw EndedWithoutCall(token), token);
     }
@@ -172,25 +172,8 @@ internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationT
     public bool HasEnded(CallVotes call) => WithLedger(_ => call.HasEnded);
 
     /// <summary>After a commit: waits until the databases of all branches show it.</summary>
-    public async Task WaitUntilAppliedAsync(CancellationToken token)
-    {
-        await Task.WhenAll(Close().Select(vote => WatchAsync(RecordStore.PathOf(vote.Record)))).OnPool();
-
-        async Task WatchAsync(string path) =>
-            await RecipeCall.RunAsync(client, null, path, call => WaitAsync(call, path), token).OnPool();
-
-        static async Task WaitAsync(RecipeCall call, string path)
-        {
-            while (await call.GetAsync(path, watch: true).ConfigureAwait(true) is { } node
-                && EnlistedTransactionRecord.Decode(node.Data.Span)?.Unfinished.Any() != false)
-            {
-                if (await call.DeletedOrChangedAsync().ConfigureAwait(true))
-                {
-                    return;
-                }
-            }
-        }
-    }
+    public Task WaitUntilAppliedAsync(CancellationToken token) =>
+        Task.WhenAll(Close().Select(vote => client.BranchReports.WaitAsync(vote.Record, token)));
 
     private static ServiceCall Enter(ServiceCall call)
     {

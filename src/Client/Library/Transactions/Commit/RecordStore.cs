@@ -4,6 +4,7 @@ using System.Security.Cryptography;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Jute;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Standby;
 using GrainKeeper.Core.Jute;
@@ -69,8 +70,12 @@ internal sealed class RecordStore(IGrainKeeperClient client, EnlistedTransaction
             var id = withZxid
                 ? root.Ids.Create(earliest, unchecked((uint)NextRandom()))
                 : root.Ids.Create(NextRandom());
+            var owner = record.Caller is null ? CommitReport.Accepted : default;
             var creating = client.TryMultiAsync(
-                [new TreeOperation.Create(PathOf(id), record.Encode(), CreateMode.Persistent, root.Acl), new TreeOperation.Create($"{PathOf(id)}/{Owner}", default, CreateMode.Ephemeral, root.Acl)]);
+            [
+                new TreeOperation.Create(PathOf(id), record.Encode(), CreateMode.Persistent, root.Acl),
+                new TreeOperation.Create(OwnerOf(id), owner, CreateMode.Ephemeral, root.Acl),
+            ]);
 
             // This request runs after the multi. Its reply shows whether the parent still has the ACL and the prefix that the multi used.
             var checking = client is GrainKeeperClient own
