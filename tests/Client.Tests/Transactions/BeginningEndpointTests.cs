@@ -225,17 +225,30 @@ public sealed class BeginningEndpointTests(ShopDatabases shop, GrainKeeperTestSe
         static async Task<IResult> RefuseAsync(Cart cart) => Results.NotFound(await cart.SaveAsync("a"));
     }
 
-    [Fact]
-    public async Task Host_without_servers_answers_503_and_logs_the_setting_for_tests()
+    [Theory]
+    [InlineData("", "200", Unchanged)]
+    [InlineData("save", "200", "a=1 old=1")]
+    [InlineData("save call", Temporary, Unchanged)]
+    [InlineData("save node", Temporary, Unchanged)]
+    [InlineData("node", Temporary, Unchanged)]
+    public async Task Host_without_servers_commits_one_database_and_otherwise_logs_the_setting_for_tests(
+        string steps, string start, string lines)
     {
         await (_service = new(shop, string.Empty, StoreKind.Postgres)).StartAsync(
-            app => app.MapPost("/", () => ++_runs).JoinTransaction<CartStore>(new() { Begins = true }),
+            app => app.MapPost("/", async (Cart cart) =>
+            {
+                await (steps.Contains("save") ? cart.SaveAsync("a") : Task.CompletedTask);
+                await (steps.Contains("call") ? _service.Http.PostAsync("/called", null) : Task.CompletedTask);
+                _ = steps.Contains("node") ? Transaction.Tree("root") : null;
+            }).JoinTransaction<CartStore>(new() { Begins = true }),
             builder => builder.Logging.AddFakeLogging());
+        var id = await _service.CreateCartAsync();
 
-        using var response = await _service.Http.PostAsync("/", null);
+        using var response = await _service.Http.PostAsync($"/?cart={id}", null);
 
-        Assert.Equal((HttpStatusCode.ServiceUnavailable, 0), (response.StatusCode, _runs));
-        Assert.Equal(1, _service.CountLogged("set GrainKeeper:JoinTransactions to false"));
+        Assert.StartsWith(start, $"{(int)response.StatusCode} {await response.Content.ReadAsStringAsync()}");
+        Assert.Equal(lines, await _service.ReadAsync(id));
+        Assert.Equal(start == Temporary ? 1 : 0, _service.CountLogged("set GrainKeeper:JoinTransactions to false"));
     }
 
     [Fact]

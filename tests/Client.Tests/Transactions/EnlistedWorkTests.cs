@@ -123,6 +123,34 @@ public sealed class EnlistedWorkTests(ShopDatabases shop, GrainKeeperTestServer 
         }
     }
 
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Work_gets_a_ticket_only_if_the_servers_coordinate_it_and_its_outcome_has_that_id(bool isFirst)
+    {
+        await using var connection = Connect(isMySql: false);
+        var (transaction, local) = (default(TransactionBuilder)!, "");
+
+        var error = await Assert.ThrowsAsync<CommitAbortedException>(() => _client.Transactions.RunAsync(
+            connection,
+            async (own, token) =>
+            {
+                (transaction, local) = (own, own.Id);
+                await connection.ExecuteAsync(Insert);
+                await (isFirst ? own.CallAsync(() => Task.CompletedTask, token) : Task.CompletedTask);
+                own.Tree("root", new TreeOperation.Check("/missing", -1)).Tree("other");
+            }));
+
+        Assert.Equal((transaction.Id, transaction.Id), (error.Outcome.Id, transaction.Ticket.Id));
+        Assert.IsType<TransactionOutcome.Aborted>(await _client.Transactions.GetAsync(transaction.Id));
+        Assert.Null(await _client.Transactions.GetAsync(local));
+        Assert.False(await IsTakenAsync());
+
+        // The next transaction of a grain waits for this.
+        Assert.True(await ((TransactionClient)_client.Transactions)
+            .WaitUntilFinishedAsync(local, TimeSpan.FromSeconds(20), default));
+    }
+
     [Fact]
     public async Task Database_without_prepared_transactions_fails_once_and_names_the_setting()
     {
@@ -130,8 +158,8 @@ public sealed class EnlistedWorkTests(ShopDatabases shop, GrainKeeperTestServer 
         await using var connection = new Npgsql.NpgsqlConnection(
             $"Host=127.0.0.1:{stock.Port};Username=gk;Database=postgres;Gss Encryption Mode=Disable;Pooling=false");
 
-        var error = await Assert.ThrowsAsync<CommitAbortedException>(
-            () => _client.Transactions.RunAsync(connection, (_, _) => Task.FromResult(++_attempts)));
+        var error = await Assert.ThrowsAsync<CommitAbortedException>(() =>
+            _client.Transactions.RunAsync(connection, (own, _) => Task.FromResult((++_attempts, own.Tree("root")))));
 
         Assert.Equal((1, false, false), (_attempts, error.IsTransient, error.InnerException!.IsTransient));
         Assert.Contains("max_prepared_transactions", error.Message, StringComparison.Ordinal);

@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
+using System.Text;
 
 namespace GrainKeeper.Testing.Shared;
 
@@ -21,6 +22,7 @@ public sealed class PortForward : IAsyncDisposable
     // For each client's socket: whether it has sent data since the last answer.
     private readonly ConcurrentDictionary<Socket, bool> _near = [];
     private int _roundTrips;
+    private Break? _break;
 
     /// <param name="target">The target port.</param>
     /// <param name="listenAt">A loopback address and port; by default a free port of 127.0.0.1.</param>
@@ -59,6 +61,11 @@ public sealed class PortForward : IAsyncDisposable
 
         return near.Count;
     }
+
+    /// <summary>Closes the first connection on which a client sends a text. The client receives no answer.</summary>
+    /// <param name="text">The text.</param>
+    /// <param name="arrives">Runs before that, and returns whether the target still receives the request.</param>
+    public void BreakAt(string text, Func<Task<bool>> arrives) => _break = new(Encoding.UTF8.GetBytes(text), arrives);
 
     /// <summary>
     /// Counts how often clients send data after an answer, during the last of three runs of an operation. The first
@@ -144,6 +151,24 @@ public sealed class PortForward : IAsyncDisposable
                 await Task.Delay(Timeout.Infinite, _stop.Token);
             }
 
+            if (_break is { } due && _near.ContainsKey(from) && buffer.AsSpan(0, count).IndexOf(due.Text) >= 0)
+            {
+                _break = null;
+                var arrives = await due.Arrives();
+                _near.TryRemove(from, out _);
+                from.Shutdown(SocketShutdown.Both);
+                await to.SendAsync(buffer.AsMemory(0, arrives ? count : 0), _stop.Token);
+
+                // The target might not finish a request of a connection that it finds closed.
+                await Task.Delay(arrives ? Timeout.Infinite : 0, _stop.Token);
+                return;
+            }
+
+            if (!_near.ContainsKey(from) && !_near.ContainsKey(to))
+            {
+                continue;
+            }
+
             Interlocked.Add(ref _roundTrips, _near.TryUpdate(from, true, false) ? 1 : 0);
             _near.TryUpdate(to, false, true);
             for (var sent = 0; sent < count;)
@@ -152,4 +177,6 @@ public sealed class PortForward : IAsyncDisposable
             }
         }
     }
+
+    private sealed record Break(byte[] Text, Func<Task<bool>> Arrives);
 }

@@ -39,13 +39,6 @@ internal sealed class EndpointTransaction(HttpContext http)
                 "failed calls of gRPC have the status 200 too, so they would commit: remove Begins, and call RunAsync");
         }
 
-        if (await FirstConnection.FindFailuresAsync(http).OnPool() is { } failures)
-        {
-            throw new ConnectionLossException(
-                $"the endpoint cannot begin a transaction, because no server has accepted the session ({failures}): "
-                + $"start the servers. In a test without them, set {TransactionSwitch.Key} to false");
-        }
-
         var client = http.RequestServices.GetRequiredService<IGrainKeeperClient>();
         var transactions = TransactionClient.Of((client.Unwrap() ?? client).Transactions);
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(http.RequestAborted);
@@ -126,7 +119,7 @@ internal sealed class EndpointTransaction(HttpContext http)
         : WorkRunner<bool>
     {
         protected override Task<TransactionBuilder> BeginAsync(CancellationToken token) =>
-            transactions.BeginAsync(new BuilderRole.Endpoint(options.IsIndependent), options.ToSettings(), token);
+            transactions.BeginWorkAsync(new BuilderRole.Endpoint(options.IsIndependent), options.ToSettings(), token);
 
         protected override Task AdmitAsync(TransactionBuilder transaction, CancellationToken token)
         {

@@ -7,9 +7,6 @@ namespace GrainKeeper.Client.Transactions;
 /// <summary>A service starts without its servers. It waits for a failover only after its first connection.</summary>
 internal static class FirstConnection
 {
-    // A client pauses for up to one second between its attempts, so its caller may have connected earlier.
-    private static readonly TimeSpan Wait = TimeSpan.FromSeconds(2);
-
     /// <summary>Returns the errors of the servers if none has accepted the session yet; otherwise null.</summary>
     public static async ValueTask<string?> FindFailuresAsync(HttpContext http)
     {
@@ -19,8 +16,8 @@ internal static class FirstConnection
             return null;
         }
 
-        await session.FirstConnected.InContext().WaitAsync(Wait, ProgramContext.Time, http.RequestAborted)
-            .EndedOnPool();
+        await session.FirstConnected.InContext()
+            .WaitAsync(SessionWait.OfFirstConnection, ProgramContext.Time, http.RequestAborted).EndedOnPool();
         return session.FirstConnected.IsCompleted ? null : $"{session.Failures}";
     }
 }

@@ -80,15 +80,15 @@ internal static partial class PreparedTransactionCommands
         return name.Length > 255 ? name[..255] : name;
     }
 
-    /// <summary>Explains why a transaction could not be prepared.</summary>
-    public static string Explain(NpgsqlException error) => error switch
+    /// <summary>Explains why a transaction could not be prepared, or committed.</summary>
+    public static string Explain(NpgsqlException error, string statement = "PREPARE TRANSACTION") => error switch
     {
         PostgresException { SqlState: PostgresErrorCodes.InFailedSqlTransaction } =>
             "an earlier statement of the transaction has failed, so PostgreSQL has rolled it back",
         PostgresException e =>
             $"{e.MessageText}{(e.Hint is null ? string.Empty : $" ({e.Hint.TrimEnd('.')})")} [{e.SqlState}]",
         { InnerException: TimeoutException } =>
-            "PREPARE TRANSACTION was not answered within the connection's CommandTimeout",
+            $"{statement} was not answered within the connection's CommandTimeout",
         _ => error.InnerException is { } inner ? $"{error.Message}: {inner.Message}" : error.Message,
     };
 

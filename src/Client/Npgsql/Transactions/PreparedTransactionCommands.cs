@@ -12,6 +12,13 @@ internal static partial class PreparedTransactionCommands
     /// <summary>Whether commits may have to wait for a standby. Sessions cannot change this.</summary>
     public const string HasStandby = "current_setting('synchronous_standby_names') <> ''";
 
+    /// <summary>
+    /// The expressions that make a query outside of a transaction wait for the synchronous standby. They emit a logical
+    /// message, because the commit of a transaction that writes nothing does not wait.
+    /// </summary>
+    public static string Confirmation => $"{DurableSettings(isLocal: true)}, "
+        + $"CASE WHEN {HasStandby} THEN pg_logical_emit_message(true, 'grainkeeper', ''::text)::text END";
+
     /// <summary>Returns the expressions that make commits wait for the synchronous standby if there is one, and report an interruption of that wait, whatever the settings of the role are.</summary>
     public static string DurableSettings(bool isLocal) => string.Create(
         CultureInfo.InvariantCulture,
@@ -106,12 +113,8 @@ internal static partial class PreparedTransactionCommands
     /// <summary>Like <see cref="ConfirmAsync"/>, but returns false if the wait was interrupted.</summary>
     public static async Task<bool> TryConfirmAsync(NpgsqlConnection connection, CancellationToken cancellationToken)
     {
-        // Emit a logical message, because the commit of a transaction that writes nothing does not wait for the standby.
         using var standby = new StandbyWaitObserver(connection);
-        await RunAsync(
-            connection,
-            $"SELECT {DurableSettings(isLocal: true)}, CASE WHEN current_setting('synchronous_standby_names') <> '' THEN pg_logical_emit_message(true, 'grainkeeper', ''::text)::text END",
-            cancellationToken).ConfigureAwait(false);
+        await RunAsync(connection, $"SELECT {Confirmation}", cancellationToken).ConfigureAwait(false);
         return !standby.WasInterrupted;
     }
 

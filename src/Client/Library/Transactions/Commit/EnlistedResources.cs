@@ -175,7 +175,7 @@ internal sealed class EnlistedResources(ProgramCommitHost commit)
         }
     }
 
-    private (TransactionNo No, Exception? Cause) Explain(ITransactionResource resource, Exception e)
+    public (TransactionNo No, Exception? Cause) Explain(ITransactionResource resource, Exception e)
     {
         if (e is OperationCanceledException)
         {

@@ -30,7 +30,7 @@ internal interface IFinisher
 
 /// <summary>Finishes the connections itself, while the program waits.</summary>
 /// <param name="commit">The transaction.</param>
-/// <param name="id">Its <see cref="TransactionBuilder.Id"/>.</param>
+/// <param name="id">Its first <see cref="TransactionBuilder.Id"/>.</param>
 internal sealed class HostFinisher(ProgramCommitHost commit, string id) : IFinisher
 {
     private static readonly TimeSpan MinRetryDelay = TimeSpan.FromMilliseconds(50);
@@ -41,7 +41,7 @@ internal sealed class HostFinisher(ProgramCommitHost commit, string id) : IFinis
 
     public bool IsPreparedByDriver => false;
 
-    public string Id => id;
+    public string Id => commit.Record.Transaction ?? id;
 
     public RecordWriteGroups Groups => commit.Client.WriteGroups;
 
@@ -59,7 +59,7 @@ internal sealed class HostFinisher(ProgramCommitHost commit, string id) : IFinis
         catch (OperationCanceledException)
             when (_isWaitingForBranches || (commit.HasBegunToCommit && RequiresLocks && !commit.WaitsForParticipants))
         {
-            return new TransactionOutcome.Committed(id);
+            return new TransactionOutcome.Committed(Id);
         }
         finally
         {
@@ -81,10 +81,10 @@ internal sealed class HostFinisher(ProgramCommitHost commit, string id) : IFinis
         }
         else if (!await CommitEverywhereAsync(decider).OnPool() && commit.WaitsForParticipants)
         {
-            return TransactionOutcome.NotApplied(id, "a participant");
+            return TransactionOutcome.NotApplied(Id, "a participant");
         }
 
-        return new TransactionOutcome.Committed(id);
+        return new TransactionOutcome.Committed(Id);
     }
 
     public Task RollBackAsync() => commit.FinishAsync(null);

@@ -22,6 +22,17 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
     private Task<Answer>? _storing;
     private int _storedDatabases;
     private bool _isClosed;
+    private bool _isOmitted;
+    private bool _isRenamed;
+
+    /// <inheritdoc cref="EnlistedTransactionRecord.Transaction"/>
+    public string? Transaction { get; private set; } = transaction;
+
+    /// <summary>
+    /// Set in a work, whose record is not created for one <see cref="IOnePhaseResource"/>: the limit of its
+    /// <see cref="SessionWait"/>.
+    /// </summary>
+    public TimeSpan? BeginTimeout { get; set; }
 
     /// <summary>The creation, which returns the name; null before it has begun.</summary>
     public Task<string>? Creating { get; private set; }
@@ -32,7 +43,7 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
     /// <summary>The zxid of the creation.</summary>
     public Zxid Created { get; private set; }
 
-    /// <summary>The span of the transaction, which begins with its record.</summary>
+    /// <summary>The span of the transaction, which begins with its first database or call.</summary>
     public TransactionTrace? Trace { get; private set; }
 
     /// <summary>Ends when no write of <see cref="StoreAsync"/> is on its way.</summary>
@@ -62,19 +73,25 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
                 commit.Participants.Add(participant);
             }
 
-            if (commit.Disposing.IsCancellationRequested || _record.Databases.Any(d => d.Id == database.Id))
+            if (commit.Disposing.IsCancellationRequested)
             {
                 return;
             }
 
-            _record = _record with { Databases = [.. _record.Databases, database] };
-            if (Creating is null)
+            var isNew = !_record.Databases.Any(d => d.Id == database.Id);
+            _record = isNew ? _record with { Databases = [.. _record.Databases, database] } : _record;
+            if (Creating is not null)
             {
-                Ensure();
+                _writing = isNew ? WriteAsync(Creating, _writing) : _writing;
+            }
+            else if (BeginTimeout is not null
+                && (commit.Resources is [] || (participant is not null && commit.Resources is [IOnePhaseResource])))
+            {
+                Trace ??= TransactionTrace.Start("Execute");
             }
             else
             {
-                _writing = WriteAsync(Creating, _writing);
+                Ensure();
             }
         }
     }
@@ -85,19 +102,45 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
         lock (_lock)
         {
             commit.ThrowIfDisposed();
+            ObjectDisposedException.ThrowIf(_isOmitted, typeof(TransactionBuilder));
             if (Creating is null)
             {
-                Trace = TransactionTrace.Start("Execute");
+                Trace ??= TransactionTrace.Start("Execute");
                 var branch = commit.Role as BuilderRole.Called;
                 _record = Describe(_record).WithRequest(branch?.Request) with
                 {
-                    Transaction = transaction,
+                    Transaction = Transaction,
                     Caller = commit.Caller?.Record,
                     Continues = branch is BuilderRole.Open,
                     Follows = branch is { IsIndependent: false },
                 };
                 Creating = CreateAsync();
             }
+        }
+    }
+
+    /// <summary>Returns the only participant if no record exists, and none will. Otherwise returns null.</summary>
+    public IOnePhaseResource? TryOmit()
+    {
+        lock (_lock)
+        {
+            if (Creating is not null || commit.Resources is not [IOnePhaseResource only])
+            {
+                return null;
+            }
+
+            _isClosed = _isOmitted = true;
+            return only;
+        }
+    }
+
+    /// <summary>Replaces the local id of a work by that of its ticket. Precedes the commit.</summary>
+    public void Rename(string id)
+    {
+        lock (_lock)
+        {
+            (Transaction, _isRenamed) = (id, Creating is not null);
+            _record = _record with { Transaction = id };
         }
     }
 
@@ -173,6 +216,11 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
     private async Task<string> CreateAsync()
     {
         AmbientWork.Leave();
+        if (BeginTimeout is { } limit)
+        {
+            await SessionWait.RequireAsync(commit.Client, commit.Role, limit).OnPool();
+        }
+
         _creationGroup = commit.Groups?.Join() ?? Task.CompletedTask;
         await CatchUpAsync().OnPool();
         await _creationGroup.OnPool();
@@ -219,6 +267,11 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
     {
         try
         {
+            if (Creating is null)
+            {
+                Ensure();
+            }
+
             NoteAwaited();
             var id = await Creating!.OnPool();
             await _writing.OnPool();
@@ -234,7 +287,7 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
                 (_record, barriers) = (_record with { Barriers = required.Barriers }, required.Operations);
             }
 
-            if (barriers is not null || states.Count > 0)
+            if (barriers is not null || states.Count > 0 || _isRenamed)
             {
                 _record = states.Aggregate(_record, NamedStates.Add);
                 TreeOperation[] all = [.. RecordStore.Amend(id, _record), .. barriers ?? []];

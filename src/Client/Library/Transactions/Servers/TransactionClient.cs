@@ -63,7 +63,7 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     /// <inheritdoc/>
     public Task<TransactionBuilder> BeginAsync(
         TransactionSettings? settings = null, CancellationToken cancellationToken = default) =>
-        BeginAsync(BuilderRole.Outermost.Instance, settings, cancellationToken);
+        RefuseNesting() ?? BeginInFlowAsync(new TransactionFlow().Enter(), settings, cancellationToken);
 
     /// <inheritdoc/>
     public TransactionBuilder Continue(TransactionTicket ticket, TransactionSettings? settings = null)
@@ -197,18 +197,18 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     internal JsonCodec Json { get; }
 
     /// <summary>Returns the coordinator for a program's own connections.</summary>
-    /// <param name="ticket">The transaction; null for a <c>TransactionScope</c>.</param>
+    /// <param name="id">The transaction; null for a <c>TransactionScope</c>.</param>
     /// <param name="settings">Its settings.</param>
     /// <param name="required">The holdings on which it depends; null for an empty list.</param>
     /// <exception cref="InvalidOperationException">The client has no session.</exception>
     /// <param name="role">Null for that of an outermost caller.</param>
     internal ProgramCommitHost Coordinate(
-        TransactionTicket? ticket,
+        string? id,
         TransactionSettings settings,
         RequiredHoldings? required = null,
         BuilderRole? role = null) =>
         _session is { } session
-        ? new ProgramCommitHost(session, ticket?.Id, settings.Timeout)
+        ? new ProgramCommitHost(session, id, settings.Timeout)
         {
             Role = role ?? BuilderRole.Outermost.Instance,
             Required = required ?? new(),
@@ -314,25 +314,29 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
     internal void NoteCommit(string home, bool needsCoordinator) =>
         _supplies.GetValueOrDefault(home)?.NoteCommit(needsCoordinator);
 
-    /// <summary>Begins a transaction in a role, and marks the caller's flow.</summary>
-    internal Task<TransactionBuilder> BeginAsync(
+    /// <summary>Begins the transaction of a work without a request, and marks the caller's flow.</summary>
+    internal Task<TransactionBuilder> BeginWorkAsync(
         BuilderRole role, TransactionSettings? settings, CancellationToken cancellationToken)
     {
-        const string Step = "this RunAsync or BeginAsync";
-        var refusal = AmbientWork.IsRunning
-            ? AmbientWork.Refuse(Step, "run its work directly, with the transaction of the outer work")
-            : TransactionWork.RefuseInMethod?.Invoke(
-                Step, "run its SQL in the caller's work, or in a grain's method without [Transaction]");
-        return refusal is null
-            ? BeginInFlowAsync(new TransactionFlow().Enter(), role, settings, cancellationToken)
-            : Task.FromException<TransactionBuilder>(refusal);
+        if (RefuseNesting() is { } refused)
+        {
+            return refused;
+        }
+
+        (settings ??= new TransactionSettings()).Validate();
+        cancellationToken.ThrowIfCancellationRequested();
+
+        // Grains ask the servers whether the id in a record has finished. These deny that for a later incarnation than
+        // their own, so the id has the first one, and a number that no coordinator reaches.
+        var id = new TransactionId(Tree, 1, ProgramContext.Random.NextInt64(1L << 62, long.MaxValue));
+        var flow = new TransactionFlow().Enter();
+        return Task.FromResult(new TransactionBuilder(this, settings, role, id.ToString()) { Flow = flow });
     }
 
-    private async Task<TransactionBuilder> BeginInFlowAsync(
-        TransactionFlow flow, BuilderRole role, TransactionSettings? settings, CancellationToken cancellationToken)
+    /// <summary>Allocates a ticket. Returns it with the settings that fit it.</summary>
+    internal async Task<(TransactionTicket Ticket, TransactionSettings Settings)> AllocateTicketAsync(
+        TransactionSettings settings, CancellationToken cancellationToken)
     {
-        settings ??= new TransactionSettings();
-        settings.Validate();
         var answer = await AllocateAsync(settings, cancellationToken).OnPool();
         if (answer is not { Status: TransactionStatus.Allotted, Transaction: { } id })
         {
@@ -342,7 +346,26 @@ public sealed class TransactionClient : ITransactions, IAsyncDisposable
 
         var sites = SitesOf(settings, answer.Sites, answer.DefaultAcceptors);
         var ticket = new TransactionTicket(id, sites, answer.Until, answer.Seal);
-        return new TransactionBuilder(this, AdaptTo(ticket, settings), ticket, role) { Flow = flow };
+        return (ticket, AdaptTo(ticket, settings));
+    }
+
+    private static Task<TransactionBuilder>? RefuseNesting()
+    {
+        const string Step = "this RunAsync or BeginAsync";
+        var refusal = AmbientWork.IsRunning
+            ? AmbientWork.Refuse(Step, "run its work directly, with the transaction of the outer work")
+            : TransactionWork.RefuseInMethod?.Invoke(
+                Step, "run its SQL in the caller's work, or in a grain's method without [Transaction]");
+        return refusal is null ? null : Task.FromException<TransactionBuilder>(refusal);
+    }
+
+    private async Task<TransactionBuilder> BeginInFlowAsync(
+        TransactionFlow flow, TransactionSettings? settings, CancellationToken cancellationToken)
+    {
+        settings ??= new TransactionSettings();
+        settings.Validate();
+        var (ticket, adapted) = await AllocateTicketAsync(settings, cancellationToken).OnPool();
+        return new TransactionBuilder(this, adapted, ticket) { Flow = flow };
     }
 
     private async Task<CommitResult> SubmitAsync(

@@ -13,10 +13,10 @@ namespace GrainKeeper.Client.Transactions;
 /// action runs in the flow that has added it, which may carry a tenant, but as in Separately. Otherwise its grain calls
 /// would join Orleans' finished transaction.</para>
 /// </remarks>
-/// <param name="transaction">Its id.</param>
+/// <param name="transaction">Returns its id.</param>
 /// <param name="limit">How long the actions may take together.</param>
 /// <param name="logger">Receives their failures.</param>
-internal sealed class CommitActions(string transaction, TimeSpan limit, ILogger? logger)
+internal sealed class CommitActions(Func<string> transaction, TimeSpan limit, ILogger? logger)
 {
     private const ConfigureAwaitOptions Ignoring =
         ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ContinueOnCapturedContext;
@@ -45,7 +45,7 @@ internal sealed class CommitActions(string transaction, TimeSpan limit, ILogger?
         lock (_lock)
         {
             _entries.Add(_visible.Task.IsCompleted
-                ? throw TooLate(transaction)
+                ? throw TooLate(transaction())
                 : new(Interlocked.Increment(ref _last), action, around, isOfSavepoints, ExecutionContext.Capture()));
         }
     }
@@ -110,10 +110,10 @@ internal sealed class CommitActions(string transaction, TimeSpan limit, ILogger?
         {
             logger?.LogWarning(
                 "Transaction {Id} may commit without its {Count} actions of AfterCommit, because this program has not "
-                    + "seen its rows commit: see 'gk tx show {Id}'",
-                transaction,
+                    + "seen its rows commit: check its rows, or 'gk tx show {Id}'",
+                transaction(),
                 entries.Length,
-                transaction);
+                transaction());
         }
 
         _ended.SetResult();
@@ -130,7 +130,7 @@ internal sealed class CommitActions(string transaction, TimeSpan limit, ILogger?
             logger?.LogWarning(
                 "The actions of AfterCommit of transaction {Id} are cancelled, because they take longer than its "
                     + "Timeout of {Limit}: let them only start long work",
-                transaction,
+                transaction(),
                 limit);
             await ProgramContext.CancelAsync(late).ConfigureAwait(Ignoring);
         }
@@ -161,7 +161,7 @@ internal sealed class CommitActions(string transaction, TimeSpan limit, ILogger?
             catch (Exception e) when (e is not OutOfMemoryException)
             {
                 logger?.LogError(
-                    e, "Transaction {Id} has committed, but an action of AfterCommit has failed", transaction);
+                    e, "Transaction {Id} has committed, but an action of AfterCommit has failed", transaction());
             }
         }
     }

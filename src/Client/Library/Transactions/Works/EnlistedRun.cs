@@ -148,7 +148,9 @@ internal class EnlistedRun(DbConnection connection, EnlistedWorkOptions options)
             && (!HasWorked || failure is CommitAbortedException { IsNotApplied: true });
 
         protected override Task<TransactionBuilder> BeginAsync(CancellationToken token) =>
-            transactions.BeginAsync(options.Settings, token);
+            transactions is TransactionClient { Session: not null } own
+                ? own.BeginWorkAsync(BuilderRole.Outermost.Instance, options.Settings, token)
+                : transactions.BeginAsync(options.Settings, token);
 
         protected override Task AdmitAsync(TransactionBuilder transaction, CancellationToken token)
         {

@@ -43,6 +43,7 @@ internal abstract class WorkRunner<T>
             {
                 await AdmitAsync(transaction, token).ConfigureAwait(true);
                 var result = await Work.RunAsync(() => work(transaction), token).ConfigureAwait(true);
+                await transaction.RequireTicketAsync(token).ConfigureAwait(true);
                 token.ThrowIfCancellationRequested();
                 HasWorked = true;
                 await CommitAsync(transaction, result).ConfigureAwait(true);
@@ -96,7 +97,7 @@ internal abstract class WorkRunner<T>
                     transaction.Id);
                 break;
             case TransactionOutcome.InDoubt doubt:
-                throw new CommitInDoubtException(doubt.ForWork());
+                throw new CommitInDoubtException(transaction.IsInOnePhase ? doubt : doubt.ForWork());
             default:
                 break;
         }
