@@ -46,6 +46,7 @@ internal sealed class ConnectionOpenings(
     public override void ConnectionOpened(IRelationalConnection connection, DateTimeOffset startTime, TimeSpan duration)
     {
         base.ConnectionOpened(connection, startTime, duration);
+        joining.KeepAsync(connection, CancellationToken.None).GetAwaiter().GetResult();
         joining.NoteOpened();
     }
 
@@ -56,6 +57,7 @@ internal sealed class ConnectionOpenings(
         CancellationToken cancellationToken = default)
     {
         await base.ConnectionOpenedAsync(connection, startTime, duration, cancellationToken).ConfigureAwait(false);
+        await joining.KeepAsync(connection, cancellationToken).ConfigureAwait(false);
         joining.NoteOpened();
     }
 

@@ -28,6 +28,9 @@ internal sealed class ContextInterceptors(DbContext context)
     /// <summary>One that runs before or after an opening; or null.</summary>
     public Type? OfOpenings => Find<IDbConnectionInterceptor>("ConnectionOpen");
 
+    /// <summary>One that may choose the database of an opening; or null.</summary>
+    public Type? BeforeOpenings => Find<IDbConnectionInterceptor>("ConnectionOpening");
+
     /// <summary>Whether one may change the session after an opening.</summary>
     public bool SetUp => Find<IDbConnectionInterceptor>("ConnectionOpened") is not null;
 

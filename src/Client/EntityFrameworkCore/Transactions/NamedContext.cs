@@ -39,7 +39,7 @@ internal sealed class NamedContext(DbContext context) : INamedContext
     private string Name => Type.Name;
 
     // An endpoint may dispose of its context, which a pool then passes on.
-    private bool IsOwn
+    public bool IsOwn
     {
         get
         {
@@ -62,7 +62,7 @@ internal sealed class NamedContext(DbContext context) : INamedContext
         _all.TryGetValue(context, out var named) && !named._hasLeft && named._lease == context.ContextId ? named : null;
 
     public string? FindObstacle() =>
-        !context.Database.IsRelational() ? "its provider is not relational: use PostgreSQL, MySQL or MariaDB"
+        !context.Database.IsRelational() ? "its provider is not relational: use PostgreSQL, MySQL or SQLite"
         : JoiningContext.Of(context) is { } joining ? joining.FindObstacle()
         : "call UseGrainKeeperTransactions() on its options";
 
@@ -204,6 +204,14 @@ internal sealed class NamedContext(DbContext context) : INamedContext
 
         _last = (text, lent);
         return lent;
+    }
+
+    /// <summary>Enlists a <see cref="KeptConnection"/>.</summary>
+    public async Task KeepAsync(BranchConnection own, CancellationToken token)
+    {
+        var all = (Work.Transaction ?? throw AmbientWork.Ended()).Connections;
+        await all.AddAsync(own, _isolation, token).ConfigureAwait(false);
+        all.Use(own, _isolation);
     }
 
     private InvalidOperationException DisposedEarly() => new(

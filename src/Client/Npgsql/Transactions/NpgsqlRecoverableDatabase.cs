@@ -7,7 +7,7 @@ namespace GrainKeeper.Client.Transactions;
 /// A PostgreSQL database in which a worker finishes transactions. It keeps a connection of its own, because all
 /// connections of the program's pool may be waiting for locks that the unfinished transactions hold.
 /// </summary>
-internal sealed class NpgsqlRecoverableDatabase : IRenamableDatabase
+internal sealed class NpgsqlRecoverableDatabase : IRenamableDatabase, ILastDatabase
 {
     // The connect timeout per host, in seconds, if the connection string names several hosts. It is short because a host without
     // power never answers. Every second attempt uses the program's Timeout instead, because the primary may need longer.
@@ -24,6 +24,10 @@ internal sealed class NpgsqlRecoverableDatabase : IRenamableDatabase
 
     // The settings of successive attempts.
     private readonly SeparateConnections[] _connections;
+
+    // Programs use the connection too, for the tables of their markers.
+    private readonly SemaphoreSlim _using = new(1);
+    private volatile bool _isDisposed;
     private int _attempt;
     private NpgsqlConnection? _connection;
     private string? _id;
@@ -48,6 +52,9 @@ internal sealed class NpgsqlRecoverableDatabase : IRenamableDatabase
         }
 
         Name = $"{settings.Host}/{settings.Database ?? settings.Username}";
+        Role = settings.Username;
+        Tables = new(this, FormattableString.Invariant(
+            $"{settings.Host}:{settings.Port}/{settings.Database ?? settings.Username}"));
         var original = (source is NpgsqlMultiHostDataSource hosts ? hosts.WithTargetSession(TargetSessionAttributes.Primary) : source).CreateConnection();
         if (settings.Host?.Contains(',', StringComparison.Ordinal) == true)
         {
@@ -65,6 +72,15 @@ internal sealed class NpgsqlRecoverableDatabase : IRenamableDatabase
 
     public string Name { get; }
 
+    /// <summary>The configured user, or null.</summary>
+    public string? Role { get; }
+
+    public bool? Prepares { get; private set; }
+
+    public NpgsqlMarkerTables Tables { get; }
+
+    public IMarkerStore Markers => Tables;
+
     public Task<PreparedTransactions> ListAsync(string prefix, CancellationToken cancellationToken) => UseAsync(
         async (connection, token) =>
         {
@@ -72,11 +88,13 @@ internal sealed class NpgsqlRecoverableDatabase : IRenamableDatabase
             var results = await PreparedTransactionCommands.QueryAsync(
                 connection,
                 [
-                    $"SELECT pg_is_in_recovery(), {PreparedTransactionCommands.DatabaseId}, {PreparedTransactionCommands.Server}",
+                    $"SELECT pg_is_in_recovery(), {PreparedTransactionCommands.DatabaseId}, "
+                        + $"{PreparedTransactionCommands.Server}, {PreparedTransactionCommands.Prepares}",
                     $"SELECT gid, extract(epoch FROM clock_timestamp() - prepared)::float8 FROM pg_prepared_xacts WHERE database = current_database() AND starts_with(gid, '{prefix}')",
                 ],
                 token).ConfigureAwait(false);
-            return results[0][0] is [false, string id, string server]
+            Prepares = (bool)results[0][0][^1];
+            return results[0][0] is [false, string id, string server, _]
                 ? new PreparedTransactions(
                     _id = id, [.. results[1].Select(r => ((string)r[0], TimeSpan.FromSeconds((double)r[1])))])
                 {
@@ -89,7 +107,7 @@ internal sealed class NpgsqlRecoverableDatabase : IRenamableDatabase
     // ALTER DATABASE … SET changes only what follows the numbers of the cluster and of the database.
     public Task RefreshAsync(IEnumerable<string> identities) =>
         _id?.Split('/')[..2] is { } own && identities.Any(id => id != _id && id.Split('/').Take(2).SequenceEqual(own))
-            ? CloseAsync()
+            ? CloseWhenIdleAsync()
             : Task.CompletedTask;
 
     public Task CommitAsync(string branch, CancellationToken cancellationToken) => FinishAsync(
@@ -135,7 +153,27 @@ internal sealed class NpgsqlRecoverableDatabase : IRenamableDatabase
         },
         cancellationToken);
 
-    public ValueTask DisposeAsync() => new(CloseAsync());
+    public ValueTask DisposeAsync()
+    {
+        _isDisposed = true;
+        return new(CloseWhenIdleAsync());
+    }
+
+    /// <summary>Runs statements on the worker's connection, within its time limit. Thread-safe.</summary>
+    public async Task<T> UseAsync<T>(Func<NpgsqlConnection, CancellationToken, Task<T>> use, CancellationToken token)
+    {
+        await _using.WaitAsync(token).ConfigureAwait(false);
+        try
+        {
+            return await UseAloneAsync(use, token).ConfigureAwait(false);
+        }
+        finally
+        {
+            await (_isDisposed ? CloseAsync() : Task.CompletedTask)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            _using.Release();
+        }
+    }
 
     /// <summary>
     /// Finishes a prepared transaction. PostgreSQL permits this only to a superuser and to the role that has prepared the transaction. The program's data
@@ -170,7 +208,15 @@ internal sealed class NpgsqlRecoverableDatabase : IRenamableDatabase
         }
     }
 
-    private async Task<T> UseAsync<T>(Func<NpgsqlConnection, CancellationToken, Task<T>> use, CancellationToken cancellationToken)
+    private async Task CloseWhenIdleAsync()
+    {
+        await _using.WaitAsync(CancellationToken.None).ConfigureAwait(false);
+        await CloseAsync().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        _using.Release();
+    }
+
+    private async Task<T> UseAloneAsync<T>(
+        Func<NpgsqlConnection, CancellationToken, Task<T>> use, CancellationToken cancellationToken)
     {
         using var limit = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         try
@@ -191,7 +237,8 @@ internal sealed class NpgsqlRecoverableDatabase : IRenamableDatabase
         catch (Exception e)
         {
             // After a failover another host may be the primary.
-            if (e is not PostgresException { SqlState: PostgresErrorCodes.InsufficientPrivilege or PostgresErrorCodes.ObjectNotInPrerequisiteState })
+            if ((e as PostgresException)?.SqlState is not (PostgresErrorCodes.InsufficientPrivilege
+                or PostgresErrorCodes.ObjectNotInPrerequisiteState or PostgresErrorCodes.LockNotAvailable))
             {
                 await CloseAsync().ConfigureAwait(false);
             }

@@ -21,14 +21,16 @@ internal sealed partial class NpgsqlResource : IOnePhaseResource
     private string? _xidAlone;
     private bool _hasSentCommit;
 
-    public async Task<string?> CheckAsync(CancellationToken token)
+    public Task<string?> CheckAsync(CancellationToken token) => CheckAsync([], token);
+
+    public async Task<string?> CheckAsync(string[] further, CancellationToken token)
     {
         Release();
         RequireSession();
         string[] check = HasTrap
             ? [_beforeCommit, "CLOSE ALL"]
             : [MarkedBy is null ? _beforeCommit : _beforeMarkedCommit];
-        var row = await QueryAloneAsync(check, token).ConfigureAwait(false);
+        var row = await QueryAloneAsync([.. check, .. further], token).ConfigureAwait(false);
         (_xidAlone, MayHaveCommitted) = ((string)row[0], !IsEnlisted((string)row[1], row[^1]));
         return MayHaveCommitted ? throw EndedEarly() : row[2] as string;
     }

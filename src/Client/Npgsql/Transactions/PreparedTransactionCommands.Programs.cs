@@ -20,6 +20,9 @@ internal static partial class PreparedTransactionCommands
     /// <summary>Identifies the running server.</summary>
     public const string Server = "extract(epoch FROM pg_postmaster_start_time())::text";
 
+    /// <summary>Whether the server has prepared transactions. Only its restart changes that.</summary>
+    public const string Prepares = "current_setting('max_prepared_transactions') <> '0'";
+
     /// <summary>Identifies the transaction of a connection.</summary>
     public const string TransactionStart = "extract(epoch FROM transaction_timestamp())::text";
 
@@ -38,25 +41,25 @@ internal static partial class PreparedTransactionCommands
         NpgsqlConnection connection, string expression, CancellationToken token, params string[] further)
     {
         var session = connection.PostgresParameters;
-        _identities.TryGetValue(session, out var known);
-        var columns = known is null ? $"{expression}, {DatabaseId}, {Server}, pg_backend_pid()" : expression;
+        var known = FindIdentity(connection);
+        var columns = known is null ? $"{expression}, {DatabaseId}, {Server}, pg_backend_pid(), {Prepares}" : expression;
         var row = (await QueryAsync(connection, [$"SELECT {columns}", .. further], token).ConfigureAwait(false))[0][0];
         if (known is null)
         {
             // A pooler reports process ids of its own, and may pass the next transaction to another server.
-            known = new Identity((string)row[1], (string)row[2]);
-            if ((int)row[3] == connection.ProcessID)
-            {
-                _identities.TryAdd(session, known);
-            }
+            known = new Identity((string)row[1], (string)row[2], (bool)row[4], (int)row[3] == connection.ProcessID);
+            _identities.AddOrUpdate(session, known);
         }
 
         return (known.DatabaseId, known.Server, (string)row[0]);
     }
 
     /// <summary>Returns <see cref="DatabaseId"/> if the session has queried it before; otherwise null.</summary>
-    public static string? FindDatabaseId(NpgsqlConnection connection) =>
-        _identities.TryGetValue(connection.PostgresParameters, out var known) ? known.DatabaseId : null;
+    public static string? FindDatabaseId(NpgsqlConnection connection) => FindIdentity(connection)?.DatabaseId;
+
+    /// <summary>Whether the last <see cref="IdentifyAsync"/> of the session has found no prepared transactions.</summary>
+    public static bool CannotPrepare(NpgsqlConnection connection) =>
+        _identities.TryGetValue(connection.PostgresParameters, out var last) && !last.Prepares;
 
     /// <summary>After <see cref="IdentifyAsync"/>: whether the connection leads through a pooler.</summary>
     public static bool IsBehindPooler(NpgsqlConnection connection) => FindDatabaseId(connection) is null;
@@ -95,5 +98,8 @@ internal static partial class PreparedTransactionCommands
     static partial void Adapt(NpgsqlConnection connection, ref string[] statements) =>
         statements = ReadOnlyFence.Surround(connection, PoolerReservation.Surround(connection, statements));
 
-    private sealed record Identity(string DatabaseId, string Server);
+    private static Identity? FindIdentity(NpgsqlConnection connection) =>
+        _identities.TryGetValue(connection.PostgresParameters, out var last) && last.IsLasting ? last : null;
+
+    private sealed record Identity(string DatabaseId, string Server, bool Prepares, bool IsLasting);
 }

@@ -54,7 +54,7 @@ internal sealed class EnlistedState
         EnlistedTransactionRecord record, EnlistedTransactionState state, string database, bool mayBeRestored) =>
         state switch
         {
-            EnlistedTransactionState.Open or EnlistedTransactionState.Unknown => RecordedOutcome.Open,
+            { IsPending: true } => RecordedOutcome.Open,
             _ when mayBeRestored && record.Decision is not null
                 && record.Databases.Any(d => d.Id == database && d is { IsFinished: true, Xids.Count: > 0 }) =>
                 RecordedOutcome.InDoubt,

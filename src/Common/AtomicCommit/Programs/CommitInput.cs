@@ -19,6 +19,16 @@ internal abstract record CommitInput
 
         /// <summary>See <see cref="CallLedger.HasMissed"/> and <see cref="VoteLedger.HasUnseenCall"/>.</summary>
         public bool HasMissedCall { get; init; }
+
+        /// <summary>Whether the deciding write also changes nodes, or checks a required lock.</summary>
+        public bool UsesNodes { get; init; }
+
+        /// <summary>
+        /// Whether a last database cannot decide it. Two local commits are not atomic, and the delegating write would
+        /// apply its other operations before the outcome.
+        /// </summary>
+        public bool MisusesLast => Participants.Count(p => p.IsLast) is > 0 and var count
+            && (count > 1 || UsesNodes || Decider != Decider.Program);
     }
 
     /// <summary>The program disposes of the transaction, at any time.</summary>
@@ -45,15 +55,28 @@ internal abstract record CommitInput
     {
         /// <summary>The votes of the open branches, and those of their calls.</summary>
         public IReadOnlyList<CommittedRecord> Votes { get; init; } = [];
+
+        /// <summary>The last database, whose open transaction holds the marker; null without one.</summary>
+        public DecidingDatabase? MarkedIn { get; init; }
     }
 
     /// <summary>Recording or preparing has failed, or the deciding write will certainly never be applied.</summary>
     public sealed record Refused : CommitInput;
 
-    /// <summary>The deciding write is applied.</summary>
-    public sealed record Decided : CommitInput;
+    /// <summary>The deciding write is applied. It also answers a local commit, and the write of its outcome.</summary>
+    public sealed record Decided : CommitInput
+    {
+        /// <summary>After a delegation: the versions of the records, in the order of its parts.</summary>
+        public IReadOnlyList<int> Versions { get; init; } = [];
+    }
 
-    /// <summary>The deciding write may be applied, now or later.</summary>
+    /// <summary>The local transaction of the last database is rolled back, or its connection is closed.</summary>
+    public sealed record LastEnded : CommitInput;
+
+    /// <summary>A <see cref="LastSettlement"/> is done.</summary>
+    public sealed record Settled : CommitInput;
+
+    /// <summary>The request may be applied, now or later. A failed local commit proves no more than that.</summary>
     /// <param name="MayBeLocked">Whether a transaction of the servers may lock the owner.</param>
     public sealed record Unanswered(bool MayBeLocked) : CommitInput;
 
@@ -66,7 +89,7 @@ internal abstract record CommitInput
     /// <param name="IsRolledBack">Whether the tree's history lacks the creation of a missing record.</param>
     public sealed record Resolved(EnlistedTransactionState? State, Lineage Lineage, bool IsRolledBack) : CommitInput
     {
-        /// <summary>After a loss: whether the record has an operator's abort, and not only no decision.</summary>
+        /// <summary>After a loss: whether the record states an abort, and not only no decision.</summary>
         public bool IsAbortedByOperator { get; init; }
     }
 
@@ -108,6 +131,22 @@ internal abstract record CommitEffect
 
     /// <summary>Request: send the write, or have the <see cref="Decider"/> send it.</summary>
     public sealed record Decide(DecidingWrite Write, bool IsRepeated) : CommitEffect;
+
+    /// <summary>Request: commit the local transaction of the last database, durably.</summary>
+    public sealed record CommitLast : CommitEffect;
+
+    /// <summary>Request: end that transaction, because a probe would wait for it.</summary>
+    public sealed record EndLast : CommitEffect;
+
+    /// <summary>Write the outcome of the local commit to the records, all or none, and check their versions.</summary>
+    /// <param name="Delegation">The records. If the write of a change fails, the host settles them instead.</param>
+    /// <param name="Writes">Their content, and their versions after the delegation.</param>
+    /// <param name="IsRequest">Whether it is a request, and not a change.</param>
+    public sealed record Publish(Delegation Delegation, IReadOnlyList<VersionedRecord> Writes, bool IsRequest)
+        : CommitEffect;
+
+    /// <summary>Request: repeat a <see cref="LastSettlement"/> until it is done.</summary>
+    public sealed record Settle(Delegation Delegation, bool HasCommitted) : CommitEffect;
 
     /// <summary>Request: delete the owner, and read the record if it was deleted before.</summary>
     /// <param name="MayBeLocked">Whether this needs another session: a locked node blocks all later requests.</param>

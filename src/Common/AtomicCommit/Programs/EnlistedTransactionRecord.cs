@@ -30,7 +30,7 @@ internal sealed partial record EnlistedTransactionRecord
     /// <summary>The value of <see cref="Decision"/> if a promotion or restore may have lost the decision.</summary>
     public const string Lost = "unknown";
 
-    /// <summary>The value of <see cref="Decision"/> if an operator has aborted such a transaction.</summary>
+    /// <summary>The value of <see cref="Decision"/> if an operator or a last database has aborted it.</summary>
     public const string Abort = "abort";
 
     /// <summary>Begins the name of each of the <see cref="Barriers"/>. 32 hexadecimal digits follow.</summary>
@@ -68,7 +68,7 @@ internal sealed partial record EnlistedTransactionRecord
     /// <summary>In a branch: whether it must see the earlier calls of its program that use its databases.</summary>
     public bool Follows { get; init; }
 
-    /// <summary><see cref="Commit"/>, <see cref="Lost"/>, <see cref="Abort"/>, or null without a decision.</summary>
+    /// <summary><see cref="Commit"/>, <see cref="Lost"/>, <see cref="Abort"/>, <see cref="Last"/>, or null.</summary>
     public string? Decision { get; init; }
 
     /// <summary>The databases that take part.</summary>
@@ -109,6 +109,7 @@ internal sealed partial record EnlistedTransactionRecord
             { Decision: null or Abort } => EnlistedTransactionState.Aborted,
             { Decision: Commit } => EnlistedTransactionState.Committed,
             { Decision: Lost } => EnlistedTransactionState.InDoubt,
+            { Decision: Last, DecidedBy.Name: not null } => EnlistedTransactionState.Deciding,
             _ => EnlistedTransactionState.Unknown,
         };
 
@@ -158,6 +159,7 @@ internal sealed partial record EnlistedTransactionRecord
     /// <summary>Parses a node's data; null if it has another form.</summary>
     public static EnlistedTransactionRecord? Decode(ReadOnlySpan<byte> data) =>
         Parse(data) is { Program: not null, Host: not null, Databases: not null } record
+        && record.DecidedBy is not { Address: null }
         && record.Databases.All(d => d is { Name: not null, Id: not null, Xids: not null } && !d.Xids.Contains(null))
             ? record
             : null;
@@ -208,6 +210,20 @@ internal enum EnlistedTransactionState
 
     /// <summary>A promotion or restore may have lost its decision. Only an operator may finish it.</summary>
     InDoubt,
+
+    /// <summary>The local commit of its caller's last database decides it. All participants wait for that.</summary>
+    Deciding,
+}
+
+/// <summary>What the participants and the workers conclude from a state.</summary>
+internal static class EnlistedTransactionStates
+{
+    extension(EnlistedTransactionState state)
+    {
+        /// <summary>Whether either outcome may follow without an operator, so that each reader must wait.</summary>
+        public bool IsPending => state
+            is EnlistedTransactionState.Open or EnlistedTransactionState.Deciding or EnlistedTransactionState.Unknown;
+    }
 }
 
 /// <summary>A database in the record of an enlisted transaction.</summary>
@@ -232,4 +248,5 @@ internal sealed partial record EnlistedDatabase(string Name, string Id)
 
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingDefault)]
 [JsonSerializable(typeof(EnlistedTransactionRecord))]
+[JsonSerializable(typeof(DecidingDatabase))]
 internal sealed partial class EnlistedTransactionJson : JsonSerializerContext;

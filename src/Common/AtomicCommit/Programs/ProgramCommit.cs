@@ -8,10 +8,13 @@ namespace GrainKeeper.Common.AtomicCommit.Programs;
 /// child <c>owner</c>. docs/inside/program-commit.md explains the rules:
 /// <list type="number">
 /// <item>The record names a database, and each changed state of a grain, before it is prepared.</item>
-/// <item>Only the write that deletes <c>owner</c> decides. A branch votes only when it is prepared.</item>
-/// <item>A participant commits only after that write. It rolls back only if no such write can follow.</item>
-/// <item>A missing record proves an abort only if nothing can have gone back in time.</item>
+/// <item>Only the write that deletes <c>owner</c> decides, or delegates that to a last database whose open transaction
+/// holds the marker. A branch votes only when it is prepared.</item>
+/// <item>A participant commits only after that write. It rolls back only if no such write can follow. After a
+/// delegation, the others wait for the outcome of the local commit, or for a probe.</item>
+/// <item>A missing record or marker proves an abort only if nothing can have gone back in time.</item>
 /// <item>Ordering participants commit last. The record and the barriers stay until all have finished.</item>
+/// <item>A marker stays while any record of its transaction says <c>last</c>.</item>
 /// </list>
 /// </summary>
 /// <param name="isPreparedByDriver">Whether a driver may prepare the participants before the commit begins.</param>
@@ -22,6 +25,9 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
     private CommitInput.Recorded? _recorded;
     private DecidingWrite? _write;
     private CommitRounds? _rounds;
+    private Delegation? _delegation;
+    private IReadOnlyList<int> _versions = [];
+    private bool _hasLastCommitted;
     private bool _mayBePrepared = isPreparedByDriver;
     private bool _isAbandoned;
     private bool _isLeftToWorkers;
@@ -42,6 +48,9 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
     /// </summary>
     public bool MayStayInDoubt { get; private set; }
 
+    /// <summary>In doubt: whether the record states an abort, although the last database has committed.</summary>
+    public bool IsContradicted { get; private set; }
+
     /// <summary>Whether all participants of this program have committed.</summary>
     public bool HaveAllCommitted => _rounds?.HaveAllCommitted == true;
 
@@ -57,6 +66,7 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
                 Abandon(effects);
                 break;
             case (ProgramCommitState.Working, CommitInput.Commit { HasMissedCall: true }):
+            case (ProgramCommitState.Working, CommitInput.Commit { MisusesLast: true }):
                 Abort(effects);
                 break;
             case (ProgramCommitState.Working, CommitInput.Commit request):
@@ -78,7 +88,24 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
             case (ProgramCommitState.Deciding, CommitInput.Refused):
                 Abort(effects);
                 break;
-            case (ProgramCommitState.Deciding, CommitInput.Decided):
+            case (ProgramCommitState.Deciding, CommitInput.Decided delegated) when _delegation is not null:
+                (_versions, State) = (delegated.Versions, ProgramCommitState.CommittingLast);
+                effects.Add(new CommitEffect.CommitLast());
+                break;
+            case (ProgramCommitState.CommittingLast, CommitInput.Decided):
+                Publish(now, effects);
+                break;
+            case (ProgramCommitState.CommittingLast, CommitInput.Unanswered):
+            case (ProgramCommitState.Deciding, CommitInput.Unanswered) when _delegation is not null:
+                State = ProgramCommitState.EndingLast;
+                effects.Add(new CommitEffect.EndLast());
+                break;
+            case (ProgramCommitState.EndingLast, CommitInput.LastEnded):
+            case (ProgramCommitState.Publishing, CommitInput.Unanswered):
+            case (ProgramCommitState.Resolving, CommitInput.Settled):
+                Resolve(mayBeLocked: false, effects);
+                break;
+            case (ProgramCommitState.Deciding or ProgramCommitState.Publishing, CommitInput.Decided):
                 Commit(effects);
                 break;
             case (ProgramCommitState.Deciding, CommitInput.Unanswered unanswered):
@@ -115,7 +142,8 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
     // Rule 1.
     private void Prepare(CommitInput.Recorded recorded, List<CommitEffect> effects)
     {
-        Invariant.That(_request.Participants.All(p => recorded.Record.Databases.Any(d => d.Id == p.DatabaseId)));
+        Invariant.That(
+            _request.Participants.All(p => p.IsLast || recorded.Record.Databases.Any(d => d.Id == p.DatabaseId)));
         Invariant.That(_states.All(s => s.IsIn(recorded.Record)));
         (_recorded, _mayBePrepared, State) = (recorded, true, ProgramCommitState.Preparing);
         effects.Add(new CommitEffect.Prepare(recorded.Id) { Open = _request.Open });
@@ -133,20 +161,49 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
         var record = _recorded!.Record.WithRequest(null) with
         {
             Decision = EnlistedTransactionRecord.Commit,
+            DecidedBy = prepared.MarkedIn,
             HasUnlistedDatabases = prepared.HasUnlistedDatabases,
             Databases = [.. _recorded.Record.Databases.Select(d => d with { Xids = [.. XidsIn(d)] })],
         };
         CommittedRecord[] parts = [new(_recorded.Id, record.Encode()), .. _request.Branches, .. prepared.Votes];
         _write = new(_recorded.Id, record, _request.Decider == Decider.Caller ? VoteSize.Limit(parts) : parts);
+        var sent = _request.Participants.Any(p => p.IsLast) ? Delegate(prepared.MarkedIn) : _write;
 
         // The caller of a branch may decide in any ensemble that has the branch's record.
         _decidedIn = _request.Decider == Decider.Caller ? _recorded.CreatedIn : prepared.Epoch;
         (_decidedAt, State) = (now, ProgramCommitState.Deciding);
-        effects.Add(new CommitEffect.Decide(_write, IsRepeated: false));
+        effects.Add(new CommitEffect.Decide(sent, IsRepeated: false));
 
         IEnumerable<string> XidsIn(EnlistedDatabase database) => _request.Participants.Zip(prepared.Xids)
             .Where(p => p.First.DatabaseId == database.Id).SelectMany(p => p.Second)
             .Distinct().Take(EnlistedTransactionRecord.MaxDatabases);
+    }
+
+    // Each record names the database, because a branch may outlast the record of its caller.
+    private DecidingWrite Delegate(DecidingDatabase? database)
+    {
+        Invariant.That(database is { Name: not null });
+        var (id, record, parts) = _write!;
+        _delegation = new(database!, new(id, _recorded!.CreatedIn.Value), [.. parts.Select(p => p.Id)]);
+        _write = new(id, record, With(EnlistedTransactionRecord.Commit));
+        return new(id, record with { Decision = EnlistedTransactionRecord.Last }, With(EnlistedTransactionRecord.Last));
+
+        CommittedRecord[] With(string decision) => [.. parts.Select(
+            p => p with { Data = EnlistedTransactionRecord.WithDecision(p.Data, decision, database) })];
+    }
+
+    // The local commit is the decision, so the participants need not wait for its copy in the records. But after a
+    // slow one, a worker with a copy of the database may have written an abort, which the program must learn.
+    private void Publish(long now, List<CommitEffect> effects)
+    {
+        var isSlow = now - _decidedAt >= WorkerDecision.Grace.TotalMilliseconds;
+        var writes = _write!.Parts.Zip(_versions, (p, v) => new VersionedRecord(p.Id, p.Data, v, _delegation!.Marker.Epoch));
+        (_hasLastCommitted, State) = (true, ProgramCommitState.Publishing);
+        effects.Add(new CommitEffect.Publish(_delegation!, [.. writes], IsRequest: isSlow));
+        if (!isSlow)
+        {
+            Commit(effects);
+        }
     }
 
     // Rule 3: the write may still be applied, until someone else has deleted the owner.
@@ -163,12 +220,18 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
         var isMissing = resolved.State is null && !mayBeLost && !resolved.IsRolledBack;
         IsForgotten = isMissing && now - _decidedAt >= RecordLifetime.OfOutcome.TotalMilliseconds / 2;
         MayStayInDoubt = resolved.State is null or EnlistedTransactionState.Aborted;
+        var isAborted = (resolved.State == EnlistedTransactionState.Aborted && !mayBeLost)
+            || (isMissing && !IsForgotten) || resolved.IsAbortedByOperator;
+        IsContradicted = isAborted && _hasLastCommitted;
         if (resolved.State == EnlistedTransactionState.Committed)
         {
             Commit(effects);
         }
-        else if ((resolved.State == EnlistedTransactionState.Aborted && !mayBeLost) || (isMissing && !IsForgotten)
-            || resolved.IsAbortedByOperator)
+        else if (resolved.State == EnlistedTransactionState.Deciding && _delegation is not null)
+        {
+            effects.Add(new CommitEffect.Settle(_delegation, _hasLastCommitted));
+        }
+        else if (isAborted && !IsContradicted)
         {
             Abort(effects);
         }
@@ -256,6 +319,15 @@ internal enum ProgramCommitState
     /// <summary>The deciding write, or a branch's vote, is on its way.</summary>
     Deciding,
 
+    /// <summary>It has delegated the decision, and the last database commits.</summary>
+    CommittingLast,
+
+    /// <summary>The delegation or that commit has no answer, so it ends the local transaction.</summary>
+    EndingLast,
+
+    /// <summary>The last database has committed late. It writes that outcome to the records.</summary>
+    Publishing,
+
     /// <summary>It deletes the owner, and reads whether the deciding write came first.</summary>
     Resolving,
 
@@ -292,6 +364,9 @@ internal readonly record struct CommitParticipant(string DatabaseId, bool IsOrde
 {
     /// <summary>Whether no worker can list what it has prepared, so that the record must name that.</summary>
     public bool NamesStates { get; init; }
+
+    /// <summary>Whether it cannot prepare. Its vote is the insert of a marker, and its local commit decides.</summary>
+    public bool IsLast { get; init; }
 }
 
 /// <summary>The states of grains that a participant is about to prepare.</summary>
@@ -317,4 +392,8 @@ internal sealed record CommittedRecord(string Id, byte[] Data);
 /// <param name="Id">The transaction's own record.</param>
 /// <param name="Record">Its content after the commit.</param>
 /// <param name="Parts">The part for that record, and then those of the branches that count.</param>
-internal sealed record DecidingWrite(string Id, EnlistedTransactionRecord Record, IReadOnlyList<CommittedRecord> Parts);
+internal sealed record DecidingWrite(string Id, EnlistedTransactionRecord Record, IReadOnlyList<CommittedRecord> Parts)
+{
+    /// <summary>Whether it only passes the decision to a last database.</summary>
+    public bool Delegates => Record.Decision == EnlistedTransactionRecord.Last;
+}

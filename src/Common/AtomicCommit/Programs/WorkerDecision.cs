@@ -28,7 +28,7 @@ internal sealed class WorkerDecision
     {
         (_found, _listed) = (found, listed);
         var isYoung = found.Age >= TimeSpan.Zero && found.Age < Grace;
-        State = isYoung || found.State is EnlistedTransactionState.Open or EnlistedTransactionState.Unknown
+        State = isYoung || found.State?.IsPending == true
             ? WorkerState.Wait
             : found.State is null || found.Record!.HasCarriedOut(found.DatabaseId) ? WorkerState.AskingDatabase
             : Recorded();

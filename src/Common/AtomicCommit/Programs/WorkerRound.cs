@@ -88,7 +88,7 @@ internal sealed class WorkerRound<T>(ListedLineage listed, Func<T, SeenRecord> d
     {
         foreach (var (found, seen) in records.Select(found => (found, describe(found))))
         {
-            if (seen.State is EnlistedTransactionState.Open or EnlistedTransactionState.Unknown)
+            if (seen.State.IsPending)
             {
                 continue;
             }

@@ -1,4 +1,5 @@
 using GrainKeeper.Client.Errors;
+using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Contracts.Transactions;
@@ -49,7 +50,7 @@ internal sealed class MultiDecider(IReadOnlyList<TreeOperation> operations) : ID
         {
             var result = await commit.Client.TryMultiAsync(all).OnPool();
             return result.Succeeded
-                ? new(new CommitInput.Decided())
+                ? new(new CommitInput.Decided { Versions = request.Write.Delegates ? VersionsOf(result) : [] })
                 : Answer.Refused(commit, result, all, request.Write.Parts.Skip(1));
         }
         catch (Exception e) when (e is not OutOfMemoryException)
@@ -57,6 +58,10 @@ internal sealed class MultiDecider(IReadOnlyList<TreeOperation> operations) : ID
             return new(new CommitInput.Unanswered(MayBeLocked: false), e.Message) { Cause = e };
         }
     }
+
+    // A delegation has two operations for each record, and no others.
+    private static int[] VersionsOf(MultiResult result) =>
+        [.. result.Results.Where((_, i) => i % 2 == 1).Select(each => each.Stat!.Value.Version)];
 }
 
 /// <summary>Decides as a part of a transaction that the servers coordinate.</summary>
@@ -116,24 +121,26 @@ internal sealed class CallerDecider(Func<IReadOnlyList<BranchVote>, Task<bool>> 
     {
         // A waiting branch sends no write, so groups must not wait for it.
         commit.Groups?.EndCommit();
-        bool mayBeLocked;
+        bool mayBeLocked, isCommitted;
         try
         {
             mayBeLocked = await vote([.. request.Write.Parts.Select(p => new BranchVote(p.Id, p.Data))]).OnPool();
+            isCommitted = !mayBeLocked && await IsCommittedAsync(commit, request.Write.Id).OnPool();
         }
         finally
         {
             commit.Groups?.BeginCommit();
         }
 
-        return !mayBeLocked && await IsCommittedAsync(commit.Client, request.Write.Id).OnPool()
+        return isCommitted
             ? new(new CommitInput.Decided())
             : new(new CommitInput.Unanswered(mayBeLocked), "the caller has not committed this branch");
     }
 
     /// <summary>A commit is final, so a local read can prove it.</summary>
-    private static async Task<bool> IsCommittedAsync(GrainKeeperClient client, string id)
+    private static async Task<bool> IsCommittedAsync(ProgramCommitHost commit, string id)
     {
+        var client = commit.Client;
         if (client.State != ClientState.Connected)
         {
             return false;
@@ -141,7 +148,35 @@ internal sealed class CallerDecider(Func<IReadOnlyList<BranchVote>, Task<bool>> 
 
         var reading = client.EnlistedTransactions.ReadAsync([id], ReadConsistency.Sequential, CancellationToken.None);
         await reading.EndedOnPool();
-        return reading.IsCompletedSuccessfully
-            && (await reading.OnPool()).GetValueOrDefault(id)?.State == EnlistedTransactionState.Committed;
+        var state = reading.IsCompletedSuccessfully ? (await reading.OnPool()).GetValueOrDefault(id)?.State : null;
+        return state == EnlistedTransactionState.Committed
+            || (state == EnlistedTransactionState.Deciding && await FollowLastAsync(commit, id).OnPool());
+    }
+
+    /// <summary>Waits while the caller's last database decides. Returns whether the record then says commit.</summary>
+    private static async Task<bool> FollowLastAsync(ProgramCommitHost commit, string id)
+    {
+        using var limit = CancellationTokenSource.CreateLinkedTokenSource(commit.Client.Branches.Stopping);
+        ProgramContext.CancelAfter(limit, commit.Timeout);
+        var path = RecordStore.PathOf(id);
+        var watching = RecipeCall.RunAsync(commit.Client, null, path, WatchAsync, limit.Token);
+        await watching.EndedOnPool();
+        return watching is { IsCompletedSuccessfully: true, Result: EnlistedTransactionRecord.Commit };
+
+        async Task<string?> WatchAsync(RecipeCall call)
+        {
+            while (await call.GetAsync(path, watch: true).ConfigureAwait(true) is { } node)
+            {
+                var decision = EnlistedTransactionRecord.Decode(node.Data.Span)?.Decision;
+                if (decision != EnlistedTransactionRecord.Last)
+                {
+                    return decision;
+                }
+
+                await call.ChangedAsync().ConfigureAwait(true);
+            }
+
+            return null;
+        }
     }
 }

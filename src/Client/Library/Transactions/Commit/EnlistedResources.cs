@@ -22,6 +22,9 @@ internal sealed class EnlistedResources(ProgramCommitHost commit)
     /// <summary>Returns the name under which a participant is prepared.</summary>
     public static string NameOf(string id, int index) => $"{id}/{index + 1}";
 
+    /// <inheritdoc cref="ILastResource.IsLast"/>
+    public static bool IsLast(ITransactionResource? resource) => resource is ILastResource { IsLast: true };
+
     public void Add(ITransactionResource resource)
     {
         if (_all.Count == RecordStore.MaxDatabases)
@@ -76,7 +79,7 @@ internal sealed class EnlistedResources(ProgramCommitHost commit)
         {
             using var limit = CancellationTokenSource.CreateLinkedTokenSource(commit.Disposing);
             ProgramContext.CancelAfter(limit, commit.Timeout);
-            return await Task.WhenAll(_all.Select((r, i) => PrepareAsync(r, NameOf(id, i), limit.Token))).OnPool();
+            return await Task.WhenAll(_all.Select((r, i) => PrepareAsync(r, id, i, limit.Token))).OnPool();
         }).OnPool();
         var causes = votes.Select(v => v.Cause).OfType<Exception>();
         return new(
@@ -100,7 +103,8 @@ internal sealed class EnlistedResources(ProgramCommitHost commit)
         {
             try
             {
-                await (_all[index] is IOrderingResource ordering
+                await (IsLast(_all[index]) ? Task.CompletedTask
+                    : _all[index] is IOrderingResource ordering
                     ? ordering.CommitAsync(NameOf(id, index), request.AreOthersApplied, token)
                     : _all[index].CommitAsync(NameOf(id, index), token)).OnPool();
                 return true;
@@ -131,7 +135,9 @@ internal sealed class EnlistedResources(ProgramCommitHost commit)
         {
             try
             {
-                await resource.RollbackAsync(id is null ? null : NameOf(id, index), token).OnPool();
+                await (resource == commit.Last?.Resource
+                    ? commit.Last.EndAsync()
+                    : resource.RollbackAsync(id is null ? null : NameOf(id, index), token)).OnPool();
                 return true;
             }
             catch (Exception e) when (e is not OutOfMemoryException)
@@ -160,12 +166,18 @@ internal sealed class EnlistedResources(ProgramCommitHost commit)
         e.Message);
 
     private async Task<(IReadOnlyList<string> Xids, TransactionNo? No, Exception? Cause)> PrepareAsync(
-        ITransactionResource resource, string name, CancellationToken token)
+        ITransactionResource resource, string id, int index, CancellationToken token)
     {
         try
         {
+            if (IsLast(resource))
+            {
+                await commit.Last!.MarkAsync(id, token).OnPool();
+                return ([], null, null);
+            }
+
             await commit.Client.Workers.RequireAsync(resource, token).OnPool();
-            var xid = await commit.Required.PrepareAsync(resource, name, token).OnPool();
+            var xid = await commit.Required.PrepareAsync(resource, NameOf(id, index), token).OnPool();
             return ((resource as IDatabaseResource)?.Xids ?? (xid is null ? [] : [xid]), null, null);
         }
         catch (Exception e) when (e is not OutOfMemoryException)

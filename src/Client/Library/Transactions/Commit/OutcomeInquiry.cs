@@ -55,7 +55,7 @@ internal sealed class OutcomeInquiry(IGrainKeeperClient client, string database)
     /// </summary>
     public async Task<bool> HasFinishedAsync(string id, CancellationToken token) =>
         await _store.ReadAsync(id, token).OnPool() is not { State: not EnlistedTransactionState.Aborted } found
-        || (found.State is not (EnlistedTransactionState.Unknown or EnlistedTransactionState.Open)
+        || (!found.State.IsPending
             && found.Unfinished.All(d => d.Id == database)
             && (found.Record is not { Caller: null, Transaction: { } coordinated }
                 || !TransactionId.TryParse(coordinated, out _)

@@ -13,7 +13,14 @@ internal static class OwnerDeletion
     private static readonly TimeSpan DisposalWait = TimeSpan.FromSeconds(3);
 
     /// <summary>Answers <see cref="CommitEffect.Resolve"/>. Retries until the transaction's timeout expires.</summary>
-    public static async Task<CommitInput> ResolveAsync(ProgramCommitHost commit, bool mayBeLocked)
+    public static Task<CommitInput> ResolveAsync(ProgramCommitHost commit, bool mayBeLocked) => RepeatAsync(
+        commit, mayBeLocked, (session, token) => ReadAsync(session.EnlistedTransactions, commit.Record, token));
+
+    /// <summary>Repeats an attempt that throws or returns null, in a session that works, until that timeout.</summary>
+    public static async Task<CommitInput> RepeatAsync(
+        ProgramCommitHost commit,
+        bool mayBeLocked,
+        Func<GrainKeeperClient, CancellationToken, Task<CommitInput?>> attempt)
     {
         // Without the outcome, the connections stay prepared, and a required lock blocked, until a worker runs.
         using var limit = new CancellationTokenSource();
@@ -33,13 +40,17 @@ internal static class OwnerDeletion
                         other = await commit.Client.ReopenAsync(limit.Token).OnPool();
                     }
 
-                    var store = (other ?? commit.Client).EnlistedTransactions;
-                    return await ReadAsync(store, commit.Record, limit.Token).OnPool();
+                    if (await attempt(other ?? commit.Client, limit.Token).OnPool() is { } answer)
+                    {
+                        return answer;
+                    }
                 }
                 catch (Exception e) when (e is not OutOfMemoryException)
                 {
-                    await Task.Delay(pause, ProgramContext.Time, limit.Token).OnPool();
+                    limit.Token.ThrowIfCancellationRequested();
                 }
+
+                await Task.Delay(pause, ProgramContext.Time, limit.Token).OnPool();
             }
         }
         catch (OperationCanceledException)
@@ -55,7 +66,7 @@ internal static class OwnerDeletion
         }
     }
 
-    private static async Task<CommitInput> ReadAsync(
+    private static async Task<CommitInput?> ReadAsync(
         RecordStore store, RecordWriter record, CancellationToken token)
     {
         var reads = new OutcomeReads();

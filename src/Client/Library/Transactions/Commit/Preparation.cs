@@ -28,10 +28,8 @@ internal static class Preparation
 
         await decider.WaitForTurnAsync(commit).OnPool();
         var epoch = new Zxid(commit.Client.LastZxid).Epoch;
-        return new(new CommitInput.Prepared(votes.Xids, commit.HasUnlistedDatabases, epoch) { Votes = open })
-        {
-            Votes = [],
-        };
+        var prepared = new CommitInput.Prepared(votes.Xids, commit.HasUnlistedDatabases, epoch);
+        return new(prepared with { Votes = open, MarkedIn = commit.Last?.MarkedIn }) { Votes = [] };
     }
 
     private static async Task<(IReadOnlyList<CommittedRecord> Votes, TransactionNo? No)> AskOpenBranchesAsync(

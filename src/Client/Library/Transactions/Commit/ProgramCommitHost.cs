@@ -85,6 +85,9 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
     /// <summary>The enlisted resources.</summary>
     public IReadOnlyList<ITransactionResource> Resources => Participants.All;
 
+    /// <summary>Set when the commit begins with a connection that cannot prepare.</summary>
+    public LastCommit? Last { get; private set; }
+
     /// <summary>The client's logger.</summary>
     public ILogger? Logger => Client.Logger;
 
@@ -245,6 +248,9 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
             case CommitEffect.MarkFinished finished:
                 Record.Change((store, id, token) => store.MarkFinishedAsync(id, [.. finished.Databases], token));
                 return true;
+            case CommitEffect.Publish { IsRequest: false } publish:
+                _ = Last!.PublishLaterAsync(publish);
+                return true;
             case CommitEffect.DeleteBarriers:
                 Required.NoteFinished();
                 Required.DeleteBarriers(Client);
@@ -269,6 +275,7 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
             [.. Resources.Select(r => new CommitParticipant(r.DatabaseId, r is IOrderingResource)
             {
                 NamesStates = r is INamingResource,
+                IsLast = EnlistedResources.IsLast(r),
             })],
             [.. (Calls?.Close() ?? []).Select(vote => new CommittedRecord(vote.Record, vote.Committed))]);
         if (Calls?.CloseOpenBranches(Caller?.Record ?? Record.Id!) is var (open, hasMissed))
@@ -279,6 +286,13 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
                 var missed = new JoinFailedException(hasMissed ? JoinFailure.Misdirected : JoinFailure.Separate);
                 Explain(Answer.Refused([new TransactionNo("a called service", missed.Message)], missed));
             }
+        }
+
+        if (Resources.FirstOrDefault(EnlistedResources.IsLast) is ILastResource last)
+        {
+            Last = new(this, last);
+            request = request with { UsesNodes = decider.MayChangeNodes || Required.Paths.Count > 0 };
+            _ = request.MisusesLast ? Explain(Last.Refuse()) : null;
         }
 
         Groups?.BeginCommit();
@@ -307,7 +321,13 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
         AmbientWork.Leave();
         while (true)
         {
-            switch (Step(input))
+            var request = Step(input);
+            if (request is CommitEffect.Decide { Write.Delegates: true } delegation)
+            {
+                request = await Participants.Gate.RunAsync(() => DelegateAsync(decider, delegation)).OnPool();
+            }
+
+            switch (request)
             {
                 case CommitEffect.NameStates:
                     input = Explain(await Participants.NameStatesAsync().OnPool());
@@ -325,6 +345,12 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
                 case CommitEffect.Resolve resolve:
                     input = await OwnerDeletion.ResolveAsync(this, resolve.MayBeLocked).OnPool();
                     break;
+                case CommitEffect.Publish publish:
+                    input = await Last!.PublishAsync(publish).OnPool();
+                    break;
+                case CommitEffect.Settle settle:
+                    input = await Last!.SettleAsync(settle).OnPool();
+                    break;
                 case CommitEffect.Committed committed:
                     Record.Trace?.Enter("Commit");
                     _committed = committed.Write;
@@ -333,10 +359,32 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
                     await RollBackAsync(aborted).OnPool();
                     return _explained.AsAbort(this);
                 default:
+                    (_core.IsContradicted ? Last : null)?.ReportContradiction();
                     EndTrace(nameof(TransactionOutcome.InDoubt));
                     return _explained.AsDoubt(this);
             }
         }
+    }
+
+    /// <summary>
+    /// Runs the steps from a delegation to the end of the local transaction. The other participants wait for that, so a
+    /// cancellation must not separate them. Returns the next request or the outcome.
+    /// </summary>
+    private async Task<CommitEffect?> DelegateAsync(IDecider decider, CommitEffect.Decide delegation)
+    {
+        var request = Step(Explain(await DecideAsync(decider, delegation).OnPool()));
+        if (request is CommitEffect.CommitLast)
+        {
+            request = Step(Explain(await Last!.CommitAsync().OnPool()));
+        }
+
+        if (request is not CommitEffect.EndLast)
+        {
+            return request;
+        }
+
+        await Last!.EndAsync().OnPool();
+        return Step(new CommitInput.LastEnded());
     }
 
     private async Task<Answer> DecideAsync(IDecider decider, CommitEffect.Decide request)

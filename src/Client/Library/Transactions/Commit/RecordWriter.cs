@@ -78,8 +78,12 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
                 return;
             }
 
-            var isNew = !_record.Databases.Any(d => d.Id == database.Id);
-            _record = isNew ? _record with { Databases = [.. _record.Databases, database] } : _record;
+            // A last database prepares nothing. Its name only helps an operator, so it needs no write of its own.
+            var isLast = EnlistedResources.IsLast(participant);
+            var isNew = !isLast && !_record.Databases.Any(d => d.Id == database.Id);
+            _record = isNew ? _record with { Databases = [.. _record.Databases, database] }
+                : isLast ? _record with { DecidedBy = new(database.Name) }
+                : _record;
             if (Creating is not null)
             {
                 _writing = isNew ? WriteAsync(Creating, _writing) : _writing;

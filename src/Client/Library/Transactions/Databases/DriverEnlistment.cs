@@ -53,8 +53,8 @@ internal sealed record DriverEnlistment(
 
     /// <summary>Returns why a connection cannot be enlisted, or null.</summary>
     public static string? FindObstacle(DbConnection connection) => DriverOf(connection) is null
-        ? $"{connection.GetType()} cannot be enlisted: use Npgsql with the package GrainKeeper.Client.Npgsql, or "
-            + "MySqlConnector with GrainKeeper.Client.MySqlConnector"
+        ? $"{connection.GetType()} cannot be enlisted: use Npgsql with the package GrainKeeper.Client.Npgsql, "
+            + "MySqlConnector with GrainKeeper.Client.MySqlConnector, or Microsoft.Data.Sqlite"
         : FindUntested(connection);
 
     public Task<DbTransaction?> RunAsync(CancellationToken token) =>
@@ -64,6 +64,7 @@ internal sealed record DriverEnlistment(
     {
         { Namespace: "Npgsql" } type => TestedLibrary.Npgsql.FindObstacle(type),
         { Namespace: "MySqlConnector" } type => TestedLibrary.MySqlConnector.FindObstacle(type),
+        { Namespace: SqliteDriver.Namespace } type => TestedLibrary.Sqlite.FindObstacle(type),
         _ => null,
     };
 
@@ -71,6 +72,7 @@ internal sealed record DriverEnlistment(
     {
         "Npgsql" => IDatabaseDriver.Postgres,
         "MySqlConnector" => IDatabaseDriver.MySql,
+        SqliteDriver.Namespace => SqliteDriver.Instance,
         _ => null,
     };
 }

@@ -12,6 +12,8 @@ internal sealed class TestedLibrary(string name, params int[] majors)
 
     public static TestedLibrary MySqlConnector { get; } = new("MySqlConnector", 2);
 
+    public static TestedLibrary Sqlite { get; } = new(SqliteDriver.Namespace, 10);
+
     public static TestedLibrary EfCore { get; } = new("EF Core", 10);
 
     public IReadOnlyList<int> Majors => majors;

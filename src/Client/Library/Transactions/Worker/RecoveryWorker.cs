@@ -43,6 +43,8 @@ internal sealed class RecoveryWorker(IGrainKeeperClient client, TimeProvider tim
     // For each database, the prepared transactions of other trees that have already been logged.
     private readonly ConcurrentDictionary<IRecoverableDatabase, HashSet<string>> _forgotten = new();
     private readonly ConcurrentDictionary<IRecoverableDatabase, PreparedFinisher> _finishers = [];
+    private readonly ConcurrentDictionary<IRecoverableDatabase, MarkerWorker> _markers = [];
+    private readonly StalledDelegations _stalled = new(BootTimeProvider.For(time), logger);
 
     /// <summary>Receives the identities of the databases.</summary>
     public WorkerCoverage Coverage { get; init; } = client.Unwrap()?.Workers ?? new();
@@ -55,11 +57,13 @@ internal sealed class RecoveryWorker(IGrainKeeperClient client, TimeProvider tim
         {
             HashSet<string> ended = [];
             string? problem = null;
+            bool? prepares = null;
             while (!cancellationToken.IsCancellationRequested)
             {
                 try
                 {
                     await Coverage.IdentifyAsync(database, cancellationToken).OnPool();
+                    prepares = LogWay(database, prepares);
                     await RecoverAsync(database, ended, cancellationToken).OnPool();
                     if (problem is not null)
                     {
@@ -85,6 +89,7 @@ internal sealed class RecoveryWorker(IGrainKeeperClient client, TimeProvider tim
             _servers.TryRemove(database, out _);
             _forgotten.TryRemove(database, out _);
             _finishers.TryRemove(database, out _);
+            _markers.TryRemove(database, out _);
             ClientTelemetry.RecordUnfinished(this, null);
         }
     }
@@ -144,10 +149,35 @@ internal sealed class RecoveryWorker(IGrainKeeperClient client, TimeProvider tim
         finally
         {
             await DeleteOutdatedAsync(round.FindFinished(remaining).Where(IsCertain), all, cancellationToken).OnPool();
+            if (database is ILastDatabase last)
+            {
+                var markers = _markers.GetOrAdd(database, _ => new MarkerWorker(client, last, logger));
+                await markers.RunAsync(all, ids, cancellationToken).OnPool();
+            }
         }
 
         // The list of a copy proves nothing about a commit.
         bool IsCertain(EnlistedTransaction t) => isUnique || t.State == EnlistedTransactionState.Aborted;
+    }
+
+    /// <summary>Logs how a database commits with other participants, if that has changed. Returns the way.</summary>
+    private bool? LogWay(IRecoverableDatabase database, bool? logged)
+    {
+        var prepares = database is ILastDatabase last ? last.Prepares : database is InquiringDatabase ? null : true;
+        if (prepares == true && logged != true)
+        {
+            logger.LogInformation("{Database} commits with other participants by prepared transactions", database.Name);
+        }
+        else if (prepares == false && logged != false)
+        {
+            logger.LogInformation(
+                "{Database} has no prepared transactions{Cause}, so its local commit decides for grains and services. "
+                    + "It cannot be the database of a called service, nor commit with nodes, locks or a TransactionScope",
+                database.Name,
+                database is SqliteDatabase ? string.Empty : " (max_prepared_transactions is 0)");
+        }
+
+        return prepares;
     }
 
     /// <summary>Lists the records, and clears the barriers of those that have finished since the last list.</summary>
@@ -158,6 +188,7 @@ internal sealed class RecoveryWorker(IGrainKeeperClient client, TimeProvider tim
             .ToListAsync(cancellationToken).OnPool();
         ClientTelemetry.RecordUnfinished(this, all);
         Forget(all);
+        _stalled.Warn(all);
         foreach (var transaction in all.Where(t => t.IsFinished))
         {
             if (!_finished.ContainsKey(transaction.Id)

@@ -47,6 +47,20 @@ internal sealed class WorkerCoverage
         }
     }
 
+    /// <summary>Returns the workers' databases of a kind.</summary>
+    /// <param name="id">An identity that they have reported; null for any.</param>
+    public List<T> FindLast<T>(string? id)
+        where T : ILastDatabase
+    {
+        // A program may commit before its host has started.
+        (id is null ? StartWorkers : null)?.Invoke();
+        lock (_lock)
+        {
+            return [.. _workers.Where(each => id is null || each.Value?.All.Contains(id) == true)
+                .Select(each => each.Key).OfType<T>()];
+        }
+    }
+
     /// <summary>Ends as soon as a worker is known to recover the database of a resource.</summary>
     /// <exception cref="InvalidOperationException">
     /// All workers have since reported other databases, or some have not answered in time.

@@ -8,8 +8,8 @@ namespace GrainKeeper.Client.Transactions;
 public static class EnlistedWork
 {
     /// <summary>
-    /// Enlists a connection of Npgsql or MySqlConnector, runs work with its grain calls on the caller's scheduler, and
-    /// commits. It repeats work that has certainly not committed. The work may add participants to the transaction.
+    /// Enlists a connection of PostgreSQL, MySQL or SQLite, runs work with its grain calls on the caller's scheduler,
+    /// and commits. It repeats work that has certainly not committed. The work may add participants to the transaction.
     /// A closed connection is opened for each attempt. The token does not cancel a commit that has begun.
     /// </summary>
     /// <exception cref="CommitInDoubtException">The work may have committed.</exception>

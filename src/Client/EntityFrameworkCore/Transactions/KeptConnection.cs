@@ -1,0 +1,57 @@
+using Microsoft.EntityFrameworkCore.Storage;
+
+namespace GrainKeeper.Client.Transactions;
+
+/// <summary>
+/// Enlists the own connection of a named context of SQLite, after the interceptors of its first opening. A clone would
+/// lack its functions and collations, and a PRAGMA of an interceptor has no effect in a transaction. The connection
+/// then stays open until the transaction ends, as after <c>Database.OpenConnection()</c>.
+/// </summary>
+internal sealed class KeptConnection(NamedContext named, IRelationalConnection relational)
+    : EnlistedRun(relational.DbConnection, new()), IAsyncDisposable
+{
+    private bool _isKept;
+
+    /// <summary>Follows the opening. If it throws, the connection is closed again.</summary>
+    public static async Task EnlistAsync(NamedContext named, JoiningContext joining, CancellationToken token)
+    {
+        var own = joining.Connection;
+        try
+        {
+            WorkStatements.RequireNoScope();
+            if ((joining.FindObstacle() ?? FindChooser(joining)) is { } obstacle)
+            {
+                throw named.Refuse(obstacle);
+            }
+
+            var kept = new KeptConnection(named, joining.Relational);
+            await named.KeepAsync(new(kept, kept), token).ConfigureAwait(false);
+        }
+        catch (Exception e)
+        {
+            named.Work.Note(e);
+            await own.CloseAsync().ConfigureAwait(false);
+            throw;
+        }
+    }
+
+    // The context disposes of its connection.
+    public ValueTask DisposeAsync() => ValueTask.CompletedTask;
+
+    internal override async Task EnlistAsync(DriverEnlistment enlistment, CancellationToken token)
+    {
+        Local = await enlistment.RunAsync(token).ConfigureAwait(false);
+
+        // EF Core counts the openings, and closes at the last one.
+        await relational.OpenAsync(CancellationToken.None).ConfigureAwait(false);
+        _isKept = true;
+    }
+
+    internal override Task EndAsync(bool hasCommitted) =>
+        Interlocked.Exchange(ref _isKept, false) && named.IsOwn ? relational.CloseAsync() : Task.CompletedTask;
+
+    private static string? FindChooser(JoiningContext joining) => joining.Interceptors.BeforeOpenings is { } interceptor
+        ? $"in SQLite, {interceptor.Name} would run only before its first opening, and miss a later choice of a file. "
+            + "Choose the file in its options, or with SetConnectionString"
+        : null;
+}
