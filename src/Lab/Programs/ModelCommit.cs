@@ -204,7 +204,8 @@ internal sealed class ModelCommit
                 case CommitEffect.MarkFinished finished:
                     _ = RepeatAsync(() => Store.MarkFinishedAsync(Id, finished.Databases));
                     break;
-                case CommitEffect.DeleteRecord:
+                case CommitEffect.DeleteRecord deletion:
+                    World.Checker.OnDeleting(Transaction, deletion);
                     Change(Tree.Delete(Id, null));
                     break;
                 case CommitEffect.RemoveRecord when _created is not null:

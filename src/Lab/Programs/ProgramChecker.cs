@@ -88,6 +88,10 @@ internal sealed class ProgramChecker(ProgramWorld world)
     public void OnReleased(ModelTransaction transaction, string node) =>
         RequireCommitted(transaction, _ => true, Kept, $"loses its {node}");
 
+    /// <summary>A report ends the caller's wait at any later time, or is lost and changes nothing.</summary>
+    public void OnDeleting(ModelTransaction transaction, CommitEffect.DeleteRecord deletion) =>
+        RequireCommitted(transaction, _ => deletion.Reports, Kept, "is reported to the caller");
+
     public void OnReported(ModelTransaction transaction) => Require(
         transaction.Reported != (transaction.IsDecided ? "aborted" : "committed"),
         Reported,

@@ -58,6 +58,9 @@ internal abstract record CommitInput
 
         /// <summary>The last database, whose open transaction holds the marker; null without one.</summary>
         public DecidingDatabase? MarkedIn { get; init; }
+
+        /// <summary>The participants that have only read. See <see cref="SecondCalls.FindRead"/>.</summary>
+        public IReadOnlyList<int> Readers { get; init; } = [];
     }
 
     /// <summary>Recording or preparing has failed, or the deciding write will certainly never be applied.</summary>
@@ -184,7 +187,14 @@ internal abstract record CommitEffect
     public sealed record DeleteBarriers : CommitEffect;
 
     /// <summary>Change: delete the record of a commit.</summary>
-    public sealed record DeleteRecord : CommitEffect;
+    public sealed record DeleteRecord : CommitEffect
+    {
+        /// <summary>Whether a branch first reports its commit, for which its caller waits.</summary>
+        public bool Reports { get; init; }
+
+        /// <summary>Whether the deletion may wait a moment, if the servers pass that report on.</summary>
+        public bool MayWait { get; init; }
+    }
 
     /// <summary>Change: delete the barriers, the owner and the record of an abort, as far as they exist.</summary>
     public sealed record RemoveRecord : CommitEffect;

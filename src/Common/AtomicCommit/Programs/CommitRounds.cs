@@ -22,6 +22,9 @@ internal sealed class CommitRounds(IReadOnlyList<CommitParticipant> participants
         CommittingLast,
     }
 
+    /// <summary>Whether a caller waits until they have committed.</summary>
+    public bool IsBranch { get; init; }
+
     public bool HaveAllCommitted => !_hasCommitted.Contains(false);
 
     /// <summary>Whether nothing needs the record any longer.</summary>
@@ -110,7 +113,8 @@ internal sealed class CommitRounds(IReadOnlyList<CommitParticipant> participants
                 effects.Add(new CommitEffect.DeleteBarriers());
             }
 
-            effects.Add(new CommitEffect.DeleteRecord());
+            // Only the caller receives the report. The next transactions of ordering participants read the record.
+            effects.Add(new CommitEffect.DeleteRecord { Reports = IsBranch, MayWait = IsBranch && !_hasOrdering });
         }
         else if (_rounds == 1 && _hasOrdering && FinishedDatabases() is [_, ..] finished)
         {

@@ -163,6 +163,7 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
             Decision = EnlistedTransactionRecord.Commit,
             DecidedBy = prepared.MarkedIn,
             HasUnlistedDatabases = prepared.HasUnlistedDatabases,
+            Read = SecondCalls.FindRead(_recorded.Record, _request.Participants, prepared.Readers),
             Databases = [.. _recorded.Record.Databases.Select(d => d with { Xids = [.. XidsIn(d)] })],
         };
         CommittedRecord[] parts = [new(_recorded.Id, record.Encode()), .. _request.Branches, .. prepared.Votes];
@@ -243,7 +244,10 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
 
     private void Commit(List<CommitEffect> effects)
     {
-        _rounds = new CommitRounds(_request.Participants, hasServers: _request.Decider == Decider.Servers);
+        _rounds = new CommitRounds(_request.Participants, hasServers: _request.Decider == Decider.Servers)
+        {
+            IsBranch = _request.Decider == Decider.Caller,
+        };
         (Outcome, State) = (Decision.Commit, ProgramCommitState.Committing);
         effects.Add(new CommitEffect.Committed(_write!));
     }

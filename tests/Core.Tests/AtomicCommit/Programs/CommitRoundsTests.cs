@@ -27,10 +27,19 @@ public sealed class CommitRoundsTests
             .Expect(Finish, Committing, Again(0));
         Assert.False(_commit.Core.HaveAllCommitted);
 
-        _commit.Expect(Applied(0), Finished, Cleanup).Expect(new Input.ServersAnswered(true), Finished);
+        var isBranch = decider == Decider.Caller;
+        var deletion = new Output.DeleteRecord { Reports = isBranch, MayWait = isBranch };
+        _commit.Expect(Applied(0), Finished, Cleanup[0], deletion).Expect(new Input.ServersAnswered(true), Finished);
 
         Assert.True(_commit.Core.HaveAllCommitted);
     }
+
+    [Fact]
+    public void Branch_with_an_ordering_participant_reports_but_deletes_its_record_at_once() =>
+        _commit.Reach(Committing, Decider.Caller, Grains, Orders)
+            .Expect(Finish, Committing, First(1))
+            .Expect(Applied(1), Committing, First(0) with { AreOthersApplied = true })
+            .Expect(Applied(0), Finished, Cleanup[0], new Output.DeleteRecord { Reports = true });
 
     [Fact]
     public void Ordering_participant_commits_last() => _commit.Reach(Committing, Decider.Program, Grains, Orders, Stock)

@@ -28,8 +28,14 @@ internal static class Preparation
 
         await decider.WaitForTurnAsync(commit).OnPool();
         var epoch = new Zxid(commit.Client.LastZxid).Epoch;
-        var prepared = new CommitInput.Prepared(votes.Xids, commit.HasUnlistedDatabases, epoch);
-        return new(prepared with { Votes = open, MarkedIn = commit.Last?.MarkedIn }) { Votes = [] };
+        var readers = commit.Resources.Index().Where(each => each.Item is IConnectionResource { HasOnlyRead: true });
+        var prepared = new CommitInput.Prepared(votes.Xids, commit.HasUnlistedDatabases, epoch)
+        {
+            Votes = open,
+            MarkedIn = commit.Last?.MarkedIn,
+            Readers = [.. readers.Select(each => each.Index)],
+        };
+        return new(prepared) { Votes = [] };
     }
 
     private static async Task<(IReadOnlyList<CommittedRecord> Votes, TransactionNo? No)> AskOpenBranchesAsync(

@@ -255,6 +255,9 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
                 Required.NoteFinished();
                 Required.DeleteBarriers(Client);
                 return true;
+            case CommitEffect.DeleteRecord deletion when deletion.Reports && Caller?.ReportsTo is { } receiver:
+                _ = Client.BranchReports.ReportAndDeleteAsync(receiver, _committed!.Id, deletion.MayWait);
+                return true;
             case CommitEffect.DeleteRecord:
                 _ = _finisher.DeleteRecordAsync(_committed!);
                 return true;
