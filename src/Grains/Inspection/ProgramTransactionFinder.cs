@@ -107,7 +107,8 @@ internal sealed class ProgramTransactionFinder(TreeHosts trees, GrainKeeperServe
     private static ProgramTransaction? Select(string tree, StoredRecord node, string? id)
     {
         var record = node.Data.IsEmpty ? null : EnlistedTransactionRecord.Decode(node.Data.Span);
-        return id is null || id == node.Id || id == record?.Caller || id == record?.Transaction
+        return record?.IsUnused != true
+            && (id is null || id == node.Id || id == record?.Caller || id == record?.Transaction)
             ? new(tree, node with { Data = default }, record)
             : null;
     }

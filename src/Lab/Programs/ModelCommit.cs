@@ -68,6 +68,11 @@ internal sealed class ModelCommit
     public async Pending<bool> WorkAsync()
     {
         ShowState();
+        if (_plan.IsAhead && !await CreateAsync(EnlistedTransactionRecord.Unused))
+        {
+            return false;
+        }
+
         foreach (var database in _plan.Databases)
         {
             database.Begin(Transaction);
@@ -81,7 +86,7 @@ internal sealed class ModelCommit
 
         foreach (var call in _plan.Calls)
         {
-            if (!await _writing || !(await _calls.RunAsync(call) || await _calls.RunAsync(call)))
+            if (!(_plan.IsAhead || await _writing) || !(await _calls.RunAsync(call) || await _calls.RunAsync(call)))
             {
                 return false;
             }
@@ -241,15 +246,21 @@ internal sealed class ModelCommit
     private async Pending<bool> WriteRecordAsync()
     {
         var first = _record with { Databases = [.. _record.Databases.Take(1)] };
-        _created = (await Store.CallAsync(Tree.Create(Id, first, _session))).Value;
+        return _plan.IsAhead
+            ? (await Store.CallAsync(Tree.Amend(Id, _record))).Value
+            : await CreateAsync(first) && (_record.Databases.Count < 2
+                || (await Store.CallAsync(Tree.Write($"write {Id}: all databases", Id, _record, 0))).Value);
+    }
+
+    private async Pending<bool> CreateAsync(EnlistedTransactionRecord content)
+    {
+        _created = (await Store.CallAsync(Tree.Create(Id, content, _session))).Value;
         if (_created is null)
         {
             Change(Tree.Remove(Id));
-            return false;
         }
 
-        return _record.Databases.Count < 2
-            || (await Store.CallAsync(Tree.Write($"write {Id}: all databases", Id, _record, 0))).Value;
+        return _created is not null;
     }
 
     private async Pending<CommitInput> StoreAsync(IReadOnlyList<NamedStates> states)
@@ -284,7 +295,7 @@ internal sealed class ModelCommit
         for (var deadline = World.Loop.Now + Timeout; World.Loop.Now < deadline;)
         {
             var store = mayBeLocked || !_session.IsOpen ? new ModelStore(_program, null) : Store;
-            var reads = new OutcomeReads();
+            var reads = new OutcomeReads(_plan.IsAhead);
             while (await AnswerAsync(store, reads.State) is { } answer)
             {
                 reads.Step(answer);

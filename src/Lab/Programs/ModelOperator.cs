@@ -14,7 +14,7 @@ internal static class ModelOperator
     public static List<string> Act(ProgramWorld world)
     {
         List<string> done = [];
-        foreach (var id in world.Tree.Records.Select(r => r.Id))
+        foreach (var id in world.Tree.Records.Where(r => !r.Record.IsUnused).Select(r => r.Id))
         {
             var found = world.Tree.Judge(world.Tree.Find(id)!);
             if (found.State == EnlistedTransactionState.InDoubt)

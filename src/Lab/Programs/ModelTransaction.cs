@@ -8,7 +8,11 @@ namespace GrainKeeper.Lab.Programs;
 /// <param name="Calls">The services that it calls, one after the other.</param>
 /// <param name="RequiresLock">Whether it commits under a lock, and so has a barrier.</param>
 internal sealed record TransactionPlan(
-    IReadOnlyList<ModelDatabase> Databases, IReadOnlyList<PlannedCall> Calls, bool RequiresLock = false);
+    IReadOnlyList<ModelDatabase> Databases, IReadOnlyList<PlannedCall> Calls, bool RequiresLock = false)
+{
+    /// <summary>Whether its client has created its record ahead.</summary>
+    public bool IsAhead { get; init; }
+}
 
 /// <summary>A call to a service, and the work of its branch.</summary>
 internal sealed record PlannedCall(ModelProgram Service, TransactionPlan Work)

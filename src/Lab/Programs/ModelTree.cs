@@ -39,6 +39,10 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
     /// <summary>Whether an operator has waited for the standby.</summary>
     public bool HasCopiedWrites => _copied > 1;
 
+    /// <summary>Whether no transaction had written a record before its last writes.</summary>
+    public bool WasUnused(int writes) =>
+        _history[..^writes].TrueForAll(nodes => Array.TrueForAll(nodes.Records, r => r.Record.IsUnused));
+
     /// <summary>Lets the standby copy all writes, so that no promotion loses them.</summary>
     public void Copy() => _copied = _history.Count;
 
@@ -146,6 +150,10 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
     public Request<bool> Write(string label, string id, EnlistedTransactionRecord record, int version) =>
         Change(label, () => Find(id) is { } node && node.Version == version && Store(node.With(record)));
 
+    /// <summary>Checks the owner, and replaces the record.</summary>
+    public Request<bool> Amend(string id, EnlistedTransactionRecord record) =>
+        Change($"write {id}: its content", () => Find(id) is { Owner: not null } node && Store(node.With(record)));
+
     /// <summary>Checks the owner, replaces the record, and creates the barrier.</summary>
     public Request<bool> CreateBarrier(string id, EnlistedTransactionRecord record) => Change(
         $"create the barrier of {id}",
@@ -219,6 +227,7 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
     private bool Store(RecordNode node)
     {
         World.Checker.OnStored(node);
+        node = node is { Owner: null, EndedIn: null } ? node with { EndedIn = Epoch } : node;
         return Append(Replace([node]), _history[^1].Barriers);
     }
 
@@ -282,6 +291,9 @@ internal sealed record RecordNode(
 {
     /// <summary>The data of the owner, or null.</summary>
     public object? Message { get; init; }
+
+    /// <summary>The epoch in which it has lost its owner without a decision, or null.</summary>
+    public Epoch? EndedIn { get; init; }
 
     public RecordNode With(EnlistedTransactionRecord record) => this with { Record = record, Version = Version + 1 };
 

@@ -116,7 +116,9 @@ internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, Prog
         switch (round.State)
         {
             case RoundRead.ListingRecords when await Store.ReadAsync(null) is { } listed:
-                return new RoundAnswer.Records<FoundRecord>(await NoteFinishedAsync(loop, listed));
+                loop.IsSettled &= await DeleteUnusedAsync(listed);
+                return new RoundAnswer.Records<FoundRecord>(
+                    await NoteFinishedAsync(loop, Array.FindAll(listed, found => !found.Record.IsUnused)));
             case RoundRead.ReadingLineage when await CallAsync(Tree.ReadLineage()) is (true, var lineage):
                 return new RoundAnswer.LineageRead(lineage);
             case RoundRead.ListingDatabase
@@ -131,6 +133,23 @@ internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, Prog
             default:
                 return null;
         }
+    }
+
+    /// <summary>As <c>RecordSupply</c>. Returns false after a failure.</summary>
+    private async Pending<bool> DeleteUnusedAsync(FoundRecord[] listed)
+    {
+        foreach (var (node, _) in listed.Where(found => found is { Record.IsUnused: true, Node.Owner: null }))
+        {
+            var epoch = node.Created.Epoch.Value;
+            if (await CallAsync(Tree.ReadLineage()) is not (true, var lineage)
+                || (RecordsAhead.MayDelete(epoch, node.EndedIn!.Value.Value, lineage.MayHaveLost(epoch), TimeSpan.Zero)
+                    && !(await CallAsync(Tree.Delete(node.Id, node.Version))).IsAnswered))
+            {
+                return false;
+            }
+        }
+
+        return true;
     }
 
     /// <summary>Clears the barriers of finished records. Returns the list, with those that it had noted.</summary>

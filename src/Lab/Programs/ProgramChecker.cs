@@ -120,9 +120,9 @@ internal sealed class ProgramChecker(ProgramWorld world)
     {
         var parts = world.Transactions.SelectMany(t => t.Parts).ToList();
         parts.ForEach(p => Require(!p.HoldsLocks, Ends, p, "holds locks"));
-        foreach (var node in world.Tree.Records)
+        foreach (var node in world.Tree.Records.Where(r => !IsUnusedAfterLoss(r)))
         {
-            // Such a record stays for 30 days.
+            // Such a record stays for 30 days, and so does an unused one that a snapshot may have brought back.
             Require(node.Record.HasUnlistedDatabases && !node.Record.Unfinished.Any(), Ends, node.Id, "keeps a record");
         }
 
@@ -148,6 +148,9 @@ internal sealed class ProgramChecker(ProgramWorld world)
             Require(!caller.HasMissedRow && rows.DistinctBy(r => r.Branch).Count() <= 1, Seen, caller.Id, "misses one");
         }
     }
+
+    private static bool IsUnusedAfterLoss(RecordNode node) =>
+        node is { Record.IsUnused: true, EndedIn: { } ended } && ended != node.Created.Epoch;
 
     private bool NeedsOperator(ModelPart part)
     {

@@ -62,8 +62,10 @@ public sealed class HostedDatabaseTests(ShopDatabases shop, GrainKeeperTestServe
 
         Task<int> CountAsync() => stock.ExecuteScalarAsync<int>($"SELECT count(*) FROM taken WHERE id = {_order}");
 
-        Task TakeAsync(bool addsWorker) => Transactions.RunAsync(stock, async (_, _) =>
+        Task TakeAsync(bool addsWorker) => Transactions.RunAsync(stock, async (transaction, token) =>
         {
+            // PostgreSQL alone needs no worker.
+            transaction.Tree("root");
             attempts++;
             if (addsWorker)
             {

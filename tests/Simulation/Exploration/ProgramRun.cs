@@ -69,6 +69,18 @@ internal sealed class ProgramRun : IProgramEnvironment
         run.Run(new TransactionPlan([databases[0]], [new PlannedCall(programs[1], new([databases[1]], []))]));
     }
 
+    /// <summary>The same with a record that its client has created ahead, so that the call leaves at once.</summary>
+    public static void OfRecordAhead(Schedule schedule, Action<string>? listener)
+    {
+        // Such a record differs only in the tree.
+        var run = new ProgramRun(schedule, listener, ["shop", "stock"], ["orders", "items"], null)
+        {
+            Omitted = Deviations.Restore,
+        };
+        var (programs, databases) = (run._world.Programs, run._world.Databases);
+        run.Run(new([databases[0]], [new PlannedCall(programs[1], new([databases[1]], []))]) { IsAhead = true });
+    }
+
     /// <summary>The same has committed without a fault. Then both databases are restored with it prepared.</summary>
     public static void OfRestore(Schedule schedule, Action<string>? listener)
     {
@@ -245,8 +257,8 @@ internal sealed class ProgramRun : IProgramEnvironment
     {
         for (var lost = 0; lost <= tree.Writes; lost++)
         {
-            // Nothing can detect a silent rollback to a copy that has the record.
-            var isAll = lost == tree.Writes && lost > 0 && !tree.HasCopiedWrites;
+            // Nothing can detect a silent rollback to a copy that has the record with its content.
+            var isAll = tree.WasUnused(lost) && lost > 0 && !tree.HasCopiedWrites;
             var offered = Deviations.Promotion | (isAll ? Deviations.Rollback : 0);
             if (_schedule.Choose(offered & ~Omitted) is not Deviations.None and var deviation)
             {

@@ -32,6 +32,7 @@ internal sealed record SmallWorld(string Name, int Bound, Action<Schedule, Actio
         Of(CommitProtocol.PaxosCommit, bound: 2),
         new("Program", 2, ProgramRun.OfProgram) { IsKnown = ProgramRun.IsKnown },
         new("Service", 2, ProgramRun.OfService) { IsKnown = ProgramRun.IsKnown },
+        new("Ahead", 2, ProgramRun.OfRecordAhead),
         new("Restored", 1, ProgramRun.OfRestore) { IsKnown = ProgramRun.IsKnown },
         new("Cart", 2, ProgramRun.OfCart),
         new("Founding", 1, (schedule, listener) => new ElectionRun(schedule, new(), listener).Found()),

@@ -24,4 +24,7 @@ internal sealed record EnlistedTransaction(string Id, EnlistedTransactionState S
 
     /// <summary>The epoch in which its record was created.</summary>
     public int Epoch { get; init; }
+
+    /// <summary>Without an owner: the epoch in which that was deleted.</summary>
+    public int EndedIn { get; init; }
 }

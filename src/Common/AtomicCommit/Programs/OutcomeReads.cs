@@ -6,7 +6,8 @@ namespace GrainKeeper.Common.AtomicCommit.Programs;
 /// The requests that answer <see cref="CommitEffect.Resolve"/>, by rules 3 and 4 of <see cref="ProgramCommit"/>. Its
 /// state is also its only effect. After a failed request, the host begins again with a new instance.
 /// </summary>
-internal sealed class OutcomeReads
+/// <param name="wasAhead">Whether the record is one of the <see cref="RecordsAhead"/>.</param>
+internal sealed class OutcomeReads(bool wasAhead = false)
 {
     private CommitInput.Resolved _found = new(null, default, IsRolledBack: false);
 
@@ -18,7 +19,7 @@ internal sealed class OutcomeReads
     /// <summary>Handles the answer to the request that <see cref="State"/> names.</summary>
     public void Step(OutcomeAnswer answer) => (_found, State) = (State, answer) switch
     {
-        (OutcomeRead.DeletingOwner, OutcomeAnswer.OwnerDeleted { HasExisted: true }) =>
+        (OutcomeRead.DeletingOwner, OutcomeAnswer.OwnerDeleted { HasExisted: true }) when !wasAhead =>
             (_found with { State = EnlistedTransactionState.Aborted }, OutcomeRead.ReadingLineage),
         (OutcomeRead.DeletingOwner, OutcomeAnswer.OwnerDeleted) => (_found, OutcomeRead.ReadingRecord),
 

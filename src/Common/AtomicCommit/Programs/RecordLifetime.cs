@@ -21,8 +21,8 @@ internal static class RecordLifetime
     // after a TransactionScope: it does not delete the scope's record, and its own worker stops before OfOutcome.
     private static readonly TimeSpan OfAny = TimeSpan.FromHours(1);
 
-    // The same for a scope with a database that its record does not list: no worker can know when that has finished.
-    private static readonly TimeSpan OfUnlisted = TimeSpan.FromDays(30);
+    /// <summary>The same if a record may not list a database: no worker can know when that has finished.</summary>
+    public static readonly TimeSpan OfUnlisted = TimeSpan.FromDays(30);
 
     /// <summary>
     /// Whether a record stays as it is until an operator decides, even if nothing is prepared any longer. The restore

@@ -24,9 +24,10 @@ internal interface IDecider
     Task<bool> WaitForServersAsync(CancellationToken token) => Task.FromResult(true);
 
     /// <summary>Returns the operations of a write: its own record first, and those of the branches last.</summary>
-    protected static TreeOperation[] OperationsOf(DecidingWrite write, IEnumerable<TreeOperation> others) =>
+    protected static TreeOperation[] OperationsOf(
+        ProgramCommitHost commit, DecidingWrite write, IEnumerable<TreeOperation> others) =>
     [
-        .. RecordStore.CommitEncoded(write.Id, write.Parts[0].Data),
+        .. RecordStore.CommitEncoded(write.Id, write.Parts[0].Data, commit.Record.Version),
         .. others,
         .. write.Parts.Skip(1).SelectMany(branch => RecordStore.CommitEncoded(branch.Id, branch.Data)),
     ];
@@ -45,7 +46,7 @@ internal sealed class MultiDecider(IReadOnlyList<TreeOperation> operations) : ID
 
     public async Task<Answer> DecideAsync(ProgramCommitHost commit, CommitEffect.Decide request)
     {
-        var all = IDecider.OperationsOf(request.Write, [.. commit.Required.Decide(null), .. operations]);
+        var all = IDecider.OperationsOf(commit, request.Write, [.. commit.Required.Decide(null), .. operations]);
         try
         {
             var result = await commit.Client.TryMultiAsync(all).OnPool();
@@ -77,7 +78,7 @@ internal sealed class ServerDecider(
 
     public async Task<Answer> DecideAsync(ProgramCommitHost commit, CommitEffect.Decide request)
     {
-        var all = IDecider.OperationsOf(request.Write, [.. commit.Required.Decide(commit.Id), .. operations]);
+        var all = IDecider.OperationsOf(commit, request.Write, [.. commit.Required.Decide(commit.Id), .. operations]);
         try
         {
             return await submit(all).OnPool() switch

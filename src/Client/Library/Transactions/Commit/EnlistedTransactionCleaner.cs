@@ -34,6 +34,9 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
     /// <summary>The deletions that may wait.</summary>
     public DeferredDeletions Deletions { get; } = new(client);
 
+    /// <summary>The records that it deletes unless a transaction takes them.</summary>
+    public RecordSupply Supply { get; } = new(client);
+
     /// <summary>Whether too many records wait for a change.</summary>
     public bool IsFull
     {
@@ -130,6 +133,7 @@ internal sealed class EnlistedTransactionCleaner(GrainKeeperClient client) : IAs
         }
 
         _ = Deletions.FlushAsync();
+        Supply.Close();
         await ProgramContext.CancelAsync(_disposing).OnPool();
     }
 

@@ -69,7 +69,7 @@ internal static class OwnerDeletion
     private static async Task<CommitInput?> ReadAsync(
         RecordStore store, RecordWriter record, CancellationToken token)
     {
-        var reads = new OutcomeReads();
+        var reads = new OutcomeReads(record.WasAhead);
         while (reads.Result is null)
         {
             reads.Step(reads.State switch

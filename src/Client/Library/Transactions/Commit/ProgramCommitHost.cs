@@ -146,7 +146,7 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
     {
         Record.Ensure();
         Record.Trace?.Adopt();
-        return LazyInitializer.EnsureInitialized(ref _calls, () => new OutgoingCalls(Client, GetReferenceAsync));
+        return LazyInitializer.EnsureInitialized(ref _calls, () => new OutgoingCalls(Client, Record.GetForCallAsync));
     }
 
     /// <summary>Returns the name under which the connection that was added last will be prepared.</summary>

@@ -49,6 +49,7 @@ internal sealed class RecordStore(IGrainKeeperClient client, EnlistedTransaction
     /// <param name="sent">Receives the id of each attempt when its request is queued.</param>
     /// <param name="withZxid">See <see cref="GrainKeeperClientOptions.DetectRollbacks"/>.</param>
     /// <param name="stored">Receives the zxid of the creation.</param>
+    /// <param name="others">The operations of an <see cref="Amend"/> for the same write. They are applied once.</param>
     /// <returns>The transaction's id.</returns>
     /// <exception cref="GrainKeeperException">The record cannot be created.</exception>
     /// <remarks>It cannot be cancelled, because the caller has to remove the record.</remarks>
@@ -56,7 +57,8 @@ internal sealed class RecordStore(IGrainKeeperClient client, EnlistedTransaction
         EnlistedTransactionRecord record,
         Action<string>? sent = null,
         bool withZxid = false,
-        Action<Zxid>? stored = null)
+        Action<Zxid>? stored = null,
+        IReadOnlyList<TreeOperation>? others = null)
     {
         if (cleaner?.IsFull == true)
         {
@@ -75,6 +77,7 @@ internal sealed class RecordStore(IGrainKeeperClient client, EnlistedTransaction
             [
                 new TreeOperation.Create(PathOf(id), record.Encode(), CreateMode.Persistent, root.Acl),
                 new TreeOperation.Create(OwnerOf(id), owner, CreateMode.Ephemeral, root.Acl),
+                .. others ?? [],
             ]);
 
             // This request runs after the multi. Its reply shows whether the parent still has the ACL and the prefix that the multi used.
@@ -96,6 +99,7 @@ internal sealed class RecordStore(IGrainKeeperClient client, EnlistedTransaction
                 _root = null;
                 if (created.Succeeded)
                 {
+                    others = null;
                     await RemoveAsync(id).OnPool();
                     continue;
                 }
@@ -108,9 +112,9 @@ internal sealed class RecordStore(IGrainKeeperClient client, EnlistedTransaction
             }
 
             var error = created.Results[created.FailedAt].Error;
-            if (error is not (ErrorCode.NoNode or ErrorCode.NodeExists))
+            if (created.FailedAt > 1 || error is not (ErrorCode.NoNode or ErrorCode.NodeExists))
             {
-                throw Failure(error, "create a record in");
+                throw created.FailedAt > 1 ? NotWritten(created) : Failure(error, "create a record in");
             }
         }
 
@@ -152,8 +156,8 @@ internal sealed class RecordStore(IGrainKeeperClient client, EnlistedTransaction
         CommitEncoded(id, EncodeCommitted(record));
 
     /// <summary>Returns the operations that commit a record, whose content is already encoded.</summary>
-    public static IReadOnlyList<TreeOperation> CommitEncoded(string id, byte[] committed) =>
-        [new TreeOperation.Delete(OwnerOf(id)), new TreeOperation.SetData(PathOf(id), committed)];
+    public static IReadOnlyList<TreeOperation> CommitEncoded(string id, byte[] committed, int version = -1) =>
+        [new TreeOperation.Delete(OwnerOf(id)), new TreeOperation.SetData(PathOf(id), committed, version)];
 
     /// <summary>Returns the content of a record after its commit.</summary>
     public static byte[] EncodeCommitted(EnlistedTransactionRecord record) =>
@@ -317,7 +321,14 @@ internal sealed class RecordStore(IGrainKeeperClient client, EnlistedTransaction
     /// <param name="consistency">The consistency of each record.</param>
     /// <param name="findKnown">Returns a transaction whose record need not be read again; otherwise null.</param>
     /// <param name="cancellationToken">Ends the listing.</param>
-    public async IAsyncEnumerable<EnlistedTransaction> ListAsync(
+    public IAsyncEnumerable<EnlistedTransaction> ListAsync(
+        ReadConsistency consistency = ReadConsistency.Sequential,
+        Func<string, EnlistedTransaction?>? findKnown = null,
+        CancellationToken cancellationToken = default) =>
+        ListWithUnusedAsync(consistency, findKnown, cancellationToken).Where(t => !t.Record.IsUnused);
+
+    /// <summary>Like <see cref="ListAsync"/>, with the <see cref="RecordsAhead"/>.</summary>
+    public async IAsyncEnumerable<EnlistedTransaction> ListWithUnusedAsync(
         ReadConsistency consistency = ReadConsistency.Sequential, Func<string, EnlistedTransaction?>? findKnown = null, [EnumeratorCancellation] CancellationToken cancellationToken = default)
     {
         string? after = null;
@@ -393,8 +404,18 @@ internal sealed class RecordStore(IGrainKeeperClient client, EnlistedTransaction
             Changed = DateTimeOffset.FromUnixTimeMilliseconds(node.Stat.Mtime),
             ChangedIn = new Zxid(node.Stat.Mzxid).Epoch.Value,
             Epoch = new Zxid(node.Stat.Czxid).Epoch.Value,
+            EndedIn = new Zxid(node.Stat.Pzxid).Epoch.Value,
         };
     }
+
+    /// <summary>Explains a failed <see cref="Amend"/>.</summary>
+    internal static GrainKeeperException NotWritten(MultiResult result) =>
+        result.Results[result.FailedAt].Error is var error && error != ErrorCode.NoNode
+            ? Failure(error, "write a record in")
+            : new OperationTimeoutException("the session has ended since the transaction began: begin another", null)
+            {
+                IsNotApplied = true,
+            };
 
     internal static GrainKeeperException Failure(ErrorCode error, string operation) => GrainKeeperException.WithMessage(
         error,

@@ -20,7 +20,10 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
     private Task _creationGroup = Task.CompletedTask;
     private Task _writing = Task.CompletedTask;
     private Task<Answer>? _storing;
+    private RecordAhead? _ahead;
     private int _storedDatabases;
+    private int _writes;
+    private bool _hasCalled;
     private bool _isClosed;
     private bool _isOmitted;
     private bool _isRenamed;
@@ -37,8 +40,14 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
     /// <summary>The creation, which returns the name; null before it has begun.</summary>
     public Task<string>? Creating { get; private set; }
 
-    /// <summary>The name; null before the creation has succeeded.</summary>
-    public string? Id => Creating is { IsCompletedSuccessfully: true } created ? created.Result : null;
+    /// <summary>The name; null before the record exists.</summary>
+    public string? Id => _ahead?.Id ?? (Creating is { IsCompletedSuccessfully: true } created ? created.Result : null);
+
+    /// <summary>Whether it is one of the <see cref="RecordsAhead"/>. Its creation is then its first write.</summary>
+    public bool WasAhead => _ahead is not null;
+
+    /// <summary>The version that the deciding write requires, or -1. A snapshot may have the record unused.</summary>
+    public int Version => WasAhead ? _writes : -1;
 
     /// <summary>The zxid of the creation.</summary>
     public Zxid Created { get; private set; }
@@ -53,6 +62,17 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
     public Task? Reported { get; set; }
 
     private RecordStore Store => commit.Client.EnlistedTransactions;
+
+    private RecordSupply Supply => commit.Client.TransactionCleaner.Supply;
+
+    // The record of a branch names its caller from its creation on, and a scope makes no calls.
+    private bool MayBeAhead => commit.Caller is null && Transaction is not null;
+
+    /// <summary>Names the process, except in the simulation, whose runs depend on sizes.</summary>
+    public static EnlistedTransactionRecord WithProcess(EnlistedTransactionRecord record, GrainKeeperClient client) =>
+        ProgramContext.Active is not null
+            ? record
+            : record with { Program = client.Program, Host = Environment.MachineName, Process = Environment.ProcessId };
 
     /// <summary>Begins to add a database to the record. It may name one that never gets a connection.</summary>
     /// <param name="database">The database.</param>
@@ -118,6 +138,7 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
                     Continues = branch is BuilderRole.Open,
                     Follows = branch is { IsIndependent: false },
                 };
+                _ahead = MayBeAhead ? Supply.Take() : null;
                 Creating = CreateAsync();
             }
         }
@@ -146,6 +167,20 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
             (Transaction, _isRenamed) = (id, Creating is not null);
             _record = _record with { Transaction = id };
         }
+    }
+
+    /// <summary>For a call: returns the name as soon as a service can find the owner. Thread-safe.</summary>
+    public async Task<RecordReference> GetForCallAsync(CancellationToken token)
+    {
+        if (MayBeAhead && !Interlocked.Exchange(ref _hasCalled, true))
+        {
+            Supply.NoteDemand();
+        }
+
+        token.ThrowIfCancellationRequested();
+        return _ahead is { } ahead && !Creating!.IsFaulted
+            ? new(ahead.Id, ahead.Created)
+            : await commit.GetReferenceAsync(token).OnPool();
     }
 
     /// <summary>Notes that the transaction cannot continue without its record.</summary>
@@ -207,11 +242,8 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
 
     /// <summary>Names the process and the request, except in the simulation, whose runs depend on sizes.</summary>
     private EnlistedTransactionRecord Describe(EnlistedTransactionRecord record) =>
-        ProgramContext.Active is not null ? record : record with
+        ProgramContext.Active is not null ? record : WithProcess(record, commit.Client) with
         {
-            Program = commit.Client.Program,
-            Host = Environment.MachineName,
-            Process = Environment.ProcessId,
             Trace = TransactionTrace.IdOf(Trace),
             Route = ClientName.Printable(AmbientRequest.Current?.Route, EnlistedTransactionRecord.MaxRoute),
         };
@@ -226,12 +258,21 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
         }
 
         _creationGroup = commit.Groups?.Join() ?? Task.CompletedTask;
-        await CatchUpAsync().OnPool();
+        var needsNext = MayBeAhead && Supply.IsWanted;
+        await (_ahead is null || needsNext ? CatchUpAsync() : Task.CompletedTask).OnPool();
         await _creationGroup.OnPool();
         var record = _record;
         _storedDatabases = record.Databases.Count;
-        return await Store.CreateAsync(record, id => _sentId = id, commit.DetectsRollbacks, at => Created = at)
-            .OnPool();
+        if (_ahead is { } ahead)
+        {
+            (Created, _writes) = (ahead.Created, 1);
+            await Supply.UseAsync(ahead.Id, record, needsNext, commit.DetectsRollbacks).OnPool();
+            return ahead.Id;
+        }
+
+        var creating = Store.CreateAsync(record, id => _sentId = id, commit.DetectsRollbacks, at => Created = at);
+        _ = needsNext ? Supply.RefillAsync(commit.DetectsRollbacks) : null;
+        return await creating.OnPool();
     }
 
     /// <summary>
@@ -264,6 +305,7 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
         {
             await Store.WriteAsync(id, record).OnPool();
             _storedDatabases = record.Databases.Count;
+            _writes++;
         }
     }
 
@@ -299,6 +341,8 @@ internal sealed class RecordWriter(ProgramCommitHost commit, string? transaction
                 {
                     return Answer.Refused(commit, result, all, []);
                 }
+
+                _writes++;
             }
 
             var stored = _record with { Databases = [.. _record.Databases.Take(_storedDatabases)] };

@@ -183,9 +183,11 @@ internal sealed class RecoveryWorker(IGrainKeeperClient client, TimeProvider tim
     /// <summary>Lists the records, and clears the barriers of those that have finished since the last list.</summary>
     private async Task<List<EnlistedTransaction>> ListRecordsAsync(CancellationToken cancellationToken)
     {
-        var all = await _store
-            .ListAsync(ReadConsistency.Sequential, id => _finished.GetValueOrDefault(id).Transaction, cancellationToken)
+        var all = await _store.ListWithUnusedAsync(
+                ReadConsistency.Sequential, id => _finished.GetValueOrDefault(id).Transaction, cancellationToken)
             .ToListAsync(cancellationToken).OnPool();
+        await RecordSupply.DeleteLeftAsync(_store, all, cancellationToken).OnPool();
+        all.RemoveAll(t => t.Record.IsUnused);
         ClientTelemetry.RecordUnfinished(this, all);
         Forget(all);
         _stalled.Warn(all);
