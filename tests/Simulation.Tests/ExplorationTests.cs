@@ -13,7 +13,7 @@ public sealed class ExplorationTests(ITestOutputHelper output)
     [InlineData("Program", 24_000, 0, 2)]
     [InlineData("Program", 24_000, 1, 2)]
     [InlineData("Service", 36_000)]
-    [InlineData("Ahead", 30_000)]
+    [InlineData("Ahead", 48_000)]
     [InlineData("Restored", 300)]
     [InlineData("Cart", 38_000)]
     [InlineData("Founding", 200)]

@@ -38,18 +38,20 @@ public sealed class OnePhaseTests(OnePhaseDatabase database) : IClassFixture<One
     }
 
     [Theory]
-    [InlineData(IsolationLevel.Unspecified, "SELECT 1")]
-    [InlineData(IsolationLevel.Serializable, "SELECT 1")]
-    [InlineData(IsolationLevel.Unspecified, "NOTIFY news")]
-    public async Task Work_commits_in_two_round_trips_without_the_servers(IsolationLevel level, string statement)
+    [InlineData(IsolationLevel.Unspecified, "SELECT 1", 2)]
+    [InlineData(IsolationLevel.Serializable, "SELECT 1", 3)]
+    [InlineData(IsolationLevel.Unspecified, "NOTIFY news", 2)]
+    public async Task Work_commits_without_the_servers(IsolationLevel level, string statement, int roundTrips)
     {
-        await RunAsync(statement, new() { IsolationLevel = level });
+        var options = new EnlistedWorkOptions { IsolationLevel = level };
+
+        await RunAsync(statement, options);
 
         Assert.Equal("1 rows, 1 attempts, 1 actions", await DescribeAsync());
         await using var connection = new NpgsqlConnection(OnePhaseDatabase.TextOf(_link.Port));
         await connection.OpenAsync();
-        Assert.Equal(1 + 2, await _link.CountRoundTripsAsync(
-            () => _client.Transactions.RunAsync(connection, (_, _) => Task.CompletedTask)));
+        Assert.Equal(roundTrips, await _link.CountRoundTripsAsync(
+            () => _client.Transactions.RunAsync(connection, (_, _) => Task.CompletedTask, options)));
     }
 
     [Theory]
@@ -75,12 +77,14 @@ public sealed class OnePhaseTests(OnePhaseDatabase database) : IClassFixture<One
     [InlineData("SELECT 1 / 0", true, "an earlier statement of the transaction has failed")]
     [InlineData("INSERT INTO taken VALUES (0), (0)", true, "[23505]")]
     [InlineData("ROLLBACK", false, "has already ended")]
+    [InlineData("ROLLBACK; BEGIN; INSERT INTO taken VALUES (0)", false, "has already ended")]
     public async Task Refusal_is_an_abort(string statement, bool isNotApplied, string reason)
     {
         var error = await Assert.ThrowsAsync<CommitAbortedException>(() => RunAsync(statement));
 
         Assert.Equal(("0 rows, 1 attempts, 0 actions", isNotApplied), (await DescribeAsync(), error.IsNotApplied));
         Assert.Contains(reason, error.Message, StringComparison.Ordinal);
+        Assert.Equal("0", await database.AskAsync("SELECT count(*)::text FROM taken WHERE id = 0"));
     }
 
     [Theory]
@@ -121,11 +125,12 @@ public sealed class OnePhaseTests(OnePhaseDatabase database) : IClassFixture<One
         await database.AskAsync("CHECKPOINT;");
         _link.BreakAt(Commit, async () =>
         {
+            _link.IsClosed = true;
             var xid = await database.AskAsync($"SELECT backend_xid::text FROM pg_stat_activity WHERE pid = {_session}");
             await database.CrashAsync(_session);
             await database.AskAsync("INSERT INTO taken VALUES (NULL)");
             status = await database.AskAsync($"SELECT pg_xact_status('{xid}')");
-            return false;
+            return _link.IsClosed = false;
         });
 
         var error = await Assert.ThrowsAsync<CommitInDoubtException>(() => RunAsync());

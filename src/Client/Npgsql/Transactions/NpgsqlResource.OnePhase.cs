@@ -10,18 +10,33 @@ internal sealed partial class NpgsqlResource : IOnePhaseResource
     private const string Incarnation = $"{PreparedTransactionCommands.Server} || ' ' "
         + "|| extract(epoch FROM pg_stat_get_bgwriter_stat_reset_time())::text";
 
-    // COMMIT reports success in a transaction that a statement of another thread has failed since the check.
-    private static readonly string[] _commitAlone = ["SELECT pg_current_xact_id_if_assigned()::text", "COMMIT"];
+    // With these values from its begin, a work needs no request for its check.
+    private const string AndXid = $" || ',' || pg_current_xact_id() || ',' || coalesce({Incarnation}, '')";
+
+    private const string HasEnded = "the enlisted transaction has ended";
+
+    private static readonly string _durableSettings = PreparedTransactionCommands.DurableSettings(isLocal: true);
 
     private static readonly string _beforeCommit =
         $"SELECT pg_current_xact_id()::text, {PreparedTransactionCommands.TransactionStart}, {Incarnation}, "
-        + PreparedTransactionCommands.DurableSettings(isLocal: true);
+        + _durableSettings;
 
     private static readonly string _beforeMarkedCommit = $"{_beforeCommit}, {ReadMark}";
     private string? _xidAlone;
+    private string? _incarnation;
     private bool _hasSentCommit;
 
-    public Task<string?> CheckAsync(CancellationToken token) => CheckAsync([], token);
+    public async Task<string?> CheckAsync(CancellationToken token)
+    {
+        if (_incarnation is null)
+        {
+            return await CheckAsync([], token).ConfigureAwait(false);
+        }
+
+        Release();
+        RequireSession();
+        return _incarnation;
+    }
 
     public async Task<string?> CheckAsync(string[] further, CancellationToken token)
     {
@@ -30,24 +45,46 @@ internal sealed partial class NpgsqlResource : IOnePhaseResource
         string[] check = HasTrap
             ? [_beforeCommit, "CLOSE ALL"]
             : [MarkedBy is null ? _beforeCommit : _beforeMarkedCommit];
-        var row = await QueryAloneAsync([.. check, .. further], token).ConfigureAwait(false);
-        (_xidAlone, MayHaveCommitted) = ((string)row[0], !IsEnlisted((string)row[1], row[^1]));
-        return MayHaveCommitted ? throw EndedEarly() : row[2] as string;
+        try
+        {
+            var row = (await PreparedTransactionCommands.QueryAsync(_connection, [.. check, .. further], token)
+                .ConfigureAwait(false))[0][0];
+            (_xidAlone, MayHaveCommitted) = ((string)row[0], !IsEnlisted((string)row[1], row[^1]));
+            return MayHaveCommitted ? throw EndedEarly() : row[2] as string;
+        }
+        catch (NpgsqlException e)
+        {
+            throw ExplainCommit(e);
+        }
     }
 
     public async Task<bool> CommitAloneAsync(CancellationToken token)
     {
+        // COMMIT reports success in a transaction that has failed or ended. There the query fails, which skips it.
+        var guard = $"SELECT (CASE WHEN pg_current_xact_id_if_assigned() = '{_xidAlone}' THEN '0' "
+            + $"ELSE '{HasEnded}' END)::int, {_durableSettings}";
+        var batch = new NpgsqlBatch(_connection) { BatchCommands = { new(guard), new("COMMIT") } };
+        await using var end = batch.ConfigureAwait(false);
+        if (HasTrap)
+        {
+            batch.BatchCommands.Insert(1, new NpgsqlBatchCommand("CLOSE ALL"));
+        }
+
         using var standby = new StandbyWaitObserver(_connection);
         _hasSentCommit = true;
         try
         {
-            var row = await QueryAloneAsync(_commitAlone, token).ConfigureAwait(false);
-            MayHaveCommitted = !_xidAlone!.Equals(row[0]);
-            return MayHaveCommitted ? throw EndedEarly() : !standby.WasInterrupted;
+            await batch.ExecuteNonQueryAsync(token).ConfigureAwait(false);
+            return !standby.WasInterrupted;
         }
         catch (Exception) when (standby.WasInterrupted)
         {
             return false;
+        }
+        catch (NpgsqlException e)
+        {
+            MayHaveCommitted = e is PostgresException && e.Message.Contains(HasEnded, StringComparison.Ordinal);
+            throw MayHaveCommitted ? EndedEarly() : ExplainCommit(e);
         }
     }
 
@@ -91,18 +128,8 @@ internal sealed partial class NpgsqlResource : IOnePhaseResource
         _ => LocalStatus.Unknown,
     };
 
-    private async Task<object[]> QueryAloneAsync(string[] statements, CancellationToken token)
-    {
-        try
-        {
-            return (await PreparedTransactionCommands.QueryAsync(_connection, statements, token)
-                .ConfigureAwait(false))[0][0];
-        }
-        catch (NpgsqlException e)
-        {
-            throw e is NpgsqlOperationInProgressException
-                ? StillOpen(e)
-                : new InvalidOperationException(PreparedTransactionCommands.Explain(e, "COMMIT"), e);
-        }
-    }
+    private static InvalidOperationException ExplainCommit(NpgsqlException error) =>
+        error is NpgsqlOperationInProgressException
+            ? StillOpen(error)
+            : new(PreparedTransactionCommands.Explain(error, "COMMIT"), error);
 }
