@@ -12,6 +12,9 @@ internal static class TransactionState
     /// <summary>No role that answers knows a decision, and at least one participant cannot proceed without it.</summary>
     public const string InDoubt = "in doubt";
 
+    /// <summary>The local commit of a program's last database decides it, and the record lacks the outcome.</summary>
+    public const string Deciding = "deciding";
+
     private const int Commit = (int)Decision.Commit;
     private const string Acceptor = "acceptor ";
 
@@ -21,7 +24,7 @@ internal static class TransactionState
         not null when IsContradictory(roles) => Contradictory,
         Commit => IsFinished(roles) ? "committed" : "committing",
         not null => IsFinished(roles) ? "aborted" : "aborting",
-        null => IsInDoubt(roles) ? InDoubt : "running",
+        null => IsInDoubt(roles) ? InDoubt : roles.Any(r => r.State == nameof(Deciding)) ? Deciding : "running",
     };
 
     /// <summary>Whether two roles have decided differently.</summary>

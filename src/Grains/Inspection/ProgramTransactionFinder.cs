@@ -40,6 +40,7 @@ internal sealed record ProgramTransaction(string Tree, StoredRecord Node, Enlist
         EnlistedTransactionState.Committed => HasLocks ? "committing" : "committed",
         EnlistedTransactionState.Aborted => HasLocks ? "aborting" : "aborted",
         EnlistedTransactionState.InDoubt when Node.Removed is null => TransactionState.InDoubt,
+        EnlistedTransactionState.Deciding when Node.Removed is null => TransactionState.Deciding,
         _ => Unknown,
     };
 

@@ -55,6 +55,7 @@ public sealed class ProgramTransactionsTests : IAsyncLifetime
             (finished with { Decision = "commit" }, "committed 0", "committed 0"),
             (Order with { Decision = "abort" }, "aborting 1", "aborted 0"),
             (Order with { Decision = "unknown" }, "in doubt 1", "unknown 0"),
+            (Order with { Decision = "last", DecidedBy = new("shop.db", Guid.Empty) }, "deciding 1", "unknown 0"),
             (Order with { Decision = "later" }, "unknown 1", "unknown 0"),
         ];
         await _anna.CreateAsync($"{Root}/no-record", Order.Encode());
@@ -72,6 +73,14 @@ public sealed class ProgramTransactionsTests : IAsyncLifetime
         Assert.Equal(
             """{"name":"shop on a, process 7","tree":"root","chroot":"","transaction":"root:1:5"}""",
             all["transactions"]![0]!["program"]!.ToJsonString());
+    }
+
+    [Fact]
+    public async Task Deciding_record_is_listed_with_the_printable_address_of_its_last_database()
+    {
+        await CreateAsync(1, Order with { Decision = "last", DecidedBy = new("/shop\u001b.db", Guid.Empty) });
+
+        Assert.Matches(@"^/shop\P{C}*\.db$", (string?)(await GetAsync())["transactions"]![0]!["program"]!["decidedBy"]);
     }
 
     [Fact]

@@ -6,7 +6,8 @@ namespace GrainKeeper.Common.AtomicCommit.Programs;
 /// </summary>
 /// <remarks>
 /// The first of these rules applies. If the log has the program's deciding write, a branch counts if that write
-/// includes it. A branch with a decision, or a note of one, follows that. A branch whose sender does not count does not
+/// includes it. A branch with a decision, or a note of one, follows that. A branch counts if its decision was delegated
+/// to a last database, and does not if that write has left it unchanged. A branch whose sender does not count does not
 /// count. An open branch whose sender counts does. Any other counts if the operator names it.
 /// <para>Two runs of one request never both count, but two branches of one run do. A failed request does not exclude a
 /// branch by itself, because a service may replay its vote in a later response.</para>
@@ -19,6 +20,7 @@ internal sealed class CountingBranches
     private readonly Dictionary<long, KnownRecord> _senders;
     private readonly Dictionary<string, bool?> _shown = [];
     private readonly bool _isWriteKnown;
+    private readonly bool _isDelegated;
 
     /// <param name="caller">The outermost caller.</param>
     /// <param name="records">Its record, if that is known, and those of its branches.</param>
@@ -28,6 +30,7 @@ internal sealed class CountingBranches
         (_caller, _named, _branches) = (caller, named, [.. records.Where(r => r.Id != caller)]);
         _senders = _branches.ToDictionary(b => EnlistedTransactionRecord.SenderOf(b.Id));
         _isWriteKnown = records.Any(r => r.WasCommitted);
+        _isDelegated = records.Any(r => r.IsDelegated);
     }
 
     /// <summary>Whether a record commits with the caller; null if only the operator can know that.</summary>
@@ -77,11 +80,16 @@ internal sealed class CountingBranches
         // The first entry ends the search if damaged records name each other.
         if (_shown.TryAdd(branch.Id, null))
         {
-            _shown[branch.Id] = _isWriteKnown ? branch.WasCommitted : DecisionOf(branch) ?? FollowRequest(branch);
+            _shown[branch.Id] = _isWriteKnown ? branch.WasCommitted
+                : DecisionOf(branch) ?? FollowDelegation(branch) ?? FollowRequest(branch);
         }
 
         return _shown[branch.Id];
     }
+
+    // A doubt without the last database proves nothing: a worker of an earlier version may have dropped that member.
+    private bool? FollowDelegation(KnownRecord branch) =>
+        branch.IsDelegated ? true : _isDelegated && branch.Record.Decision is null ? false : null;
 
     private bool? FollowRequest(KnownRecord branch)
     {

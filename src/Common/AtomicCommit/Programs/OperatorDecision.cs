@@ -1,3 +1,5 @@
+using System.Text;
+using System.Text.Json.Nodes;
 using GrainKeeper.Core.AtomicCommit;
 
 namespace GrainKeeper.Common.AtomicCommit.Programs;
@@ -32,7 +34,7 @@ internal sealed record OperatorDecision(string Id, Decision Decision)
             return new OperatorStep.DeleteOwner();
         }
 
-        var doubts = records.Where(r => r.State == EnlistedTransactionState.InDoubt).ToList();
+        var doubts = records.Where(r => r.IsUndecided).ToList();
         if (FindObjection(own, records, doubts) is { } objection)
         {
             return objection;
@@ -60,12 +62,17 @@ internal sealed record OperatorDecision(string Id, Decision Decision)
     {
         return Refuse(OperatorRefusal.Unreadable, r => r.State == EnlistedTransactionState.Unknown)
             ?? Refuse(OperatorRefusal.Running, r => r.State == EnlistedTransactionState.Open)
-            ?? Refuse(OperatorRefusal.Branch, r => r == own && r.State == EnlistedTransactionState.InDoubt
-                && r.Origin.Caller is not null)
+            ?? Refuse(OperatorRefusal.Branch, r => r == own && r.IsUndecided && r.Origin.Caller is not null)
             ?? (doubts is [] ? new OperatorStep.Refuse(OperatorRefusal.NoDoubt, own is null ? [] : [own]) : null)
             ?? Refuse(OperatorRefusal.Contradicted, r => Commits
                 ? r == own && r.State == EnlistedTransactionState.Aborted
                 : r.State == EnlistedTransactionState.Committed && r.Record.Unfinished.Any())
+
+            // All delegated records have one outcome. No restore has undone it while one of them still waits for it.
+            ?? Refuse(OperatorRefusal.Contradicted, r => r.IsDelegated && (Commits
+                ? r.Record.Decision == EnlistedTransactionRecord.Abort
+                : r.Record.Decision == EnlistedTransactionRecord.Commit
+                    && doubts.Exists(d => d.State == EnlistedTransactionState.Deciding)))
 
             // Rule 2: workers may have begun to carry it out, before a promotion lost the decision itself.
             ?? Refuse(OperatorRefusal.Noted, r => r is { State: EnlistedTransactionState.InDoubt, Record.Chosen: { } }
@@ -85,7 +92,7 @@ internal sealed record KnownRecord(string Id, EnlistedTransactionState? State, E
     /// <summary>Its content when its program created it. One that a worker has created again lacks that.</summary>
     public EnlistedTransactionRecord Origin { get; init; } = Record;
 
-    /// <summary>Whether the tree's log has a program's deciding write that includes it.</summary>
+    /// <summary>Whether the tree's log has a program's deciding or delegating write that includes it.</summary>
     public bool WasCommitted { get; init; }
 
     /// <summary><see cref="EnlistedTransactionRecord.Chosen"/> in the standby's copy, or null.</summary>
@@ -93,6 +100,12 @@ internal sealed record KnownRecord(string Id, EnlistedTransactionState? State, E
 
     /// <summary>The version of its node.</summary>
     public int Version { get; init; }
+
+    /// <summary>Whether an operator may decide it: it is in doubt, or waits for a last database.</summary>
+    public bool IsUndecided => State is EnlistedTransactionState.InDoubt or EnlistedTransactionState.Deciding;
+
+    /// <summary>Whether it shows that the write which delegated the decision has included it.</summary>
+    public bool IsDelegated => Record.DecidedBy?.Name is not null;
 }
 
 /// <summary>The choice for one record in doubt, a value of <see cref="EnlistedTransactionRecord.Chosen"/>.</summary>
@@ -176,4 +189,17 @@ internal sealed partial record EnlistedTransactionRecord
     /// followed, and been lost. Otherwise null.
     /// </summary>
     public string? Chosen { get; init; }
+
+    /// <summary>Returns a node's data with this decision and note. It keeps the members of later versions.</summary>
+    public byte[] EncodeDecisionInto(ReadOnlySpan<byte> data)
+    {
+        var record = JsonNode.Parse(WithDecision(data, Decision!))!.AsObject();
+        record.Remove("chosen");
+        if (Chosen is not null)
+        {
+            record["chosen"] = Chosen;
+        }
+
+        return Encoding.UTF8.GetBytes(record.ToJsonString());
+    }
 }

@@ -180,7 +180,8 @@ internal static class EnlistedTransactionReader
             EnlistedTransactionState.Aborted => (int)Decision.Abort,
             _ => 0,
         });
-        string[] names = [.. transaction.Record.Databases.Select(d => Plain(d.Name))];
+        var last = transaction.Record.DecidedBy is { } deciding ? [Plain(deciding.Address)] : Array.Empty<string>();
+        string[] names = [.. last, .. transaction.Record.Databases.Select(d => Plain(d.Name))];
         TransactionSummary Party(string name, string state, bool isFinished) => new(transaction.Id, NoServer, name, 0, state, false, isFinished, since, names) { Decision = decision };
         if (transaction.State == EnlistedTransactionState.Unknown)
         {
@@ -193,6 +194,18 @@ internal static class EnlistedTransactionReader
             $"{role} {NameOf(transaction.Record)}{(at is null ? null : $", in {at.Describe()}")}",
             transaction.State.ToString(),
             transaction.State != EnlistedTransactionState.Open);
+        foreach (var address in last)
+        {
+            // It prepares nothing, so it has finished as soon as the record has the outcome.
+            var (state, isFinished) = (transaction.State, decision != 0);
+            var progress = state == EnlistedTransactionState.Deciding ? $"{state}"
+                : isFinished ? "Finished" : "Unfinished";
+            yield return Party(address, progress, isFinished) with
+            {
+                InDoubt = state == EnlistedTransactionState.InDoubt,
+            };
+        }
+
         foreach (var database in transaction.Record.Databases)
         {
             var name = Plain(database.Name);
@@ -218,6 +231,7 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     private EnlistedTransactionRecord? _first;
     private NodeChange? _ownerDeleted;
     private bool _wasCommitted;
+    private bool _isByHand;
 
     /// <summary>Whether all changes up to the present were added. Otherwise a removed record may have contained a decision.</summary>
     internal bool IsComplete { get; set; }
@@ -233,6 +247,18 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
 
     /// <summary>Whether it is a running branch that later calls continue.</summary>
     internal bool IsOpenBranch => IsRunning && current!.Record.Continues;
+
+    /// <summary>Whether it waits for the outcome in its last database.</summary>
+    internal bool IsDeciding => current?.State == EnlistedTransactionState.Deciding;
+
+    /// <summary>Whether an operator may decide it.</summary>
+    internal bool IsUndecided => IsDeciding || current?.State == EnlistedTransactionState.InDoubt;
+
+    /// <summary>Its last database, or null. A record that a worker has created again lacks it, so it stays.</summary>
+    internal DecidingDatabase? DecidedBy { get; private set; } = current?.Record.DecidedBy;
+
+    /// <summary>The address of that database, as printable text.</summary>
+    internal string? LastAddress => DecidedBy is null ? null : EnlistedTransactionReader.Plain(DecidedBy.Address);
 
     /// <summary>For a branch: the name of its caller's record. Otherwise null.</summary>
     /// <remarks>An earlier version drops it when it rewrites the record, so the first value stays.</remarks>
@@ -276,9 +302,16 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
             Id!,
             "a promotion or restore, of the ensemble or of a database, may have lost its decision: compare the "
                 + "participants' data, and decide with 'gk tx resolve'"),
-        (_, EnlistedTransactionState.Unknown or EnlistedTransactionState.InDoubt) => null,
+        (EnlistedTransactionState.Deciding, _) => new TransactionOutcome.InDoubt(
+            Id!,
+            $"it is deciding: the commit in {LastAddress} decides it. A recovery worker that knows this database "
+                + "normally finds the outcome within seconds"),
+        (_, EnlistedTransactionState.Unknown or EnlistedTransactionState.InDoubt or EnlistedTransactionState.Deciding)
+            => null,
         (_, EnlistedTransactionState.Committed) => new TransactionOutcome.Committed(Id!),
-        _ when Record!.Decision is not null => new TransactionOutcome.Aborted(Id!, [], "by hand"),
+        _ when Record!.Decision is not null => new TransactionOutcome.Aborted(Id!, [], _isByHand || DecidedBy is null
+            ? "by hand"
+            : $"{LastAddress} has not committed it, or an operator has aborted it"),
         (null, _) when !IsComplete => null,
         _ when Caller is not null => new TransactionOutcome.Aborted(Id!, [], "its caller has not committed this call"),
         _ => new TransactionOutcome.Aborted(Id!, [], "its program has rolled it back, or its session has ended before the decision"),
@@ -343,9 +376,11 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     private void Add(NodeChange change, EnlistedTransactionRecord record)
     {
         _first ??= record;
-        var isOfProgram = record.Decision is null or EnlistedTransactionRecord.Commit && !record.IsOfWorker;
+        var isDecisive = record.Decision is EnlistedTransactionRecord.Commit or EnlistedTransactionRecord.Last;
+        var isOfProgram = (record.Decision is null || isDecisive) && !record.IsOfWorker;
         Named = isOfProgram && record.Databases.Any(d => d.Xids.Count > 0) ? record.Databases : Named;
-        _wasCommitted |= _ownerDeleted is not null && record.Decision == EnlistedTransactionRecord.Commit;
+        _wasCommitted |= _ownerDeleted is not null && isDecisive;
+        DecidedBy = DecidedBy?.Name is null ? record.DecidedBy ?? DecidedBy : DecidedBy;
         Caller ??= record.Caller;
         Trace ??= record.Trace;
         Route ??= record.Route;
@@ -379,26 +414,38 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
             Add(change, "operator", $"notes {EnlistedTransactionReader.Plain(chosen)}, and waits for the standby");
         }
 
-        if ((_last?.Decision, record.Decision) is (EnlistedTransactionRecord.Lost, EnlistedTransactionRecord.Commit)
-            or (not EnlistedTransactionRecord.Abort, EnlistedTransactionRecord.Abort))
-        {
-            Add(change, "operator", $"decides {record.Decision} by hand");
-        }
-        else if (record.Decision is not (null or EnlistedTransactionRecord.Lost) && _last?.Decision is null)
-        {
-            _ownerDeleted = null;
-            var decision = EnlistedTransactionReader.Plain(record.Decision);
-            Add(change, program, Caller is null
-                ? $"decides {decision}: all databases have prepared"
-                : $"its caller decides {decision}");
-        }
-
+        AddDecision(change, record, program);
         foreach (var database in record.Databases.Where(d => d.IsFinished && _last?.Databases.Any(b => b.Id == d.Id && b.IsFinished) != true))
         {
             Add(change, EnlistedTransactionReader.Plain(database.Name), "has finished, and holds no locks");
         }
 
         _last = record;
+    }
+
+    private void AddDecision(NodeChange change, EnlistedTransactionRecord record, string program)
+    {
+        var (before, decision) = (_last?.Decision, record.Decision);
+        if (decision is EnlistedTransactionRecord.Commit or EnlistedTransactionRecord.Abort
+            && (before == EnlistedTransactionRecord.Last || (_last is null && record.DecidedBy?.Name is not null)))
+        {
+            // The program, a worker and an operator write the same content.
+            Add(change, "record", $"has the decision {decision}, from {LastAddress} or by hand");
+        }
+        else if ((before, decision) is (EnlistedTransactionRecord.Lost, EnlistedTransactionRecord.Commit)
+            or (not EnlistedTransactionRecord.Abort, EnlistedTransactionRecord.Abort))
+        {
+            _isByHand = true;
+            Add(change, "operator", $"decides {decision} by hand");
+        }
+        else if (decision is not (null or EnlistedTransactionRecord.Lost) && before is null)
+        {
+            _ownerDeleted = null;
+            var (what, prepared) = decision == EnlistedTransactionRecord.Last
+                ? ($"delegates the decision to {LastAddress}", "all other participants")
+                : ($"decides {EnlistedTransactionReader.Plain(decision)}", "all databases");
+            Add(change, program, Caller is null ? $"{what}: {prepared} have prepared" : $"its caller {what}");
+        }
     }
 
     private void Add(NodeChange change, string party, string what)

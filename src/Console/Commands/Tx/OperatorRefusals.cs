@@ -22,7 +22,7 @@ internal static class OperatorRefusals
         }
 
         var name = first.Id == id ? id : $"its branch {first.Id}";
-        var state = first.State == EnlistedTransactionState.Committed ? "committed" : "aborted";
+        var state = first.Record.Decision == EnlistedTransactionRecord.Commit ? "committed" : "aborted";
         return refusal.Reason switch
         {
             OperatorRefusal.Unreadable => $"{name} has a record that this user or version cannot read",

@@ -171,7 +171,11 @@ internal sealed class RecordResolution(CommandContext context, ParseResult parse
         var parts = omitted.OrderBy(some => some.Key).Select(some => some.Key
             ? $"Abort for {string.Join(", ", some.Select(v => v.Found.Id))}, whose calls do not count"
             : $"{decision.Decision} manually for {DatabasesOf(some)}");
-        return $"this decides {string.Join(", and ", parts)}. Commit only if a database or grain has its changes. "
+        var evidence = verdicts.Any(v => v.Found.Record.DecidedBy is not null)
+            ? $"Its program may still commit, so first run the statements that 'gk tx show {decision.Id}' prints. "
+                + "Commit only if they return commit, or if a database or grain has its changes"
+            : "Commit only if a database or grain has its changes";
+        return $"this decides {string.Join(", and ", parts)}. {evidence}. "
             + "Otherwise abort, or they may stay inconsistent permanently";
     }
 

@@ -3,6 +3,7 @@ using System.Globalization;
 using GrainKeeper.Client;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
+using GrainKeeper.Common.Transactions;
 using GrainKeeper.Contracts.Transactions;
 using GrainKeeper.Core.AtomicCommit;
 using Spectre.Console;
@@ -26,7 +27,7 @@ internal static class TxShowCommand
             var (timeline, isReached, outcome, history, branches) = found;
             if (TxCommand.IsJson(parsed, output))
             {
-                context.Terminal.Json(Object(timeline, outcome, history, branches));
+                context.Terminal.Json(Object(timeline, outcome, history, branches, found.Probe));
             }
             else if (found.IsKnown)
             {
@@ -70,11 +71,10 @@ internal static class TxShowCommand
             .Concat(Locks(branch, branch.Outcome)).Concat(Xids(branch)).Concat(Grains(branch))
             .Select(line => "  " + line)
             .Prepend($"branch {i + 1}: {branch.Id} {StateOf(branch)}, in {TransactionBranches.ProgramOf(branch)}"));
-        var waiting = found.Branches.Prepend(found.History).OfType<EnlistedTransactionHistory>()
-            .Where(each => Locks(each, each.Outcome).Any());
+        var waiting = found.Records.Where(each => Locks(each, each.Outcome).Any());
         return caller.Concat(Request(found.History)).Concat(Locks(found.History, found.Outcome))
             .Concat(Xids(found.History)).Concat(Grains(found.History)).Concat(branches).Concat(Remedies([.. waiting]))
-            .Select(line => "  " + line);
+            .Concat(found.Probe?.Lines ?? []).Select(line => "  " + line);
 
         static IEnumerable<string> Request(EnlistedTransactionHistory? history) =>
             from part in new[] { (Name: "endpoint", Text: history?.Route), (Name: "trace", Text: history?.Trace) }
@@ -99,6 +99,7 @@ internal static class TxShowCommand
         static string StateOf(EnlistedTransactionHistory branch) =>
             branch.IsOpenBranch ? "open for further calls"
             : branch.IsRunning ? "running"
+            : branch.IsDeciding ? TransactionState.Deciding
             : TxOutput.NameOf(branch.Outcome);
 
         static IEnumerable<string> Locks(EnlistedTransactionHistory? history, TransactionOutcome? outcome) =>
@@ -227,7 +228,8 @@ internal static class TxShowCommand
         TransactionTimeline timeline,
         TransactionOutcome? outcome,
         EnlistedTransactionHistory? history,
-        IReadOnlyList<EnlistedTransactionHistory> branches) => new
+        IReadOnlyList<EnlistedTransactionHistory> branches,
+        MarkerProbe? probe) => new
     {
         id = timeline.Id,
         outcome = outcome is null ? null : TxOutput.Object(outcome),
@@ -236,6 +238,8 @@ internal static class TxShowCommand
         caller = history?.Caller,
         route = history?.Route,
         trace = history?.Trace,
+        decidedBy = probe?.Address ?? history?.LastAddress,
+        probe = probe?.Statements,
         branches = branches.Select(b => new
         {
             record = b.Id,
@@ -263,5 +267,9 @@ internal static class TxShowCommand
         IReadOnlyList<EnlistedTransactionHistory> Branches)
     {
         public bool IsKnown => Timeline.Lines.Count > 0 || Outcome is not null || Branches.Count > 0;
+
+        public IReadOnlyList<EnlistedTransactionHistory> Records => History is null ? Branches : [History, .. Branches];
+
+        public MarkerProbe? Probe => MarkerProbe.Of(Records);
     }
 }

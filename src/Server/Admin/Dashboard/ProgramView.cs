@@ -30,6 +30,9 @@ internal sealed record ProgramView(
     /// <summary>The id of its trace, if the record names it.</summary>
     public string? Trace { get; init; }
 
+    /// <summary>The address of the last database, whose local commit decides, if the record names one.</summary>
+    public string? DecidedBy { get; init; }
+
     /// <summary>Returns a row for each caller with its branches, and for each branch whose caller is missing.</summary>
     public static IEnumerable<TransactionView> RowsOf(IReadOnlyList<ProgramTransaction> all)
     {
@@ -74,6 +77,7 @@ internal sealed record ProgramView(
                 IsOpen = node.HasOwner && record is { Continues: true } ? true : null,
                 Route = Text(record?.Route),
                 Trace = Text(record?.Trace),
+                DecidedBy = Text(record?.DecidedBy?.Address),
             },
         };
     }

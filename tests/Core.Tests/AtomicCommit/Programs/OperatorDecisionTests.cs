@@ -133,6 +133,62 @@ public sealed class OperatorDecisionTests
         Assert.Equal("Decide a abort", Step(Abort, [finished, Branch("a")]));
     }
 
+    [Fact]
+    public void Delegated_branches_count_and_those_that_the_delegation_has_left_unchanged_do_not()
+    {
+        KnownRecord[] records = [Delegated(Caller), Delegated(Branch("a")), Branch("b", request: 2, continues: true)];
+        var probed = Delegated(Branch("a"), InDoubt, EnlistedTransactionRecord.Lost);
+
+        Assert.Equal("Decide t commit, a commit, b omit", Step(Commit, records));
+        Assert.Equal("Decide t abort, a abort, b abort", Step(Abort, records));
+        Assert.Equal("Decide a commit, b omit", Step(Commit, [probed, records[2]]));
+        Assert.Equal("Decide t commit, a commit, b omit", Step(Naming(), records));
+        Assert.Equal("Failed b", Step(Naming("b"), records));
+        Assert.Equal("Branch a", Step(new("a", Decision.Abort), [records[1]]));
+        Assert.Equal("Note t commit, a commit", Step(Commit with { HasStandby = true }, records[..2]));
+    }
+
+    [Fact]
+    public void Branch_is_a_choice_if_no_record_shows_what_the_delegation_has_included()
+    {
+        var rewritten = Branch("a") with { Record = Branch("a").Record with { Decision = "unknown" } };
+        var earlier = Caller with { Record = Caller.Record with { DecidedBy = new("orders.db") } };
+
+        Assert.Equal("Ambiguous a", Step(Commit, [Delegated(Caller), rewritten]));
+        Assert.Equal("Ambiguous a", Step(Commit, [earlier, Branch("a")]));
+    }
+
+    [Fact]
+    public void Outcome_of_one_delegated_record_binds_the_others()
+    {
+        var aborted = Delegated(Branch("a"), Aborted, EnlistedTransactionRecord.Abort);
+        var committed = Delegated(Branch("a"), Committed, EnlistedTransactionRecord.Commit);
+        var finished = committed with { Record = committed.Record.WithFinished(["orders"]) };
+
+        Assert.Equal("Contradicted a", Step(Commit, [Delegated(Caller), aborted]));
+        Assert.Equal("Contradicted a", Step(Abort, [Delegated(Caller), finished]));
+        Assert.Equal("Contradicted a", Step(Abort, [Delegated(Caller), finished with { State = null }]));
+        Assert.Equal("Decide t abort", Step(Abort, [Delegated(Caller), aborted]));
+        Assert.Equal("Decide t commit", Step(Commit, [Delegated(Caller), finished]));
+    }
+
+    [Fact]
+    public void Note_and_decision_keep_the_members_of_later_versions()
+    {
+        var verdict = new OperatorVerdict(Caller, EnlistedTransactionRecord.Omit);
+        var noted = verdict.Noted.EncodeDecisionInto("""{"decision":"last","later":[1]}"""u8);
+
+        Assert.Equal("""{"decision":"unknown","later":[1],"chosen":"omit"}"""u8.ToArray(), noted);
+        Assert.Equal("""{"decision":"abort","later":[1]}"""u8.ToArray(), verdict.Decided.EncodeDecisionInto(noted));
+    }
+
+    private static KnownRecord Delegated(
+        KnownRecord known, EnlistedTransactionState state = Deciding, string decision = "last") => known with
+        {
+            State = state,
+            Record = known.Record with { Decision = decision, DecidedBy = new("orders.db", Guid.Empty) },
+        };
+
     private static OperatorDecision Naming(params string[] branches) => Commit with { Branches = branches };
 
     private static KnownRecord Branch(string id, string sender = "t", int request = 1, bool continues = false) => new(

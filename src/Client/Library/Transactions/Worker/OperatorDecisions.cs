@@ -95,13 +95,12 @@ internal sealed class OperatorDecisions(IGrainKeeperClient client, OperatorDecis
         Func<OperatorVerdict, EnlistedTransactionRecord> content,
         CancellationToken token)
     {
-        var writes = verdicts.Select(v => new TreeOperation.SetData(
-            RecordStore.PathOf(v.Found.Id), content(v).Encode(), v.Found.Version));
-        var result = await client.TryMultiAsync([.. writes], token).OnPool();
-        var error = result.Succeeded ? ErrorCode.Ok : result.Results[result.FailedAt].Error;
-        return error is ErrorCode.Ok or ErrorCode.BadVersion or ErrorCode.NoNode
-            ? result.Succeeded
-            : throw RecordStore.Failure(error, "write a record in");
+        TreeRead[] nodes = [.. verdicts.Select(v => new TreeRead.Data(RecordStore.PathOf(v.Found.Id)))];
+        var read = await client.ReadManyAsync(nodes, ReadConsistency.Linearizable, token).OnPool();
+        var writes = verdicts.Zip(read, (v, each) => each.Node is { } node && node.Stat.Version == v.Found.Version
+            ? new VersionedRecord(v.Found.Id, content(v).EncodeDecisionInto(node.Data.Span), v.Found.Version, Epoch: 0)
+            : null).OfType<VersionedRecord>().ToList();
+        return writes.Count == verdicts.Count && await LastSettler.TryWriteAsync(client, writes, token).OnPool();
     }
 
     /// <summary>Waits until the standby has a note, or until that may never happen.</summary>

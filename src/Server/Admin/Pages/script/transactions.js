@@ -77,6 +77,7 @@ const row = (t, kind) => h("tr", { key: keyOf(t), class: kind },
 const nameOf = t => said(t.program.name ?? "an unknown program");
 
 const remedies = {
+  "deciding": "If this lasts, start that database and a worker that knows it, or end the connection of a hung program.",
   "committing": "If this lasts, start the database, and a recovery worker that knows it.",
   "aborting": "If this lasts, start the database, and a recovery worker that knows it.",
   "in doubt": "A promotion or restore may have lost its decision. It keeps its locks until you run gk tx resolve.",
@@ -85,7 +86,7 @@ const remedies = {
 
 // A transaction that a program coordinates, with its databases and branches.
 function recordOf(t, isNested) {
-  const { tree, chroot, transaction, caller, ended, isOpen, route, trace } = t.program;
+  const { tree, chroot, transaction, caller, ended, isOpen, route, trace, decidedBy } = t.program;
   return h("section", { key: keyOf(t), class: isNested ? "record branch" : "record" },
     h("p", { class: "state" }, signOf(t, 12), " ", h("b", null, t.state),
       isOpen ? ": an open branch in " : caller ? ": a branch in " : ": ", nameOf(t)),
@@ -97,6 +98,7 @@ function recordOf(t, isNested) {
     !isNested && caller && h("p", null, "Its caller is ", link(caller), "."),
     !caller && transaction && transaction !== state.id
       && h("p", null, "Its program has received the id ", link(transaction), "."),
+    decidedBy && h("p", null, "The commit in ", h("code", null, said(decidedBy)), " decides it."),
     remedies[t.state] && h("p", null, remedies[t.state]),
     h("ul", { class: "parties" }, t.parties.map(p => h("li", null,
       h("b", null, said(p.name)), h("span", null, p.locked > 0 ? "may hold locks" : "finished")))),
