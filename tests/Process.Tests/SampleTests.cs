@@ -19,6 +19,14 @@ public sealed class SampleTests
         await ServiceAsync(ensemble, TransferAsync(ensemble));
     }
 
+    [Fact]
+    public async Task Crash_sample_agrees_after_both_kills_and_prints_the_lines_of_its_README()
+    {
+        var promised = Repository.Read("samples/Crash/README.md").Split("```text\n")[1].Split("```")[0];
+
+        Assert.Equal(promised.TrimEnd(), (await RunAsync("Crash", [])).TrimEnd());
+    }
+
     private static async Task TransferAsync(GrainKeeperTestEnsemble ensemble)
     {
         (string, string)[] environment = [("GK_SERVER", ensemble.ConnectString), ("GK_AUTH", "digest:super:password")];
