@@ -21,7 +21,8 @@ public sealed class ExampleDatabases : IAsyncLifetime
     {
         _postgres = await ExternalStoreProcess.StartPostgresAsync("shared_buffers=2MB");
         using var directory = new TemporaryDirectory();
-        await File.WriteAllTextAsync(directory.Below("setup.sql"), ScriptOf("docs/use/tutorial.md"));
+        var setting = Repository.Read("docs/use/tutorial.md").Split("<<<'")[1].Split('\'')[0];
+        await File.WriteAllTextAsync(directory.Below("setup.sql"), $"{setting};\n{ScriptOf("docs/use/tutorial.md")}");
         var address = $"postgresql://gk@127.0.0.1:{_postgres.Port}/postgres";
         await ChildProcess.RunAsync("psql", ["-v", "ON_ERROR_STOP=1", "-f", directory.Below("setup.sql"), address]);
         await _postgres.StartAgainAsync();
