@@ -1,3 +1,5 @@
+using Microsoft.EntityFrameworkCore.Diagnostics;
+using Microsoft.EntityFrameworkCore.Infrastructure;
 using Microsoft.EntityFrameworkCore.Storage;
 
 namespace GrainKeeper.Client.Transactions;
@@ -47,8 +49,28 @@ internal sealed class KeptConnection(NamedContext named, IRelationalConnection r
         _isKept = true;
     }
 
-    internal override Task EndAsync(bool hasCommitted) =>
-        Interlocked.Exchange(ref _isKept, false) && named.IsOwn ? relational.CloseAsync() : Task.CompletedTask;
+    internal override async Task EndAsync(bool hasCommitted)
+    {
+        if (!Interlocked.Exchange(ref _isKept, false) || !named.IsOwn)
+        {
+            return;
+        }
+
+        // After the further opening, EF Core regards the connection as the program's, and only counts.
+        await relational.CloseAsync().ConfigureAwait(false);
+        var logger = relational.Context.GetService<IRelationalConnectionDiagnosticsLogger>();
+        var since = DateTimeOffset.UtcNow;
+        try
+        {
+            await logger.ConnectionClosingAsync(relational, since).ConfigureAwait(false);
+        }
+        finally
+        {
+            await Connection.CloseAsync().ConfigureAwait(false);
+        }
+
+        await logger.ConnectionClosedAsync(relational, since, DateTimeOffset.UtcNow - since).ConfigureAwait(false);
+    }
 
     private static string? FindChooser(JoiningContext joining) => joining.Interceptors.BeforeOpenings is { } interceptor
         ? $"in SQLite, {interceptor.Name} would run only before its first opening, and miss a later choice of a file. "

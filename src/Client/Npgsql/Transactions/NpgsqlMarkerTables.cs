@@ -16,7 +16,8 @@ internal sealed class NpgsqlMarkerTables(NpgsqlRecoverableDatabase database, str
     private static readonly string[] _hasty =
         ["SET LOCAL lock_timeout = 50", "SET LOCAL synchronous_commit = local"];
 
-    private static readonly string[] _durable = [$"SELECT {PreparedTransactionCommands.DurableSettings(isLocal: true)}"];
+    private static readonly string[] _durable =
+        [$"SELECT {PreparedTransactionCommands.DurableSettings(isLocal: true)}"];
 
     protected override async Task<Place?> LocateAsync(CancellationToken token)
     {

@@ -128,8 +128,12 @@ internal sealed partial class NpgsqlResource : IOnePhaseResource
         _ => LocalStatus.Unknown,
     };
 
-    private static InvalidOperationException ExplainCommit(NpgsqlException error) =>
-        error is NpgsqlOperationInProgressException
-            ? StillOpen(error)
-            : new(PreparedTransactionCommands.Explain(error, "COMMIT"), error);
+    private static InvalidOperationException ExplainCommit(NpgsqlException error) => error switch
+    {
+        NpgsqlOperationInProgressException => StillOpen(error),
+
+        // In a failed transaction, each statement of a batch fails.
+        { InnerException: AggregateException { InnerException: PostgresException first } } => ExplainCommit(first),
+        _ => new(PreparedTransactionCommands.Explain(error, "COMMIT"), error),
+    };
 }

@@ -42,7 +42,7 @@ internal static partial class PreparedTransactionCommands
     {
         var session = connection.PostgresParameters;
         var known = FindIdentity(connection);
-        var columns = known is null ? $"{expression}, {DatabaseId}, {Server}, pg_backend_pid(), {Prepares}" : expression;
+        var columns = expression + (known is null ? $", {DatabaseId}, {Server}, pg_backend_pid(), {Prepares}" : null);
         var row = (await QueryAsync(connection, [$"SELECT {columns}", .. further], token).ConfigureAwait(false))[0][0];
         if (known is null)
         {
@@ -57,7 +57,7 @@ internal static partial class PreparedTransactionCommands
     /// <summary>Returns <see cref="DatabaseId"/> if the session has queried it before; otherwise null.</summary>
     public static string? FindDatabaseId(NpgsqlConnection connection) => FindIdentity(connection)?.DatabaseId;
 
-    /// <summary>Whether the last <see cref="IdentifyAsync"/> of the session has found no prepared transactions.</summary>
+    /// <summary>Whether the session's last <see cref="IdentifyAsync"/> has found no prepared transactions.</summary>
     public static bool CannotPrepare(NpgsqlConnection connection) =>
         _identities.TryGetValue(connection.PostgresParameters, out var last) && !last.Prepares;
 

@@ -198,9 +198,10 @@ internal sealed class ProgramCommit(bool isPreparedByDriver)
     private void Publish(long now, List<CommitEffect> effects)
     {
         var isSlow = now - _decidedAt >= WorkerDecision.Grace.TotalMilliseconds;
-        var writes = _write!.Parts.Zip(_versions, (p, v) => new VersionedRecord(p.Id, p.Data, v, _delegation!.Marker.Epoch));
+        var epoch = _delegation!.Marker.Epoch;
+        var writes = _write!.Parts.Zip(_versions, (part, at) => new VersionedRecord(part.Id, part.Data, at, epoch));
         (_hasLastCommitted, State) = (true, ProgramCommitState.Publishing);
-        effects.Add(new CommitEffect.Publish(_delegation!, [.. writes], IsRequest: isSlow));
+        effects.Add(new CommitEffect.Publish(_delegation, [.. writes], IsRequest: isSlow));
         if (!isSlow)
         {
             Commit(effects);

@@ -49,10 +49,8 @@ internal sealed class LastCommit(ProgramCommitHost commit, ILastResource resourc
         }
         catch (OperationCanceledException)
         {
-            var seconds = commit.Timeout.TotalSeconds;
-            return Unanswered(
-                new(resource.Name, $"the commit was not answered within {seconds:0.###} s (TransactionSettings.Timeout)"),
-                null);
+            var time = $"{commit.Timeout.TotalSeconds:0.###} s (TransactionSettings.Timeout)";
+            return Unanswered(new(resource.Name, $"the commit was not answered within {time}"), null);
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
@@ -82,21 +80,8 @@ internal sealed class LastCommit(ProgramCommitHost commit, ILastResource resourc
     }
 
     /// <summary>Carries it out as a change. If that fails too, a worker settles the records.</summary>
-    public Task PublishLaterAsync(CommitEffect.Publish change) => commit.Client.TransactionCleaner.TrackAsync(async () =>
-    {
-        if (await PublishAsync(change).OnPool() is CommitInput.Decided)
-        {
-            return;
-        }
-
-        var settling = new LastSettler(commit.Client, _marker!.Store, change.Delegation)
-            .RunAsync(hasCommitted: true, CancellationToken.None);
-        await settling.EndedOnPool();
-        if (settling is { IsCompletedSuccessfully: true, Result.IsContradicted: true })
-        {
-            ReportContradiction();
-        }
-    });
+    public Task PublishLaterAsync(CommitEffect.Publish change) =>
+        commit.Client.TransactionCleaner.TrackAsync(() => PublishOrSettleAsync(change));
 
     /// <summary>Answers <see cref="CommitEffect.Settle"/>. Retries until the transaction's timeout expires.</summary>
     public Task<CommitInput> SettleAsync(CommitEffect.Settle request) =>
@@ -115,6 +100,22 @@ internal sealed class LastCommit(ProgramCommitHost commit, ILastResource resourc
         commit.Id,
         resource.Name,
         DecisionTables.Identity);
+
+    private async Task PublishOrSettleAsync(CommitEffect.Publish change)
+    {
+        if (await PublishAsync(change).OnPool() is CommitInput.Decided)
+        {
+            return;
+        }
+
+        var settling = new LastSettler(commit.Client, _marker!.Store, change.Delegation)
+            .RunAsync(hasCommitted: true, CancellationToken.None);
+        await settling.EndedOnPool();
+        if (settling is { IsCompletedSuccessfully: true, Result.IsContradicted: true })
+        {
+            ReportContradiction();
+        }
+    }
 
     private async Task RollBackAsync()
     {

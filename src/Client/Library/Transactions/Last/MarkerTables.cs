@@ -145,7 +145,7 @@ internal abstract class MarkerTables : IMarkerStore
 /// <param name="Server">The server that has reported them.</param>
 internal sealed record FoundTables(DecidingDatabase Database, DecisionTables Sql, string? Server)
 {
-    /// <summary>Returns the exception for a marker that has not found these tables. A new attempt looks again.</summary>
+    /// <summary>Returns the exception for a marker that has not found these tables.</summary>
     public static Exception Missed(DbException cause) => Errors.DatabaseOutages.Create(
         $"its transaction does not see the tables {DecisionTables.Identity} and {DecisionTables.Decisions}, which are "
         + $"new or have changed ({cause.Message}): try again");

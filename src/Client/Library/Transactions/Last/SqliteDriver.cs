@@ -56,7 +56,7 @@ internal sealed class SqliteDriver : IDatabaseDriver
         }
 
         // The write lock of the work would block the creation of the tables.
-        var database = transaction.Session?.Workers.FindLast<SqliteDatabase>(null).Find(each => each.FindPath() == path);
+        var database = transaction.Session?.Workers.FindLast<SqliteDatabase>(null).Find(own => own.FindPath() == path);
         var tables = database?.RequireAsync(null, token);
         await tables.OrCompleted().EndedOnPool();
         var limit = transaction.LockWait ?? SqliteTurns.MaxWait;

@@ -145,7 +145,7 @@ internal sealed class SqliteResource(
 
     private static NotSupportedException CannotPrepare() => new("SQLite has no prepared transactions");
 
-    /// <summary>Releases the savepoint. Returns the failure that shows an early end of the transaction, or null.</summary>
+    /// <summary>Releases the savepoint. Returns the failure that shows an early end, or null.</summary>
     private Exception? FindEnd()
     {
         try
@@ -171,9 +171,10 @@ internal sealed class SqliteResource(
         using var passed = turn;
         try
         {
-            _ = _synchronous < Durable && connection.State == ConnectionState.Open
-                ? SqliteDriver.Query(connection, FormattableString.Invariant($"PRAGMA main.synchronous = {_synchronous}"))
-                : null;
+            if (_synchronous < Durable && connection.State == ConnectionState.Open)
+            {
+                SqliteDriver.Query(connection, $"PRAGMA main.synchronous = {_synchronous}");
+            }
         }
         catch (Exception e) when (e is DbException or InvalidOperationException)
         {

@@ -172,7 +172,7 @@ internal sealed class RecoveryWorker(IGrainKeeperClient client, TimeProvider tim
         {
             logger.LogInformation(
                 "{Database} has no prepared transactions{Cause}, so its local commit decides for grains and services. "
-                    + "It cannot be the database of a called service, nor commit with nodes, locks or a TransactionScope",
+                    + "It cannot commit in a called service or a TransactionScope, nor with nodes or locks",
                 database.Name,
                 database is SqliteDatabase ? string.Empty : " (max_prepared_transactions is 0)");
         }

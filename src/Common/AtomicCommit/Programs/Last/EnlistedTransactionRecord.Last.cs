@@ -19,7 +19,7 @@ internal sealed partial record EnlistedTransactionRecord
     /// <param name="id">The name of this record.</param>
     public string MarkerOf(string id) => Caller ?? id;
 
-    /// <summary>Replaces the decision in a record's data. It keeps the members that a later version has added.</summary>
+    /// <summary>Replaces the decision in a record's data. It keeps the members of later versions.</summary>
     /// <param name="data">The data, which <see cref="Decode"/> accepts.</param>
     /// <param name="decision">The next <see cref="Decision"/>.</param>
     /// <param name="decidedBy">The next <see cref="DecidedBy"/>; null keeps it.</param>

@@ -70,7 +70,7 @@ internal enum SettlementStep
     /// <summary>Which outcome has the committed marker, in the database that the records name?</summary>
     ReadingMarker,
 
-    /// <summary>Insert the marker with <c>abort</c>, and commit that. It fails if the program still holds one.</summary>
+    /// <summary>Insert the marker with <c>abort</c>, and commit that. It fails while the program holds one.</summary>
     InsertingAbort,
 
     /// <summary>

@@ -7,14 +7,14 @@ internal sealed class OverdueDelegations
 {
     private HashSet<string> _last = [];
 
-    /// <summary>Notes the records of a round. Returns those that have said <c>last</c> in the round before too.</summary>
+    /// <summary>Notes the records of a round. Returns those that said <c>last</c> in the one before too.</summary>
     public List<Delegation> Note(IEnumerable<SeenRecord> records)
     {
         var deciding = records.Where(each => each.State == EnlistedTransactionState.Deciding).ToList();
         List<Delegation> overdue = [.. deciding.Where(each => _last.Contains(each.Id))
             .GroupBy(each => (Database: each.Record.DecidedBy!, Key: each.Record.MarkerOf(each.Id)))
             .Select(some => new Delegation(
-                some.Key.Database, new(some.Key.Key, some.Min(each => each.Epoch)), [.. some.Select(each => each.Id)]))];
+                some.Key.Database, new(some.Key.Key, some.Min(r => r.Epoch)), [.. some.Select(r => r.Id)]))];
         _last = [.. deciding.Select(each => each.Id)];
         return overdue;
     }
