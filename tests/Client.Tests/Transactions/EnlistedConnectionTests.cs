@@ -812,7 +812,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
     }
 
     [Fact]
-    public async Task Database_that_cannot_prepare_aborts_all_and_names_the_setting()
+    public async Task Database_that_cannot_prepare_aborts_all_without_a_worker_and_names_the_setting()
     {
         using var server = await ExternalStoreProcess.StartPostgresAsync("shared_buffers=2MB");
         var client = await ConnectAsync();
@@ -822,7 +822,7 @@ public sealed class EnlistedConnectionTests(ShopDatabases shop, ITestOutputHelpe
         await transaction.EnlistAsync(orders);
         await transaction.EnlistAsync(other);
         await ShopDatabases.RunAsync(orders, $"INSERT INTO orders VALUES ({_order})");
-        Assert.Contains("Set max_prepared_transactions to a nonzero value", Assert.IsType<TransactionOutcome.Aborted>(
+        Assert.Contains("Or set max_prepared_transactions", Assert.IsType<TransactionOutcome.Aborted>(
             await transaction.TryCommitAsync()).Reason, StringComparison.Ordinal);
         Assert.Equal((false, false), await shop.FindAsync(_order));
         await AssertNothingRemainsAsync(client);

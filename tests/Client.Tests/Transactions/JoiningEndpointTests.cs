@@ -107,7 +107,7 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     [InlineData("transient", "register it as scoped")]
     [InlineData("singleton", "register it as scoped")]
     [InlineData("connection", "pass a data source")]
-    [InlineData("SQLite", "SqliteConnection cannot be enlisted")]
+    [InlineData("SQLite", "SQLite cannot join a caller's transaction")]
     [InlineData("no DbContext", "JoinTransaction<String> cannot work: the service is no DbContext")]
     [InlineData("isolation", "lack its IsolationLevel")]
     [InlineData("interceptor", "Outbox intercepts the begin or the commit")]

@@ -197,7 +197,8 @@ public sealed class LastDatabaseTests(ShopDatabases shop, OnePhaseDatabase postg
     public async Task Called_service_still_needs_prepared_transactions(LastKind kind, string reason)
     {
         await Shop.StartAsync(kind, map: app => app.MapPost("/order", (LastOrders orders) =>
-            orders.Database.ExecuteSqlRawAsync("INSERT INTO orders (id) VALUES (1)")).JoinTransaction<LastOrders>());
+            orders.Database.ExecuteSqlRawAsync("INSERT INTO orders (id) VALUES (1)"))
+            .JoinTransaction<LastOrders>(new() { Begins = true }));
         await using var transaction = await Shop.Keeper.Transactions.BeginAsync();
 
         await Assert.ThrowsAsync<HttpRequestException>(() => transaction.CallAsync(
@@ -367,6 +368,19 @@ public sealed class LastDatabaseTests(ShopDatabases shop, OnePhaseDatabase postg
     }
 
     [Fact]
+    public async Task Connection_of_another_driver_is_refused_before_the_work()
+    {
+        await Shop.StartAsync(LastKind.Sqlite);
+        await using var connection = new OtherConnection(Shop.Text);
+
+        var error = await Assert.ThrowsAsync<NotSupportedException>(
+            () => Shop.Keeper.Transactions.RunAsync(connection, (_, _) => Shop.AddLineAsync()));
+
+        Assert.Equal(LastShop.Absent, await Shop.DescribeAsync());
+        Assert.Contains("OtherConnection cannot be enlisted", error.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task RecoverLast_refuses_other_drivers()
     {
         await using DbDataSource source = new MySqlConnector.MySqlDataSource("Server=127.0.0.1");
@@ -382,4 +396,6 @@ public sealed class LastDatabaseTests(ShopDatabases shop, OnePhaseDatabase postg
         await Shop.Keeper.Transactions.RunAsync(
             connection, (transaction, _) => Task.FromResult(transaction.Enlist(new HookedResource())));
     }
+
+    private sealed class OtherConnection(string text) : Microsoft.Data.Sqlite.SqliteConnection(text);
 }

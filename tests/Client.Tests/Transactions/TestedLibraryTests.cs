@@ -37,6 +37,7 @@ public sealed class TestedLibraryTests(ShopDatabases shop, GrainKeeperTestServer
         Assert.Equal([10, 11], TestedLibrary.Npgsql.Majors);
         Assert.Equal(isSecondRun ? 11 : 10, MajorOf(typeof(NpgsqlConnection)));
         Assert.Equal([MajorOf(typeof(MySqlConnection))], TestedLibrary.MySqlConnector.Majors);
+        Assert.Equal([MajorOf(typeof(Microsoft.Data.Sqlite.SqliteConnection))], TestedLibrary.Sqlite.Majors);
         Assert.Equal([MajorOf(typeof(DbContext))], TestedLibrary.EfCore.Majors);
 
         static int MajorOf(Type any) => any.Assembly.GetName().Version!.Major;

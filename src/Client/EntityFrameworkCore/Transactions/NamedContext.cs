@@ -36,6 +36,8 @@ internal sealed class NamedContext(DbContext context) : INamedContext
 
     public bool IsOfEndpoint { get; init; }
 
+    public bool IsAlwaysLast => JoiningContext.Of(context) is { } joining && SqliteDriver.Owns(joining.Connection);
+
     private string Name => Type.Name;
 
     // An endpoint may dispose of its context, which a pool then passes on.

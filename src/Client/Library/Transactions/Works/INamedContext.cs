@@ -14,6 +14,9 @@ internal interface INamedContext
     /// <summary>The work, after it has joined.</summary>
     AmbientWork Work { get; }
 
+    /// <summary>Whether its driver has no prepared transactions. Initializes it.</summary>
+    bool IsAlwaysLast => false;
+
     /// <summary>Returns why the options of the context prevent it from joining, or null. Initializes it.</summary>
     string? FindObstacle();
 
