@@ -316,6 +316,7 @@ public sealed class WorkerRoundTests : RecipeTest
 
         string[] expected =
         [
+            "Information orders commits with other participants by prepared transactions",
             "Warning Transactions of programs that have died cannot be finished in orders at present, and may hold "
                 + "locks there. Retrying: it is down",
             "Information Recovery of transactions in orders has resumed",
