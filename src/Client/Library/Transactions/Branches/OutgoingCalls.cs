@@ -173,7 +173,7 @@ internal sealed class OutgoingCalls(GrainKeeperClient client, Func<CancellationT
 
     /// <summary>After a commit: waits until the databases of all branches show it.</summary>
     public Task WaitUntilAppliedAsync(CancellationToken token) =>
-        Task.WhenAll(Close().Select(vote => client.BranchReports.WaitAsync(vote.Record, token)));
+        Task.WhenAll(Close().Select(vote => client.BranchReports.WaitAsync(vote.Record, token).InContext()));
 
     private static ServiceCall Enter(ServiceCall call)
     {
