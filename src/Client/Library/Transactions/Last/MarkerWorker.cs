@@ -22,15 +22,15 @@ internal sealed class MarkerWorker(IGrainKeeperClient client, ILastDatabase data
     public async Task RunAsync(List<EnlistedTransaction> all, EnlistedTransactionIds ids, CancellationToken token)
     {
         // A database may have got prepared transactions since a delegation.
-        var overdue = _overdue.Note(all.Select(Describe));
-        if ((overdue is [] && database.Prepares != false)
+        var hasOverdue = _overdue.Note(all.Select(Describe));
+        if ((!hasOverdue && database.Prepares != false)
             || await database.Markers.IdentifyAsync(token).OnPool() is not { } own)
         {
             return;
         }
 
         ExceptionDispatchInfo? problem = null;
-        foreach (var delegation in overdue.Where(each => each.Database == own))
+        foreach (var delegation in _overdue.FindIn(own))
         {
             try
             {

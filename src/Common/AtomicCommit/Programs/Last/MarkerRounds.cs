@@ -6,18 +6,22 @@ namespace GrainKeeper.Common.AtomicCommit.Programs;
 internal sealed class OverdueDelegations
 {
     private HashSet<string> _last = [];
+    private List<Delegation> _overdue = [];
 
-    /// <summary>Notes the records of a round. Returns those that said <c>last</c> in the one before too.</summary>
-    public List<Delegation> Note(IEnumerable<SeenRecord> records)
+    /// <summary>Notes the records of a round. Returns whether one has said <c>last</c> in two in a row.</summary>
+    public bool Note(IEnumerable<SeenRecord> records)
     {
         var deciding = records.Where(each => each.State == EnlistedTransactionState.Deciding).ToList();
-        List<Delegation> overdue = [.. deciding.Where(each => _last.Contains(each.Id))
+        _overdue = [.. deciding.Where(each => _last.Contains(each.Id))
             .GroupBy(each => (Database: each.Record.DecidedBy!, Key: each.Record.MarkerOf(each.Id)))
             .Select(some => new Delegation(
                 some.Key.Database, new(some.Key.Key, some.Min(r => r.Epoch)), [.. some.Select(r => r.Id)]))];
         _last = [.. deciding.Select(each => each.Id)];
-        return overdue;
+        return _overdue is not [];
     }
+
+    /// <summary>Returns those that a database decides. A copy lacks later markers, so it must not probe.</summary>
+    public List<Delegation> FindIn(DecidingDatabase database) => _overdue.FindAll(each => each.Database == database);
 }
 
 /// <summary>
