@@ -10,7 +10,7 @@ public sealed class CartTests
     [Fact]
     public void Carts_commit_exactly_the_calls_that_count_or_nothing()
     {
-        var runs = new List<(int Committed, int Aborted)>();
+        var runs = new List<(int Committed, int Aborted, int Probes)>();
         var command = new SeedCommand("--carts", (seed, to) => runs.Add(CartSimulation.Run(seed, to)));
         for (var seed = 1; seed <= TestDepth.Of(gate: 20, whole: DefaultSeeds.Carts); seed++)
         {
@@ -20,6 +20,7 @@ public sealed class CartTests
 
         Assert.True(runs.Average(run => run.Committed) > 3, "too few carts commit several calls");
         Assert.True(runs.Average(run => run.Aborted) > 3, "too few carts abort");
+        Assert.True(runs.Average(run => run.Probes) > 1, "too few delegations need a probe");
     }
 
     [Fact]

@@ -36,7 +36,7 @@ public sealed record RunnerOptions
           --carts        carts of several calls to a service with Continues, with lost responses and retries
           --reads        works that release and repeat their reads of grains, while others change these
           --explore W    all runs of a small world: TwoPhase, ThreePhase, PaxosCommit, Program, Service, Cart,
-                         Founding, FirstStart, Election or Failover
+                         LastGrains, LastService, LastAhead, LastCart, Founding, FirstStart, Election or Failover
           --deviations N with --explore: the most deviations from the normal run (default: as in the gate)
           --sample N     with --explore: try only about one of N runs
           --part P       with --sample N: which of the N samples, from 1. Together they have every run once

@@ -10,7 +10,7 @@ namespace GrainKeeper.Lab.Programs;
 /// Hosts a <see cref="ProgramCommit"/>. It makes the requests of the client's <c>ProgramCommitHost</c>, with
 /// <c>HostFinisher</c> and connections of Npgsql, in the same order.
 /// </summary>
-internal sealed class ModelCommit
+internal sealed partial class ModelCommit
 {
     /// <summary>The default of <c>TransactionSettings.Timeout</c> and <c>BranchOptions.Timeout</c>.</summary>
     public const long Timeout = 30 * EventLoop.Second;
@@ -40,7 +40,8 @@ internal sealed class ModelCommit
             Program = program.Name,
             Caller = transaction.Caller?.Id,
             Continues = transaction.Continues,
-            Databases = [.. plan.Databases.Select(d => new EnlistedDatabase(d.Name, d.Name))],
+            Databases = [.. plan.Databases.Where(d => d != Last).Select(d => new EnlistedDatabase(d.Name, d.Name))],
+            DecidedBy = Last is { } last ? new(last.Name) : null,
         }.WithRequest(transaction.Request);
     }
 
@@ -102,7 +103,11 @@ internal sealed class ModelCommit
     {
         _decide = decide;
         var participants = _plan.Databases
-            .Select(d => new CommitParticipant(d.Name, d is ModelGrains) { NamesStates = d is ModelGrains });
+            .Select(d => new CommitParticipant(d.Name, d is ModelGrains)
+            {
+                NamesStates = d is ModelGrains,
+                IsLast = d is ModelLastDatabase,
+            });
         return RunAsync(_calls.Close(decider, [.. participants]));
     }
 
@@ -152,6 +157,10 @@ internal sealed class ModelCommit
                 CommitEffect.Record record => await StoreAsync(record.States),
                 CommitEffect.Prepare prepare => await PrepareAsync(prepare),
                 CommitEffect.Decide decide => await _decide!(decide.Write),
+                CommitEffect.CommitLast => await CommitLastAsync(),
+                CommitEffect.EndLast => await EndLastAsync(),
+                CommitEffect.Publish publish => await PublishAsync(publish),
+                CommitEffect.Settle settle => await SettleAsync(settle),
                 CommitEffect.Resolve resolve => await ResolveAsync(resolve.MayBeLocked),
                 _ => null,
             };
@@ -205,6 +214,9 @@ internal sealed class ModelCommit
             {
                 case CommitEffect.DeleteOwner:
                     _ = RepeatAsync(async () => (await Store.EndAsync(Id)).IsAnswered);
+                    break;
+                case CommitEffect.Publish { IsRequest: false } publish:
+                    _ = PublishLaterAsync(publish);
                     break;
                 case CommitEffect.MarkFinished finished:
                     _ = RepeatAsync(() => Store.MarkFinishedAsync(Id, finished.Databases));
@@ -268,9 +280,13 @@ internal sealed class ModelCommit
         var isStored = await _writing!;
         if (isStored && _plan.RequiresLock)
         {
-            // Each plan with grains requires a lock, so this write also names their states.
             (_record, _hasBarrier) = (states.Aggregate(_record, NamedStates.Add) with { Barriers = [Id] }, true);
             isStored = (await Store.CallAsync(Tree.CreateBarrier(Id, _record))).Value;
+        }
+        else if (isStored && states is not [])
+        {
+            _record = states.Aggregate(_record, NamedStates.Add);
+            isStored = (await Store.CallAsync(Tree.Amend(Id, _record))).Value;
         }
 
         return isStored ? new CommitInput.Recorded(Id, _record, _created!.Value.Epoch) : new CommitInput.Refused();
@@ -279,12 +295,13 @@ internal sealed class ModelCommit
     private async Pending<CommitInput> PrepareAsync(CommitEffect.Prepare request)
     {
         var asking = AllAsync(request.Open.Select(_calls.PrepareAsync));
-        var replies = await AllAsync(Parts.Select(p => UseAsync(p, p.Database.Prepare(p, request.Id))));
+        var replies = await AllAsync(Parts.Select(p => UseAsync(p, Vote(p, request.Id))));
         CommittedRecord[] votes = [.. (await asking).SelectMany(each => each)];
         return replies.All(reply => reply.Value)
             ? new CommitInput.Prepared([.. Parts.Select(p => new[] { p.Name })], false, _session.Epoch)
             {
                 Votes = votes,
+                MarkedIn = Last?.Identity,
             }
             : new CommitInput.Refused();
     }
@@ -332,6 +349,11 @@ internal sealed class ModelCommit
         // If the connection breaks, another one repeats the commit.
         async Pending<bool> CommitOneAsync(ModelPart part)
         {
+            if (part.Database == Last)
+            {
+                return true;
+            }
+
             var isConnected = !_broken.Contains(part);
             var request = part.Database.Commit(part);
             World.Checker.OnOrdering(part, commit.AreOthersApplied);
@@ -346,8 +368,8 @@ internal sealed class ModelCommit
 
         async Pending<bool> RollBackOneAsync(ModelPart part)
         {
-            var isDone = _broken.Contains(part)
-                ? !mayBePrepared
+            var isDone = part.Database == Last ? _hasEndedLast || await EndLastAsync() is CommitInput.LastEnded
+                : _broken.Contains(part) ? !mayBePrepared
                 : (await UseAsync(part, part.Database.RollBack(part))).IsAnswered;
             _ = isDone ? null : Step(new CommitInput.Delayed());
             return isDone;

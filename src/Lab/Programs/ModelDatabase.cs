@@ -141,7 +141,7 @@ internal class ModelDatabase(ProgramWorld world, string name) : ModelProcess(wor
         }
     }
 
-    private void Set(ModelPart part, PartState state)
+    protected void Set(ModelPart part, PartState state)
     {
         part.State = state;
         World.NoteChange();

@@ -17,7 +17,7 @@ internal static class ModelOperator
         foreach (var id in world.Tree.Records.Where(r => !r.Record.IsUnused).Select(r => r.Id))
         {
             var found = world.Tree.Judge(world.Tree.Find(id)!);
-            if (found.State == EnlistedTransactionState.InDoubt)
+            if (found.State is EnlistedTransactionState.InDoubt or EnlistedTransactionState.Deciding)
             {
                 done.AddRange(Resolve(world, world.Tree.Describe(id)!.Origin.Caller ?? id));
             }
@@ -34,6 +34,11 @@ internal static class ModelOperator
 
     private static List<string> Resolve(ProgramWorld world, string id)
     {
+        if (world.LastDatabases.FirstOrDefault()?.TryProbe(world[id].Root.Id) == false)
+        {
+            return [];
+        }
+
         // It commits only if it must. A branch whose record was lost has its own ID, and gets the same decision as
         // its caller. The services' logs show whether its call counts.
         var transaction = world[id];

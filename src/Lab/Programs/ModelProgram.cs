@@ -28,8 +28,8 @@ internal sealed class ModelProgram(ProgramWorld world, string name) : ModelProce
         async Pending<CommitInput> DecideAsync(DecidingWrite write) =>
             await commit.Store.CallAsync(World.Tree.Decide(write)) switch
             {
-                (true, true) => new CommitInput.Decided(),
-                (true, false) => new CommitInput.Refused(),
+                (true, { } versions) => new CommitInput.Decided { Versions = versions },
+                (true, null) => new CommitInput.Refused(),
                 _ => new CommitInput.Unanswered(MayBeLocked: false),
             };
     }
@@ -76,8 +76,14 @@ internal sealed class ModelProgram(ProgramWorld world, string name) : ModelProce
             var ended = tree.WatchOwnerAsync(write.Id);
             _ = ReleaseAsync(ended);
             var mayBeLocked = !await WaitAsync(ended, deadline - World.Loop.Now);
-            return !mayBeLocked
-                && await commit.Store.ReadAsync([write.Id]) is [{ State: EnlistedTransactionState.Committed }]
+            var found = mayBeLocked ? null : await commit.Store.ReadAsync([write.Id]);
+            if (found is [{ State: EnlistedTransactionState.Deciding }]
+                && await WaitAsync(tree.WatchOutcomeAsync(write.Id), ModelCommit.Timeout))
+            {
+                found = await commit.Store.ReadAsync([write.Id]);
+            }
+
+            return found is [{ State: EnlistedTransactionState.Committed }]
                 ? new CommitInput.Decided()
                 : new CommitInput.Unanswered(mayBeLocked);
         }

@@ -49,10 +49,13 @@ internal sealed class ModelTransaction(string id, ModelTransaction? caller)
     /// <summary>Whether it has received the response of a call that has not seen an earlier one.</summary>
     public bool HasMissedRow { get; set; }
 
-    /// <summary>Whether a deciding write has ever been applied to its record.</summary>
+    /// <summary>The records in which it has delegated the decision to its last database.</summary>
+    public IReadOnlyList<string> Delegated { get; set; } = [];
+
+    /// <summary>Whether a deciding write, or the commit of a last database, has ever included it.</summary>
     public bool IsDecided { get; set; }
 
-    /// <summary>Whether the tree has lost that write.</summary>
+    /// <summary>Whether the tree has lost that write, or the delegation.</summary>
     public bool IsDecisionLost { get; set; }
 
     public bool IsAbortedByOperator { get; set; }

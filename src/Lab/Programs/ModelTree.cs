@@ -7,7 +7,7 @@ using GrainKeeper.Lab.World;
 namespace GrainKeeper.Lab.Programs;
 
 /// <summary>The tree with the records, owners and barriers. One process stands for its whole ensemble.</summary>
-internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, ProgramWorld.TreeName)
+internal sealed partial class ModelTree(ProgramWorld world) : ModelProcess(world, ProgramWorld.TreeName)
 {
     public const long SessionTimeout = 10 * EventLoop.Second;
 
@@ -160,10 +160,17 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
         () => Find(id) is { Owner: not null } node && Append(Replace([node.With(record)]), [.. Barriers, id]));
 
     /// <summary>For each part of the write: deletes the owner, and replaces the record. All or nothing.</summary>
-    public Request<bool> Decide(DecidingWrite write)
+    /// <returns>A request that answers with the new versions, or with null.</returns>
+    public Request<int[]?> Decide(DecidingWrite write)
     {
         string[] ids = [.. write.Parts.Select(p => p.Id)];
-        return Change($"commit {string.Join(", ", ids)}: delete owner, write decision", () =>
+        return new(
+            this,
+            $"{(write.Delegates ? "delegate" : "commit")} {string.Join(", ", ids)}: delete owner, write decision",
+            () => TryDecide() ? [.. ids.Select(id => Find(id)!.Version)] : null,
+            versions => versions is null ? "refused" : "ok");
+
+        bool TryDecide()
         {
             if (ids.Any(id => Find(id)?.Owner is null)
                 || (write.Record.Barriers is not null && !Barriers.Contains(write.Id)))
@@ -171,12 +178,20 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
                 return false;
             }
 
-            Note(NoteKind.Decision, $"stores the commit of {string.Join(", ", ids)}");
-            World.Checker.OnDecided(ids);
+            if (write.Delegates)
+            {
+                World[write.Id].Delegated = ids;
+            }
+            else
+            {
+                Note(NoteKind.Decision, $"stores the commit of {string.Join(", ", ids)}");
+                World.Checker.OnDecided(ids);
+            }
+
             var nodes = write.Parts.Select(
                 p => Find(p.Id)!.With(EnlistedTransactionRecord.Decode(p.Data)!) with { Owner = null });
             return Append(Replace([.. nodes]), _history[^1].Barriers, ids);
-        });
+        }
     }
 
     public Request<bool> DeleteOwner(string id) => Change(
@@ -271,7 +286,7 @@ internal sealed class ModelTree(ProgramWorld world) : ModelProcess(world, Progra
     /// <summary>All nodes after a write.</summary>
     private sealed record Nodes(RecordNode[] Records, string[] Barriers, Zxid Zxid)
     {
-        /// <summary>The records that this write has committed.</summary>
+        /// <summary>The records that this write has committed or delegated.</summary>
         public string[] Decided { get; init; } = [];
     }
 }
@@ -306,6 +321,8 @@ internal sealed record FoundRecord(RecordNode Node, EnlistedTransactionState Sta
     public string Id => Node.Id;
 
     public EnlistedTransactionRecord Record => Node.Record;
+
+    public SeenRecord Seen => new(Id, State, Record, Node.Created.Epoch.Value);
 
     public bool IsFinished => State is EnlistedTransactionState.Committed or EnlistedTransactionState.Aborted
         && !Record.Unfinished.Any();

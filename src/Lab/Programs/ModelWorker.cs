@@ -32,7 +32,8 @@ internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, Prog
         Contradictions.Clear();
         foreach (var (index, database) in World.Databases.Index())
         {
-            _ = RunAsync(new DatabaseLoop(database), Interval + (index * Offset));
+            var markers = database is ModelLastDatabase last ? new ModelMarkers(this, last) : null;
+            _ = RunAsync(new(database) { Markers = markers }, Interval + (index * Offset));
         }
     }
 
@@ -52,12 +53,12 @@ internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, Prog
         }
     }
 
-    /// <summary>Runs a round. Returns false if a failure has ended it.</summary>
+    /// <summary>Runs a round. Returns false if a failure has ended it, or if a probe is due.</summary>
     private async Pending<bool> RecoverAsync(DatabaseLoop loop)
     {
         var check = World.Checker.BeginInquiry();
-        var round = new WorkerRound<FoundRecord>(
-            loop.Listed, f => new(f.Id, f.State, f.Record, f.Node.Created.Epoch.Value));
+        var round = new WorkerRound<FoundRecord>(loop.Listed, found => found.Seen);
+        FoundRecord[] all = [];
         while (round.State != RoundRead.Done)
         {
             if (await AnswerAsync(loop, round) is not { } answer)
@@ -65,6 +66,9 @@ internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, Prog
                 return false;
             }
 
+            all = answer is RoundAnswer.Records<FoundRecord> records && round.State == RoundRead.ListingRecords
+                ? [.. records.Found]
+                : all;
             round.Step(answer);
             if (answer is RoundAnswer.Prepared && round.HasLineageChanged)
             {
@@ -102,7 +106,7 @@ internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, Prog
             loop.IsSettled &= !_finished.Remove(found.Id);
         }
 
-        return true;
+        return loop.Markers is null || await loop.Markers.RecoverAsync(all);
     }
 
     private RecordAge AgeOf(FoundRecord found) => new(
@@ -255,6 +259,9 @@ internal sealed class ModelWorker(ProgramWorld world) : ModelProcess(world, Prog
     private sealed class DatabaseLoop(ModelDatabase database)
     {
         public ModelDatabase Database => database;
+
+        /// <summary>Null unless it is a last database.</summary>
+        public ModelMarkers? Markers { get; init; }
 
         public ListedLineage Listed { get; } = new();
 

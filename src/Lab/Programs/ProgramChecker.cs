@@ -6,7 +6,8 @@ namespace GrainKeeper.Lab.Programs;
 /// <remarks>
 /// All databases have one outcome, which is the one that the program has learned, and a failed call has no effect. No
 /// worker or grain finishes a transaction that the operator must decide. Only a promotion, a restore or a very late
-/// preparation needs an operator. Every run ends without a lock, a barrier or an unfinished record.
+/// preparation needs an operator. Every run ends without a lock, a barrier or an unfinished record. Only
+/// markers from before a promotion stay.
 /// </remarks>
 internal sealed class ProgramChecker(ProgramWorld world)
 {
@@ -18,6 +19,8 @@ internal sealed class ProgramChecker(ProgramWorld world)
     private const string Named = "the record names a database first";
     private const string Voted = "a branch votes when it is prepared";
     private const string CommitFollows = "a commit follows the deciding write";
+    private const string Delegated = "a local commit follows the delegation";
+    private const string Settled = "a settled record has the outcome of the last database";
     private const string RollbackIsFinal = "no deciding write beside a rollback";
     private const string Ordered = "ordering participants commit last";
     private const string Kept = "record and barrier stay until all have finished";
@@ -59,6 +62,20 @@ internal sealed class ProgramChecker(ProgramWorld world)
             OnReported(transaction);
         }
     }
+
+    /// <summary>A last database commits, which decides the delegated records.</summary>
+    public void OnCommittingLast(ModelPart part)
+    {
+        Require(part.Transaction.Delegated is not [], Delegated, part, "commits");
+        part.HasCommitted = true;
+        OnDecided(part.Transaction.Delegated);
+    }
+
+    public void OnSettled(ModelTransaction transaction, string? decision) => Require(
+        decision != (transaction.IsDecided ? EnlistedTransactionRecord.Abort : EnlistedTransactionRecord.Commit),
+        Settled,
+        transaction.Id,
+        $"gets the decision {decision}");
 
     public void OnFinishing(ModelPart part, bool commits)
     {
@@ -127,6 +144,11 @@ internal sealed class ProgramChecker(ProgramWorld world)
         }
 
         Require(world.Tree.Barriers.Count == 0, Ends, "a barrier", "stays");
+        foreach (var marker in world.LastDatabases.SelectMany(d => d.Markers))
+        {
+            Require(world.Tree.MayHaveLost(marker.Epoch), Ends, marker.Key, "keeps its marker");
+        }
+
         foreach (var part in parts.OrderBy(p => p.LostBy is not null))
         {
             var all = world.Transactions.FindAll(t => t.Root == part.Transaction.Root && t.Counts);

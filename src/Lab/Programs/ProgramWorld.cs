@@ -18,15 +18,22 @@ internal sealed class ProgramWorld
     /// <param name="programs">The names of the programs. Each can also be called as a service.</param>
     /// <param name="databases">The names of the databases.</param>
     /// <param name="grains">The name of a cluster of enlisted grains, or null.</param>
+    /// <param name="last">The names of a last database and of its copies, which precede the others.</param>
     public ProgramWorld(
-        IProgramEnvironment environment, IEnumerable<string> programs, IEnumerable<string> databases, string? grains)
+        IProgramEnvironment environment,
+        IEnumerable<string> programs,
+        IEnumerable<string> databases,
+        string? grains,
+        IEnumerable<string>? last = null)
     {
         Environment = environment;
         Checker = new ProgramChecker(this);
         Tree = new ModelTree(this);
         Worker = new ModelWorker(this);
         Programs = [.. programs.Select(name => new ModelProgram(this, name))];
+        LastDatabases = [.. last?.Select(name => new ModelLastDatabase(this, name)) ?? []];
         Databases = [
+            .. LastDatabases,
             .. databases.Select(name => new ModelDatabase(this, name)),
             .. grains is null ? [] : new[] { new ModelGrains(this, grains) }];
     }
@@ -45,13 +52,16 @@ internal sealed class ProgramWorld
 
     public IReadOnlyList<ModelDatabase> Databases { get; }
 
+    public IReadOnlyList<ModelLastDatabase> LastDatabases { get; }
+
     public IEnumerable<ModelProcess> Processes => [.. Programs, Tree, .. Databases, Worker];
 
     /// <summary>All transactions and branches that have begun.</summary>
     public List<ModelTransaction> Transactions { get; } = [];
 
-    /// <summary>Whether a record exists, or a database holds locks.</summary>
-    public bool IsBusy => Tree.Records.Count > 0 || Databases.Any(d => d.Parts.Exists(p => p.HoldsLocks));
+    /// <summary>Whether a record exists, or a database holds locks or markers.</summary>
+    public bool IsBusy => Tree.Records.Count > 0 || Databases.Any(d => d.Parts.Exists(p => p.HoldsLocks))
+        || LastDatabases.Any(d => d.Markers.Any());
 
     /// <summary>Completes when the tree or a database next changes. Until then, polling is useless.</summary>
     public Pending<bool> NextChange => _nextChange;
@@ -88,7 +98,7 @@ internal interface IProgramEnvironment
     /// <summary>Called before and after a process sends a request or a vote. It may crash or suspend it.</summary>
     void Step(ModelMessage message, bool isBefore);
 
-    /// <summary>Whether a database refuses to prepare.</summary>
+    /// <summary>Whether a database refuses to prepare, or a last one ends its transaction.</summary>
     bool Refuses(ModelDatabase database);
 
     /// <summary>Whether a call to an open branch differs from the normal one.</summary>

@@ -19,7 +19,7 @@ namespace GrainKeeper.Simulation.Exploration;
 /// VoteDelivery.
 /// </para>
 /// </remarks>
-internal sealed class ProgramRun : IProgramEnvironment
+internal sealed partial class ProgramRun : IProgramEnvironment
 {
     /// <summary>A worker finishes a transaction in this time, and the request does not fail.</summary>
     private const long LateAnswer = ModelProcess.RequestTimeout - EventLoop.Second;
@@ -37,10 +37,15 @@ internal sealed class ProgramRun : IProgramEnvironment
     private readonly ProgramWorld _world;
 
     private ProgramRun(
-        Schedule schedule, Action<string>? listener, string[] programs, string[] databases, string? grains)
+        Schedule schedule,
+        Action<string>? listener,
+        string[] programs,
+        string[] databases,
+        string? grains,
+        string[]? last = null)
     {
         (_schedule, _trace) = (schedule, new Trace(Loop, listener));
-        _world = new ProgramWorld(this, programs, databases, grains);
+        _world = new ProgramWorld(this, programs, databases, grains, last);
         _world.Start();
     }
 
@@ -160,6 +165,7 @@ internal sealed class ProgramRun : IProgramEnvironment
                 break;
             case Deviations.Hibernation:
                 process.Suspend(Hibernation);
+                CallOperatorMeanwhile(process);
                 break;
             case Deviations.Disposal:
                 _ = commit!.DisposeAsync();
@@ -167,7 +173,7 @@ internal sealed class ProgramRun : IProgramEnvironment
         }
     }
 
-    public bool Refuses(ModelDatabase database) => Takes(Deviations.Refusal, database, "PREPARE");
+    public bool Refuses(ModelDatabase database) => Takes(Deviations.Refusal, database, "its vote or commit");
 
     public bool Has(CallFault fault, ModelProcess process) => Takes(Deviations.Call, process, $"a call: {fault}");
 

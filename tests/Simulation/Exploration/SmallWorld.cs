@@ -35,6 +35,13 @@ internal sealed record SmallWorld(string Name, int Bound, Action<Schedule, Actio
         new("Ahead", 2, ProgramRun.OfRecordAhead),
         new("Restored", 1, ProgramRun.OfRestore) { IsKnown = ProgramRun.IsKnown },
         new("Cart", 2, ProgramRun.OfCart),
+        new("LastGrains", 2, ProgramRun.OfLastWithGrains) { IsKnown = ProgramRun.IsKnown },
+        new("LastService", 1, (schedule, listener) => ProgramRun.OfLastWithService(schedule, listener, isAhead: false))
+        {
+            IsKnown = ProgramRun.IsKnown,
+        },
+        new("LastAhead", 1, (schedule, listener) => ProgramRun.OfLastWithService(schedule, listener, isAhead: true)),
+        new("LastCart", 1, ProgramRun.OfLastWithCart),
         new("Founding", 1, (schedule, listener) => new ElectionRun(schedule, new(), listener).Found()),
         new("FirstStart", 1, FirstStartRun.Run),
         new("Election", 2, (schedule, listener) => new ElectionRun(schedule, new(), listener).Restart()),

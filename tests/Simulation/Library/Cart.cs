@@ -25,6 +25,9 @@ internal sealed class Cart(string name, EventLoop loop)
     /// <summary>Whether its caller has made all calls, and wants to commit.</summary>
     public bool IsWanted { get; set; }
 
+    /// <summary>Whether the COMMIT of its last database is on its way.</summary>
+    public bool IsCommittingLast { get; set; }
+
     /// <summary>Whether it has committed, as its caller has learned; null if that has not.</summary>
     public bool? Outcome { get; set; }
 

@@ -7,7 +7,7 @@ using GrainKeeper.Client.Transactions;
 namespace GrainKeeper.Simulation.Library;
 
 /// <summary>A database of <see cref="Carts"/>, with its prepared transactions. Rows never conflict.</summary>
-internal sealed class CartDatabase(string name, EventLoop loop) : IRecoverableDatabase
+internal class CartDatabase(string name, EventLoop loop) : IRecoverableDatabase
 {
     private readonly SortedDictionary<string, (CartSession Session, long Since)> _prepared =
         new(StringComparer.Ordinal);
@@ -72,7 +72,7 @@ internal sealed class CartDatabase(string name, EventLoop loop) : IRecoverableDa
 /// <param name="database">The database.</param>
 /// <param name="cart">The cart of its rows.</param>
 /// <param name="travel">Carries a command or its answer, and may fail.</param>
-internal class CartSession(CartDatabase database, Cart cart, Func<Task> travel) : ITransactionResource
+internal partial class CartSession(CartDatabase database, Cart cart, Func<Task> travel) : ITransactionResource
 {
     /// <summary>Why a transaction with <see cref="Cart.Forbidden"/> cannot prepare.</summary>
     public const string Violation = "a deferred constraint is violated";
@@ -124,6 +124,7 @@ internal class CartSession(CartDatabase database, Cart cart, Func<Task> travel) 
     public Task RollbackAsync(string? branch, CancellationToken cancellationToken) => RunAsync(() =>
     {
         _hasEnded = true;
+        Last?.RollBack(this);
         database.Finish(branch ?? string.Empty, commit: false);
     });
 
@@ -209,7 +210,10 @@ internal sealed class CartConnection(CartDatabase database, Func<Cart> begin, Fu
     public override void Open()
     {
         var cart = begin();
-        (_state, Session) = (ConnectionState.Open, new Resource(this, database, cart, () => travel(cart)));
+        _state = ConnectionState.Open;
+        Session = database is CartLastDatabase
+            ? new LastResource(this, database, cart, () => travel(cart))
+            : new Resource(this, database, cart, () => travel(cart));
     }
 
     public override void Close() => _state = ConnectionState.Closed;
@@ -221,7 +225,7 @@ internal sealed class CartConnection(CartDatabase database, Func<Cart> begin, Fu
 
     protected override DbCommand CreateDbCommand() => new Command(Session);
 
-    private sealed class Resource(CartConnection connection, CartDatabase database, Cart cart, Func<Task> travel)
+    private class Resource(CartConnection connection, CartDatabase database, Cart cart, Func<Task> travel)
         : CartSession(database, cart, travel), IConnectionResource
     {
         public DbConnection Connection => connection;
@@ -238,6 +242,9 @@ internal sealed class CartConnection(CartDatabase database, Func<Cart> begin, Fu
 
         public Task<bool> HasClaimAsync(string lockId, CancellationToken token) => Task.FromResult(false);
     }
+
+    private sealed class LastResource(CartConnection connection, CartDatabase database, Cart cart, Func<Task> travel)
+        : Resource(connection, database, cart, travel), ILastResource;
 
     private sealed class Run(CartConnection connection, EnlistedWorkOptions options) : EnlistedRun(connection, options)
     {

@@ -71,14 +71,17 @@ internal sealed class CartServices(Carts carts, EventLoop loop, SimRandom random
     /// <summary>Carries a command of a database, or its answer.</summary>
     public async Task TravelAsync(Cart cart, ICartProcess process)
     {
-        await ProgramContext.DelayAsync(random.Below(cart.Meets(random, 0.02) ? 300 : 4), default);
-        if (carts.IsFaulty() && cart.Meets(random, 0.001))
+        // All other participants wait for the commit of a last database, so that has many faults.
+        var (delay, death, loss) = cart.IsCommittingLast ? (0.15, 0.03, 0.1) : (0.02, 0.001, 0.002);
+        var longest = cart.IsCommittingLast ? 5_000 : 300;
+        await ProgramContext.DelayAsync(random.Below(cart.Meets(random, delay) ? longest : 4), default);
+        if (carts.IsFaulty() && cart.Meets(random, death))
         {
             process.Die();
             await new TaskCompletionSource().Task;
         }
 
-        _ = cart.Meets(random, 0.002) ? throw new IOException("the connection broke") : 0;
+        _ = cart.Meets(random, loss) ? throw new IOException("the connection broke") : 0;
     }
 
     /// <summary>Returns a closed connection, which must be closed again at the end.</summary>

@@ -12,6 +12,8 @@ namespace GrainKeeper.Simulation.Library;
 /// Exactly the calls that count commit, or none, and an action of AfterCommit runs only for these. A committed call has
 /// seen all earlier calls, and no failed one. Connections run one command at a time. At the end all are closed, and
 /// nothing is prepared.
+/// <para>In even seeds, the callers' database is a last one. A second worker recovers it too, and a copy at another
+/// address. At the end it has no marker.</para>
 /// </remarks>
 public sealed class CartSimulation
 {
@@ -25,6 +27,9 @@ public sealed class CartSimulation
     private readonly TransactionTree _root;
     private readonly Carts _carts;
     private readonly List<LibraryProgram> _programs = [];
+
+    // The callers' database and its copy; empty if it prepares.
+    private readonly CartLastDatabase[] _last = [];
 
     // The last one is the worker.
     private readonly LibraryProgram?[] _running = new LibraryProgram?[4];
@@ -43,16 +48,27 @@ public sealed class CartSimulation
         {
             Instance = number => _running[number % 3]!, IsFaulty = () => _isFaulty, HasTickets = true,
         };
+        if (seed % 2 == 0)
+        {
+            _last = [new(Carts.Orders, _loop, _random.Fork()), new("copy", _loop, _random.Fork())];
+            _carts.Databases[Carts.Orders] = _last[0];
+        }
     }
 
     /// <summary>Runs one seed, and throws if a property is violated.</summary>
-    /// <returns>The number of carts that have committed three or more parts, and of those that have aborted.</returns>
-    public static (int Committed, int Aborted) Run(long seed, Action<string>? listener = null)
+    /// <returns>
+    /// The number of carts that have committed three or more parts, of those that have aborted, and of the probes that
+    /// have found a marker.
+    /// </returns>
+    public static (int Committed, int Aborted, int Probes) Run(long seed, Action<string>? listener = null)
     {
         var simulation = new CartSimulation(seed, listener);
         VirtualThread.RunIn(null, simulation.Run);
         var all = simulation._carts.All;
-        return (all.Count(cart => cart.HasRows && cart.Calls >= 3), all.Count(cart => cart.Outcome == false));
+        return (
+            all.Count(cart => cart.HasRows && cart.Calls >= 3),
+            all.Count(cart => cart.Outcome == false),
+            simulation._last.Sum(database => database.Probes));
     }
 
     private void Run()
@@ -96,6 +112,7 @@ public sealed class CartSimulation
     {
         Restart();
         return _carts.Databases.Values.SelectMany(database => database.Prepared.Select(each => each.Name))
+            .Concat(_last.SelectMany(database => database.Keys).Select(key => $"the marker of {key}"))
             .Concat(_carts.Services.Open).Concat(_programs.SelectMany(program => program.Pending(CallKind.Finite)))
             .Concat(_running.Where(p => p!.Client.State != Client.ClientState.Connected).Select(p => p!.Name));
     });
@@ -107,10 +124,12 @@ public sealed class CartSimulation
         {
             var program = _running[index] = new($"p{_programs.Count}", _root, _random.Fork(), _checker, true);
             _programs.Add(program);
-            if (program == _running[^1])
+            List<CartDatabase> recovered =
+                program == _running[^1] ? [.. _carts.Databases.Values] : index == 0 ? [.. _last] : [];
+            if (recovered is not [])
             {
                 var recovery = new RecoveryWorker(program.Client, program.Threads.Clock, program);
-                _carts.Databases.Values.ToList().ForEach(each => program.Run(() => recovery.RunAsync(each, default)));
+                recovered.ForEach(each => program.Run(() => recovery.RunAsync(each, default)));
             }
         }
     }

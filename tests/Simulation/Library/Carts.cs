@@ -13,7 +13,9 @@ namespace GrainKeeper.Simulation.Library;
 /// </summary>
 internal sealed class Carts
 {
-    private const string Orders = "orders";
+    /// <summary>The database of the callers.</summary>
+    public const string Orders = "orders";
+
     private static readonly TransactionSettings Settings = new() { Timeout = TimeSpan.FromSeconds(3) };
 
     private readonly EventLoop _loop;
@@ -116,7 +118,12 @@ internal sealed class Carts
         CartSession? own = null;
         if (_random.Chance(0.7))
         {
-            transaction.Enlist(own = new(Databases[Orders], cart, () => Services.TravelAsync(cart, process)));
+            Task TravelAsync() => Services.TravelAsync(cart, process);
+            var orders = Databases[Orders];
+            own = orders is CartLastDatabase
+                ? new LastCartSession(orders, cart, TravelAsync)
+                : new CartSession(orders, cart, TravelAsync);
+            transaction.Enlist(own);
         }
 
         if (await FillAsync(cart, transaction, own))
