@@ -66,6 +66,19 @@ public sealed class BranchReportTests(GrainKeeperTestServer server)
         Assert.False(_caller.Session.ReportedCommits.Contains(record));
     }
 
+    [Fact]
+    public async Task Caller_that_has_come_to_expect_reports_still_notices_a_deletion()
+    {
+        for (var i = 0; i < 20; i++)
+        {
+            await CommitAsync(before: _ => Task.CompletedTask);
+        }
+
+        var record = await CommitAsync(before: _ => _caller.RemoveWatchesAsync(Subscription));
+
+        Assert.Null(await _caller.ExistsAsync(record));
+    }
+
     /// <summary>Commits a call, whose branch finishes only when the caller waits. Returns its record's path.</summary>
     /// <param name="before">Receives the caller's record before the call.</param>
     /// <param name="keepsRecord">Whether a child prevents the deletion of the branch's record.</param>

@@ -19,6 +19,9 @@ internal sealed record BranchVote(string Record, byte[] Committed)
     /// <summary>The call of an open branch; null if the branch is prepared.</summary>
     public OpenCall? Call { get; init; }
 
+    /// <summary><see cref="Committed"/>, decoded; null if that fails. Set it where it is known.</summary>
+    public EnlistedTransactionRecord? Content { get => field ?? EnlistedTransactionRecord.Decode(Committed); init; }
+
     /// <summary>The <see cref="CallRequest.Number"/> of the request that has received it, or 0.</summary>
     public int Request { get; init; }
 
@@ -47,11 +50,10 @@ internal sealed record BranchVote(string Record, byte[] Committed)
         };
 
     /// <summary>Returns the <see cref="OpenCall.Key"/> of each database of a prepared branch.</summary>
-    public IEnumerable<(string Key, bool Follows, bool IsRead)> FindUses() =>
-        EnlistedTransactionRecord.Decode(Committed) is { } own
-            ? own.Databases.Where(d => !d.IsOfGrains)
-                .Select(d => (OpenCall.KeyOf(own.Program, d.Id), own.Follows, own.Read?.Contains(d.Id) == true))
-            : [];
+    public IEnumerable<(string Key, bool Follows, bool IsRead)> FindUses() => Content is { } own
+        ? own.Databases.Where(d => !d.IsOfGrains)
+            .Select(d => (OpenCall.KeyOf(own.Program, d.Id), own.Follows, own.Read?.Contains(d.Id) == true))
+        : [];
 
     public override string ToString() => Call is { } call
         ? FormattableString.Invariant($"{Record}~{call.Number}~{call.Key}")

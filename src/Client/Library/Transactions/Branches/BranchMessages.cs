@@ -69,7 +69,7 @@ internal static class VoteTexts
             && Base64Url.IsValid(encoded) && Base64Url.DecodeFromChars(encoded) is var data
             && EnlistedTransactionRecord.Decode(data) is { Decision: EnlistedTransactionRecord.Commit } record)
         {
-            return BranchVote.MayWrite(record, caller) ? new(id, data) : throw Foreign(id);
+            return BranchVote.MayWrite(record, caller) ? new(id, data) { Content = record } : throw Foreign(id);
         }
 
         return text.Length <= MaxLength && text.Split('~') is [var open, var call, var key]

@@ -19,6 +19,14 @@ internal sealed class BranchReports(GrainKeeperClient client)
     private const string Subscription = $"{RecordStore.Root}/{CommitReport.Subscription}";
     private const int None = -1;
 
+    // After this many reports in a row, a wait postpones its watch. Beside older services it rarely does.
+    private const int MinReportsInRow = 16;
+
+    private static readonly TimeSpan WatchDelay = TimeSpan.FromMilliseconds(50);
+
+    // Only the session's scheduler uses it.
+    private int _reportsInRow;
+
     // The session's generation in which it has subscribed.
     private int _subscribed = None;
 
@@ -56,7 +64,22 @@ internal sealed class BranchReports(GrainKeeperClient client)
     public Task WaitAsync(string record, CancellationToken token)
     {
         var (path, reported) = (RecordStore.PathOf(record), client.Session.ReportedCommits);
-        return RecipeCall.RunAsync(client, null, path, FollowAsync, token);
+        return RecipeCall.RunAsync(client, null, path, LearnAsync, token);
+
+        async Task LearnAsync(RecipeCall call)
+        {
+            if (_reportsInRow == MinReportsInRow && !reported.Contains(path))
+            {
+                // A clock of the program may stand still.
+                using var timer = call.Session.Scheduler.Adopt(TimeProvider.System)
+                    .CreateTimer(_ => call.Signal(), null, WatchDelay, Timeout.InfiniteTimeSpan);
+                call.Watch(ClientWatchKind.Data, path);
+                await call.ChangedAsync().ConfigureAwait(true);
+            }
+
+            await FollowAsync(call).ConfigureAwait(true);
+            _reportsInRow = reported.Contains(path) ? Math.Min(_reportsInRow + 1, MinReportsInRow) : 0;
+        }
 
         // A report wakes the watch. It may also arrive during the read.
         async Task FollowAsync(RecipeCall call)

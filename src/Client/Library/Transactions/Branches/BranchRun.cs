@@ -23,6 +23,10 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
     public const string EndedEarly = "the service has aborted its part before the commit, because it has stopped, has "
         + "lost its session, or has waited for longer than its BranchOptions.Timeout";
 
+    // The decision also deletes the caller's owner, which the branch watches. So only a dropped vote needs a watch of
+    // its own owner, and most branches have ended by this time.
+    private const int OwnWatchDelayMilliseconds = 50;
+
     private readonly GrainKeeperClient _client = transactions.Session!;
 
     // Cancelled when the caller's decision cannot include this branch any longer, or already does.
@@ -194,6 +198,12 @@ internal sealed class BranchRun(TransactionClient transactions, CallToken caller
     /// <returns>Whether the caller may still be deciding, so that a coordinator may lock the owner node.</returns>
     private async Task<bool> WaitForDecisionAsync(string record, CancellationToken token)
     {
+        await ProgramContext.DelayAsync(OwnWatchDelayMilliseconds, token).EndedOnPool();
+        if (_released.IsCancellationRequested)
+        {
+            return false;
+        }
+
         var path = RecordStore.OwnerOf(record);
         var waiting = RecipeCall.RunAsync(_client, null, path, FollowAsync, token);
         await waiting.EndedOnPool();

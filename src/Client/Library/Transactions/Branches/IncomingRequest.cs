@@ -80,8 +80,8 @@ internal sealed class IncomingRequest(string? header, string service, object ide
 
     /// <summary>Follows the prepare of a branch that does not continue.</summary>
     /// <param name="vote">Its own vote.</param>
-    public void NotePrepared(BranchVote vote) => _uses!.ForgetRead(
-        EnlistedTransactionRecord.Decode(vote.Committed)?.Read?.Select(id => OpenCall.KeyOf(service, id)) ?? []);
+    public void NotePrepared(BranchVote vote) =>
+        _uses!.ForgetRead(vote.Content?.Read?.Select(id => OpenCall.KeyOf(service, id)) ?? []);
 
     /// <summary>Follows a work that has succeeded.</summary>
     public void End(TransactionBuilder branch)

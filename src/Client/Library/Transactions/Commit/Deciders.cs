@@ -125,7 +125,9 @@ internal sealed class CallerDecider(Func<IReadOnlyList<BranchVote>, Task<bool>> 
         bool mayBeLocked, isCommitted;
         try
         {
-            mayBeLocked = await vote([.. request.Write.Parts.Select(p => new BranchVote(p.Id, p.Data))]).OnPool();
+            BranchVote[] votes = [.. request.Write.Parts.Select(p => new BranchVote(p.Id, p.Data))];
+            votes[0] = votes[0] with { Content = request.Write.Record };
+            mayBeLocked = await vote(votes).OnPool();
             isCommitted = !mayBeLocked && await IsCommittedAsync(commit, request.Write.Id).OnPool();
         }
         finally
