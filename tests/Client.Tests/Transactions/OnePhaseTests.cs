@@ -12,7 +12,8 @@ namespace GrainKeeper.Client.Tests.Transactions;
 
 /// <summary>Works with one connection to PostgreSQL. That cannot prepare, and no server of GrainKeeper runs.</summary>
 [Trait("Tier", "Full")]
-public sealed class OnePhaseTests(OnePhaseDatabase database) : IClassFixture<OnePhaseDatabase>, IAsyncLifetime
+public sealed class OnePhaseTests(OnePhaseDatabase database)
+    : IClassFixture<OnePhaseDatabase>, IAsyncLifetime, IAsyncDisposable
 {
     // Only the request of the commit has this text.
     private const string Commit = "pg_current_xact_id_if_assigned";
@@ -30,7 +31,9 @@ public sealed class OnePhaseTests(OnePhaseDatabase database) : IClassFixture<One
         return Task.CompletedTask;
     }
 
-    public async Task DisposeAsync()
+    Task IAsyncLifetime.DisposeAsync() => DisposeAsync().AsTask();
+
+    public async ValueTask DisposeAsync()
     {
         await _client.DisposeAsync();
         await _link.DisposeAsync();

@@ -11,7 +11,8 @@ namespace GrainKeeper.Client.Tests.Transactions;
 public sealed class RecordAheadTests : RecipeTest
 {
     private readonly ConcurrentQueue<string> _calls = [];
-    private readonly WorkerRoundTests.Database _orders = new();
+
+    private WorkerRoundTests.Database Orders { get; } = new();
 
     [Fact]
     public async Task Token_leaves_at_once_and_the_record_has_its_content_before_the_prepare()
@@ -107,13 +108,13 @@ public sealed class RecordAheadTests : RecipeTest
         Replica.RegainQuorum();
         await store.DeleteOwnerAsync(id, default);
         await RunWorkerAsync(client);
-        _orders.Prepared = [id + "/1"];
+        Orders.Prepared = [id + "/1"];
 
         await RunWorkerAsync(client);
 
         var listed = Assert.Single(await store.ListAsync().ToListAsync());
         Assert.Equal((id, EnlistedTransactionState.InDoubt), (listed.Id, listed.State));
-        Assert.Empty(_orders.Calls);
+        Assert.Empty(Orders.Calls);
     }
 
     private static string IdOf(TransactionBuilder transaction) => transaction.Enlisted!.Record.Id!;
@@ -146,5 +147,5 @@ public sealed class RecordAheadTests : RecipeTest
     }
 
     private Task RunWorkerAsync(GrainKeeperClient client) =>
-        new RecoveryWorker(client, TimeProvider.System, NullLogger.Instance).RecoverAsync(_orders, [], default);
+        new RecoveryWorker(client, TimeProvider.System, NullLogger.Instance).RecoverAsync(Orders, [], default);
 }

@@ -1,6 +1,5 @@
 using System.Text;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Client.Telemetry;
 using GrainKeeper.Core.Jute;

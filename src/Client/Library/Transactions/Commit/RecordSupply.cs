@@ -104,7 +104,8 @@ internal sealed class RecordSupply(GrainKeeperClient client)
 
     private void Sweep()
     {
-        foreach (var expired in WithCore((core, now) => core.TakeExpired(_isClosed ? now + RecordsAhead.Lifetime : now)))
+        var all = WithCore((core, now) => core.TakeExpired(_isClosed ? now + RecordsAhead.Lifetime : now));
+        foreach (var expired in all)
         {
             _ = client.TransactionCleaner.RunAsync(expired.Id, (store, id, token) => store.RemoveAsync(id, token));
         }

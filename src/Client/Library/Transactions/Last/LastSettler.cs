@@ -1,9 +1,7 @@
-using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Common.AtomicCommit.Programs;
 using GrainKeeper.Common.Quorum;
 using GrainKeeper.Common.Standby;
-using GrainKeeper.Core.Jute;
 
 namespace GrainKeeper.Client.Transactions;
 
