@@ -1,6 +1,6 @@
 # Sourced by ./test --long. Each part runs alone, and builds what it needs.
 parts=(tests moves portable platforms browser samples services clickhouse tutorial regions packages
-  kubernetes guard databases seeds explore combined client broken coverage faults bench)
+  kubernetes guard databases last seeds explore combined client broken coverage faults bench)
 
 # run_long [MINUTES] [PART...]: runs the parts, and prints the result and the time of each.
 run_long() {
@@ -120,6 +120,22 @@ long_guard() {
 
 # The procedures of the manual for databases, under load. GRAINKEEPER_MYSQLD selects MySQL.
 long_databases() { built tests/Client.Tests && built src/Silo && built src/Console && tests/Databases/try; }
+
+# A caller's database that cannot prepare, under kills: five runs at once, for ten minutes.
+long_last() {
+  local variant run runs=()
+  needs pgbouncer
+  for project in src/Silo src/Console tests/ClusterBank; do
+    built $project
+  done
+  for variant in sqlite postgres 'sqlite --promotion' 'postgres --promotion' 'postgres --pgbouncer'; do
+    tests/ClusterBank/last $variant --rate 2 --interval 30 &
+    runs+=($!)
+  done
+  for run in "${runs[@]}"; do
+    step wait "$run"
+  done
+}
 
 # ClickHouse's current engine has 550 MB.
 long_clickhouse() { built Orleans.sln && tests/ClickHouse/try; }

@@ -3,6 +3,7 @@ using GrainKeeper.Client.Transactions;
 using GrainKeeper.Orleans;
 using Npgsql;
 using Orleans.Transactions;
+using static GrainKeeper.ClusterBank.Journal;
 
 namespace GrainKeeper.ClusterBank;
 
@@ -16,7 +17,6 @@ internal sealed class Teller(
 {
     private const int AccountsOfKind = 100;
     private const int BusyAccountsOfKind = 2;
-    private readonly Lock _log = new();
 
     public static IAccount Find(IGrainFactory factory, string key) =>
         factory.GetGrain<IAccount>(key, (key[0] == 'n' ? typeof(NodeAccount) : typeof(RowAccount)).FullName);
@@ -137,14 +137,6 @@ internal sealed class Teller(
             await using var insert = new NpgsqlCommand("insert into transfers values ($1)", connection);
             insert.Parameters.AddWithValue(id);
             await insert.ExecuteNonQueryAsync();
-        }
-    }
-
-    private void Log(string line)
-    {
-        lock (_log)
-        {
-            File.AppendAllText($"{Environment.ProcessId}.transfers", line + "\n");
         }
     }
 }

@@ -23,7 +23,8 @@ def free_ports():
 
 
 class Postgres:
-    def __init__(self, folder, port):
+    def __init__(self, folder, port, settings='-c max_prepared_transactions=300 -c max_connections=300'):
+        self.settings = settings
         self.folder, self.port, self.user = folder, port, 'postgres' if os.getuid() == 0 else None
         self.connection_string = f'Host=127.0.0.1:{port};Username=test;Database=postgres'
         if self.user:
@@ -35,7 +36,7 @@ class Postgres:
 
     def start(self):
         self.run('pg_ctl', '-D', 'sql', '-l', 'sql.log', '-w', 'start', '-o', f'-p {self.port} -h 127.0.0.1 '
-                 f'-k {self.folder} -c max_prepared_transactions=300 -c max_connections=300')
+                 f'-k {self.folder} {self.settings}')
 
     def stop(self, mode='immediate'):
         if (self.folder / 'sql/postmaster.pid').exists():
