@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Xml.Linq;
 using GrainKeeper.Client.Hosting;
 using GrainKeeper.Client.Transactions;
@@ -10,6 +11,7 @@ using Microsoft.AspNetCore.Hosting;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Options;
 
 namespace GrainKeeper.Client.Tests.Hosting;
 
@@ -54,6 +56,36 @@ public sealed class SeparateServicesTests(GrainKeeperTestServer server) : IClass
     }
 
     [Fact]
+    public async Task Creation_and_each_method_of_a_cache_and_of_deletable_keys_run_outside_of_a_work()
+    {
+        await using var client = await server.ConnectAsync();
+        await using var transaction = await client.Transactions.BeginAsync();
+        var steps = new Steps();
+        await using var services = new ServiceCollection().AddSingleton<IDistributedCache>(_ => new BufferCache(steps))
+            .Configure<KeyManagementOptions>(o => o.XmlRepository = new DeletableKeys(steps))
+            .AddGrainKeeperClient(settings => settings.Servers = server.ConnectString).BuildServiceProvider();
+        var keys = services.GetRequiredService<IOptions<KeyManagementOptions>>().Value.XmlRepository;
+
+        await transaction.CallAsync(async () =>
+        {
+            var cache = (IBufferDistributedCache)services.GetRequiredService<IDistributedCache>();
+            foreach (var method in typeof(IBufferDistributedCache).GetMethods()
+                .Concat(typeof(IDistributedCache).GetMethods()))
+            {
+                var result = method.Invoke(cache, new object?[method.GetParameters().Length]);
+                await (result as Task ?? Task.CompletedTask);
+            }
+
+            ((IDeletableXmlRepository)keys!).DeleteElements(_ => { });
+        });
+
+        Assert.Equal(
+            ["create", "delete", "get", "get", "refresh", "refresh", "remove", "remove", "set", "set"],
+            steps.Where(step => step != "buffer").Order());
+        Assert.Equal(4, steps.Count(step => step == "buffer"));
+    }
+
+    [Fact]
     public void Cache_in_memory_keeps_its_type()
     {
         var builder = Host.CreateEmptyApplicationBuilder(new());
@@ -82,9 +114,11 @@ public sealed class SeparateServicesTests(GrainKeeperTestServer server) : IClass
         public void Note(string step) => Add(AmbientWork.IsRunning ? $"{step} in a work" : step);
     }
 
-    private sealed class Keys(Steps steps) : IXmlRepository
+    private class Keys(Steps steps) : IXmlRepository
     {
         private readonly List<XElement> _all = [];
+
+        protected Steps Steps => steps;
 
         public IReadOnlyCollection<XElement> GetAllElements()
         {
@@ -99,11 +133,49 @@ public sealed class SeparateServicesTests(GrainKeeperTestServer server) : IClass
         }
     }
 
+    private sealed class DeletableKeys(Steps steps) : Keys(steps), IDeletableXmlRepository
+    {
+        public bool DeleteElements(Action<IReadOnlyCollection<IDeletableElement>> chooseElements)
+        {
+            Steps.Note("delete");
+            return true;
+        }
+    }
+
+    private sealed class BufferCache : Cache, IBufferDistributedCache
+    {
+        public BufferCache(Steps steps)
+            : base(steps) => steps.Note("create");
+
+        public bool TryGet(string key, IBufferWriter<byte> destination) => Note();
+
+        public ValueTask<bool> TryGetAsync(
+            string key, IBufferWriter<byte> destination, CancellationToken token = default) => new(Note());
+
+        public void Set(string key, ReadOnlySequence<byte> value, DistributedCacheEntryOptions options) => Note();
+
+        public ValueTask SetAsync(
+            string key,
+            ReadOnlySequence<byte> value,
+            DistributedCacheEntryOptions options,
+            CancellationToken token = default) => new(Task.FromResult(Note()));
+
+        private bool Note()
+        {
+            Steps.Note("buffer");
+            return false;
+        }
+    }
+
     private class Cache(Steps steps) : IDistributedCache, IDisposable
     {
         public Steps Steps => steps;
 
-        public byte[]? Get(string key) => throw new NotSupportedException();
+        public byte[]? Get(string key)
+        {
+            steps.Note("get");
+            return null;
+        }
 
         public async Task<byte[]?> GetAsync(string key, CancellationToken token = default)
         {

@@ -78,6 +78,19 @@ public sealed class BranchHeaderTests
     public void Malformed_request_is_refused(string? text) => Assert.Null(CallHeader.TryParse(text));
 
     [Theory]
+    [InlineData("1;1;", "1,", CallRequest.MaxFailed, ";")]
+    [InlineData("1;1;;;", "0123456789ab,", BranchVote.MaxBranches, "")]
+    [InlineData("1;1;;;;", "x", 8_192 - 7, "")]
+    public void Request_has_limited_lists_and_a_limited_length(string start, string item, int most, string end)
+    {
+        Assert.NotNull(Parse(most));
+        Assert.Null(Parse(most + 1));
+
+        CallRequest? Parse(int count) =>
+            CallHeader.TryParse(start + string.Concat(Enumerable.Repeat(item, count)) + end);
+    }
+
+    [Theory]
     [InlineData($"{Id}~0~0123456789ab")]
     [InlineData($"{Id}~1~0123")]
     [InlineData("../x~1~0123456789ab")]

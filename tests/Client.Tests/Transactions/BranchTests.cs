@@ -318,6 +318,17 @@ public sealed class BranchTests(GrainKeeperTestServer server) : IClassFixture<Gr
         Assert.Equal(("committed", true), (_row.State, error.IsTransient));
     }
 
+    [Fact]
+    public async Task Service_waits_for_its_branches_only_until_its_shutdown_timeout()
+    {
+        await CallAsync(_transaction, _row);
+
+        var stopping = _service.Branches.DrainAsync(new CancellationToken(canceled: true));
+
+        await Eventually.Is(() => stopping.IsCompletedSuccessfully, "the end of the wait");
+        Assert.Equal("prepared", _row.State);
+    }
+
     [Theory]
     [InlineData(false)]
     [InlineData(true)]

@@ -1,6 +1,7 @@
 using System.Data.Common;
 using System.Text.Json;
 using Dapper;
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Testing;
 using Microsoft.EntityFrameworkCore;
@@ -265,6 +266,63 @@ public sealed class JoinedOpeningTests(ShopDatabases shop, GrainKeeperTestServer
         await service.ExpectAsync("Closed Open 77 Open Closed Closed Open 77 Open Closed");
     }
 
+    [Theory]
+    [InlineData(false, false)]
+    [InlineData(false, true)]
+    [InlineData(true, false)]
+    [InlineData(true, true)]
+    public async Task Interceptor_that_has_failed_runs_again_before_the_next_statement(bool isCancelled, bool blocks)
+    {
+        await using var service = Create(isMySql: false);
+        Exception? failure = isCancelled ? new OperationCanceledException() : new InvalidDataException();
+        await service.StartAsync(
+            () => service.Text,
+            async database =>
+            {
+                await Assert.ThrowsAnyAsync<SystemException>(
+                    () => blocks ? Task.Run(database.OpenConnection) : database.OpenConnectionAsync());
+                failure = null;
+                return await service.ReadTenantAsync(database);
+            },
+            new Opened(own => failure is null ? own.ExecuteAsync(service.Choose("a")) : throw failure));
+
+        Assert.Equal(["a"], await service.CallJoinedAsync(1));
+    }
+
+    [Fact]
+    public async Task Temporary_failure_of_an_opening_fails_the_call_although_the_endpoint_catches_it()
+    {
+        await using var service = Create(isMySql: false);
+        var lost = new NpgsqlException("lost", new IOException());
+        var source = service.Postgres(
+            string.Empty, builder => builder.UsePhysicalConnectionInitializer(_ => throw lost, _ => throw lost));
+        await service.StartAsync(
+            () => source, async database => $"{await Record.ExceptionAsync(() => database.OpenConnectionAsync())}");
+
+        Assert.True((await Assert.ThrowsAsync<HttpRequestException>(() => service.CallJoinedAsync(1))).IsTransient);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task Handler_of_StateChange_is_refused_before_the_first_opening_and_after_the_last(bool isEarly)
+    {
+        await using var service = Create(isMySql: false);
+        await service.StartAsync(
+            () => service.Text,
+            async database =>
+            {
+                var tenant = await service.ReadTenantAsync(database);
+                Subscribe(isEarly ? null : database.GetDbConnection());
+                return tenant;
+            },
+            new Created(own => Subscribe(isEarly ? own : null)));
+
+        await service.ExpectRefusalAsync("Use an interceptor of ConnectionOpened", "none");
+
+        static void Subscribe(DbConnection? connection) => connection?.StateChange += (_, _) => { };
+    }
+
     [Fact]
     public async Task Interceptor_that_suppresses_the_closing_is_refused()
     {
@@ -312,6 +370,9 @@ public sealed class JoinedOpeningTests(ShopDatabases shop, GrainKeeperTestServer
 
     private sealed class Opened(Func<DbConnection, Task> step) : DbConnectionInterceptor
     {
+        public override void ConnectionOpened(DbConnection connection, ConnectionEndEventData eventData) =>
+            step(connection).GetAwaiter().GetResult();
+
         public override Task ConnectionOpenedAsync(
             DbConnection connection, ConnectionEndEventData eventData, CancellationToken cancellationToken = default) =>
             step(connection);

@@ -167,6 +167,30 @@ public sealed class JoinedStatementTests(ShopDatabases shop, GrainKeeperTestServ
     }
 
     [Theory]
+    [InlineData("40P01")]
+    [InlineData("40001")]
+    public async Task Caught_conflict_of_a_raw_command_fails_the_call(string code)
+    {
+        await using var service = new ConfiguredService(shop, server, isMySql: false);
+        await service.StartAsync(() => service.Text, database =>
+            TryAsync(database, () => database.GetDbConnection().ExecuteAsync(Raise(code))));
+
+        var error = await Assert.ThrowsAsync<HttpRequestException>(() => service.CallJoinedAsync(1));
+
+        Assert.Equal(JoinFailure.Temporary, Assert.IsType<JoinFailedException>(error.InnerException).Reason);
+    }
+
+    [Fact]
+    public async Task Conflict_after_the_endpoint_has_ended_its_transaction_asks_for_no_repetition()
+    {
+        await using var service = new ConfiguredService(shop, server, isMySql: false);
+        var sql = $"ROLLBACK; {Raise("40P01")}";
+        await service.StartAsync(() => service.Text, async database => $"{await database.ExecuteSqlRawAsync(sql)}");
+
+        Assert.Matches("^500 .*its rows may be committed", Assert.Single(await service.CallJoinedAsync(1)));
+    }
+
+    [Theory]
     [InlineData(false, false)]
     [InlineData(false, true)]
     [InlineData(true, false)]
@@ -205,6 +229,8 @@ public sealed class JoinedStatementTests(ShopDatabases shop, GrainKeeperTestServ
                 shop.Stock, $"SET LOCAL lock_timeout = 1; DELETE FROM taken WHERE id = {locked}");
         }
     }
+
+    private static string Raise(string code) => $"DO $$ BEGIN RAISE EXCEPTION USING ERRCODE = '{code}'; END $$";
 
     private static DbDataSource Without(ConfiguredService service, string tag, string settings) =>
         service.Postgres(settings, builder => builder.ConfigureTracing(

@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Data;
 using System.Data.Common;
 using System.Net;
@@ -43,6 +44,7 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         ("OpenAndClose", "200", AB), ("DisposeContext", "200", A), ("Forward", "200", AB), ("Serializable", "200", ABC),
         ("group/save", "200 1", A), ("group/query", """200 ["a","old"]""", A), ("group/filter", "200 1", A),
         ("group/both", "200 1", A), ("lambda", "200 1", A), ("delegate", "200", A),
+        ("group/pipe", "200 unflushed", Unchanged),
     ];
 
     // A part of the response in a transaction, if PostgreSQL and MySQL agree on one; the lines without a transaction.
@@ -71,6 +73,7 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
                 cart.Lines.Take(await cart.SaveAsync("a") + 1).Select(l => l.Item));
             group.MapPost("/filter", (Cart cart) => cart.Add("a").N).AddEndpointFilter(async (call, next) =>
                 await next(call) is { } ? await call.GetArgument<Cart>(0).Store.SaveChangesAsync() : 0);
+            group.MapPost("/pipe", (HttpResponse response) => response.BodyWriter.Write("unflushed"u8));
             group.MapPost("/both", [JoinTransaction<CartStore>] (Cart cart) => cart.SaveAsync("a"));
             group.MapPost("/missing", async (Cart cart) => Results.NotFound(await cart.SaveAsync("a")));
             app.MapPost("/lambda", [JoinTransaction<CartStore>] (Cart cart) => cart.SaveAsync("a"));
@@ -234,19 +237,21 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
         Assert.Equal(Unchanged, await service.ReadAsync(cart));
     }
 
-    [Fact]
-    public async Task Filter_that_throws_after_its_action_fails_the_call_although_another_answers_200()
+    [Theory]
+    [InlineData("Save")]
+    [InlineData("Throw")]
+    public async Task Filter_or_action_that_throws_fails_the_call_although_a_filter_answers_200(string action)
     {
         await using var service = Create();
         await service.StartAsync(
             app => app.MapControllers(),
             builder => builder.Services.AddMvcCore(mvc => mvc.Filters.Add(new Envelope()))
-                .AddMvcOptions(mvc => mvc.Filters.Add(new FailingAudit())));
+                .AddMvcOptions(mvc => mvc.Filters.Add(action == "Save" ? new FailingAudit() : new Forgiving())));
         var cart = await service.CreateCartAsync();
         await using (var transaction = await service.Keeper.Transactions.BeginAsync())
         {
             var error = await Assert.ThrowsAsync<InvalidOperationException>(
-                () => transaction.CallAsync(() => service.Http.PostAsync($"/Save?cart={cart}", null)));
+                () => transaction.CallAsync(() => service.Http.PostAsync($"/{action}?cart={cart}", null)));
             Assert.Contains("without a vote", error.Message, StringComparison.Ordinal);
             await transaction.CommitOrThrowAsync();
         }
@@ -753,6 +758,13 @@ public sealed class JoiningEndpointTests(ShopDatabases shop, GrainKeeperTestServ
     private sealed class FailingAudit : ActionFilterAttribute
     {
         public override void OnActionExecuted(ActionExecutedContext context) => throw new OverflowException();
+    }
+
+    /// <summary>Handles the exception of an action before any filter of exceptions sees it.</summary>
+    private sealed class Forgiving : ActionFilterAttribute
+    {
+        public override void OnActionExecuted(ActionExecutedContext context) =>
+            (context.ExceptionHandled, context.Result) = (true, new OkResult());
     }
 
     private sealed class FailureLog : DbTransactionInterceptor

@@ -31,14 +31,4 @@ public sealed class RepeatedRequestTests(GrainKeeperTestServer server) : IClassF
             },
             new() { Continues = true });
     }
-
-    private sealed class Repeater : DelegatingHandler
-    {
-        protected override async Task<HttpResponseMessage> SendAsync(
-            HttpRequestMessage request, CancellationToken cancellationToken)
-        {
-            (await base.SendAsync(request, cancellationToken)).Dispose();
-            return await base.SendAsync(request, cancellationToken);
-        }
-    }
 }

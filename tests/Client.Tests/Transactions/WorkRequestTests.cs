@@ -238,6 +238,37 @@ public sealed class WorkRequestTests(ShopDatabases shop, GrainKeeperTestServer s
         Assert.Equal((("busy", Unchanged), 1, 1), (outcome, _runs, _requests));
     }
 
+    [Theory]
+    [InlineData(WorkKind.Begins)]
+    [InlineData(WorkKind.Endpoint)]
+    public async Task Endpoint_with_a_refused_step_asks_for_no_repetition_after_an_outage(WorkKind kind)
+    {
+        var (result, lines) = await RunAsync(kind, async () =>
+        {
+            await PostAsync("/save/lost");
+            await Record.ExceptionAsync(() => _service.Keeper.Transactions.BeginAsync());
+            await _service.Http.GetStringAsync("/busy");
+        });
+
+        Assert.StartsWith("this RunAsync or BeginAsync", result, StringComparison.Ordinal);
+        Assert.Equal(Unchanged, lines);
+    }
+
+    [Theory]
+    [InlineData(WorkKind.Begins)]
+    [InlineData(WorkKind.Endpoint)]
+    public async Task Endpoint_leaves_the_repetition_after_the_outage_of_any_client_to_its_caller(WorkKind kind)
+    {
+        var (result, lines) = await RunAsync(kind, async () =>
+        {
+            await PostAsync("/save/lost");
+            throw new HttpRequestException(HttpRequestError.ConnectionError, "refused");
+        });
+
+        Assert.Contains("has failed temporarily", result, StringComparison.Ordinal);
+        Assert.Equal((Unchanged, 1), (lines, _runs));
+    }
+
     [Fact]
     public async Task Synchronous_request_is_refused_before_it_is_sent()
     {

@@ -117,6 +117,23 @@ public sealed class BranchGrainTests(PurseFixture fixture) : IClassFixture<Purse
     }
 
     [Theory]
+    [InlineData(typeof(TimeoutException))]
+    [InlineData(typeof(OperationCanceledException))]
+    [InlineData(typeof(OrleansException))]
+    public async Task Caught_failure_aborts_if_a_call_below_it_may_still_run(Type failure)
+    {
+        var cashier = CashierGrain.With(_bank.Client, _ => throw (Exception)Activator.CreateInstance(failure)!);
+
+        await Assert.ThrowsAsync<CommitAbortedException>(() => RunAsync(commits: true, async _ =>
+        {
+            await _alice.Add(30);
+            await Task.WhenAny(cashier.Run());
+        }));
+
+        await AssertBalancesAsync(0, 0);
+    }
+
+    [Theory]
     [InlineData("change")]
     [InlineData("exclusive read")]
     [InlineData("read after a change")]

@@ -148,6 +148,25 @@ public sealed class EnlistedGrainTests(GrainKeeperFixture keeper, PurseFixture f
         await AssertAbortsAsync(transaction, "await it first");
     }
 
+    [Theory]
+    [InlineData(true, "await it first")]
+    [InlineData(false, "the calls of its grains have failed")]
+    public async Task Calls_do_not_run_beside_earlier_ones_or_after_their_failure(bool isRunning, string reason)
+    {
+        var (ended, runs) = (new TaskCompletionSource(), 0);
+        await using var transaction = await _bank.AddAsync(30, [_alice]);
+        var earlier = transaction.EnlistAsync(_bank.Grains, () => isRunning ? ended.Task : throw new IOException());
+        await Task.WhenAny(isRunning ? Task.CompletedTask : earlier);
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(
+            () => transaction.EnlistAsync(_bank.Grains, () => _bob.Add(++runs)));
+        ended.SetResult();
+        await Task.WhenAny(earlier);
+
+        Assert.Equal((true, 0), (error.Message.Contains(reason, StringComparison.Ordinal), runs));
+        await AssertAbortsAsync(transaction, "the calls of its grains have failed");
+    }
+
     [Fact]
     public async Task Caller_with_another_chroot_is_refused()
     {

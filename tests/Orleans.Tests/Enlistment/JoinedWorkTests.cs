@@ -62,9 +62,12 @@ public sealed class JoinedWorkTests(GrainKeeperFixture keeper) : IAsyncLifetime
 
         await plain.RunTransaction(TransactionOption.Create, async () =>
         {
-            var error = await Assert.ThrowsAsync<InvalidOperationException>(
-                () => RunAsync(CallerOf(bank), _ => purse.Add(30)));
-            Assert.Contains("call it in no other transaction", error.Message, StringComparison.Ordinal);
+            foreach (var call in new Func<Task>[] { () => purse.Add(30), () => bank.NewPurse().Forward(purse, 30) })
+            {
+                var error = await Assert.ThrowsAsync<InvalidOperationException>(
+                    () => RunAsync(CallerOf(bank), _ => call()));
+                Assert.Contains("call it in no other transaction", error.Message, StringComparison.Ordinal);
+            }
         });
 
         Assert.Equal((0, 0L), (await purse.Read(), await CountAsync()));
