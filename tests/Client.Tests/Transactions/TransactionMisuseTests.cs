@@ -1,6 +1,5 @@
 using System.Transactions;
 using GrainKeeper.Client.Errors;
-using GrainKeeper.Client.Recipes;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Testing;
 using Npgsql;
