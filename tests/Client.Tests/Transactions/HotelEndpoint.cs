@@ -88,6 +88,9 @@ internal sealed record HotelEndpoint(string Name, Func<HotelVisit, Task<object>>
     /// <summary>When it waits for its own lock. Only a called endpoint's answer can name that cause.</summary>
     public HotelRuns BlocksItself { get; init; }
 
+    /// <summary>The runs in which only a prepare refuses it, so that it commits in a work of its own.</summary>
+    public HotelRuns CommitsInOnePhase { get; init; }
+
     /// <summary>When the refusal comes only with the prepare, so that the commit fails instead of the call.</summary>
     public HotelRuns FailsCommit { get; init; }
 }

@@ -437,6 +437,7 @@ internal static class HotelEndpoints
         })
         {
             Refused = [(HotelRuns.Postgres, "on temporary objects"), (HotelRuns.MySql, "Temporary tables cannot")],
+            CommitsInOnePhase = HotelRuns.Postgres,
             FailsCommit = HotelRuns.Postgres & HotelRuns.Continued,
         },
         new("connection-opened-in-middleware", BookAsync)

@@ -62,7 +62,7 @@ public sealed class OrdinaryEndpointTests(ShopDatabases shop, GrainKeeperTestSer
             var next = (await RunPlainAsync(databases.NextDay(), [new(endpoint, South)]))[0];
             var isOpen = work == HotelWork.Behaviour && endpoint.LikeOpenContext.HasFlag(run);
             var plain = await RunAsync(isOpen ? HotelWork.OpenContext : HotelWork.None);
-            var remedy = isOpen ? null
+            var remedy = isOpen || endpoint.CommitsInOnePhase.HasFlag(run) ? null
                 : endpoint.BlocksItself.HasFlag(run) ? "try again"
                 : Array.Find(endpoint.Refused, refusal => refusal.Runs.HasFlag(run)).Remedy;
             var (committed, failed) = (await RunAsync(work), await RunAsync(work, fails: true));
