@@ -57,6 +57,9 @@ class TurnResults:
 
     def append(self, line):
         self._lines.append({'run': '', **line})
+        self.end_figure()
+
+    def end_figure(self):
         self._count += 1
         if self._count % 2:
             self._turns.pass_on(self._index)

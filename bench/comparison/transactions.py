@@ -2,6 +2,7 @@
 import contextlib
 import dataclasses
 import json
+import math
 import pathlib
 import select
 import threading
@@ -58,7 +59,7 @@ def run_loads(setting, ensemble, loads, rounds, seconds, warmup, postgres=None, 
 
 
 @contextlib.contextmanager
-def waiting_client(program, places, loads, seconds, warmup):
+def waiting_client(program, places, loads, seconds):
     """Yields a function that measures a load, always in the same processes."""
     def measure(load):
         if client.poll() is None:
@@ -67,10 +68,9 @@ def waiting_client(program, places, loads, seconds, warmup):
             raise StepFailed(f'bench ratios printed no result for {load}: see its error above')
         return {key: value for key, value in json.loads(line).items() if key not in ('load', 'round')}, command
 
-    options = ['--loads', ','.join(loads), '--rounds', 0, '--seconds', seconds, '--warmup', warmup, '--follow']
-    command, timeout = f'bench ratios {" ".join(map(str, options))}', 120 + len(loads) * warmup
+    options = ['--loads', ','.join(loads), '--rounds', 0, '--seconds', seconds, '--warmup', 0, '--follow']
+    command, timeout = f'bench ratios {" ".join(map(str, options))}', 120 + seconds
     with started([*program, *options, *places]) as client:
-        measure(loads[0])
         yield measure
 
 
@@ -115,7 +115,7 @@ class RatiosBlock(Block):
             ratios = [r for r in RATIOS.values() if r.note == group and recorders[-1].needs(r.name)]
             try:
                 if ratios and isinstance(results, TurnResults):
-                    self._take_turns(setting, group, ratios, recorders)
+                    self._take_turns(setting, group, ratios, recorders, results)
                 elif ratios:
                     self._measure(setting, group, ratios, recorders)
             except StepFailed as problem:
@@ -123,7 +123,7 @@ class RatiosBlock(Block):
                     recorders[-1].fail(ratio.name, problem)
 
     @staticmethod
-    def _take_turns(setting, group, ratios, recorders):
+    def _take_turns(setting, group, ratios, recorders, results):
         """Measures one figure at a time, so that the other commit can be measured in between."""
         loads = list(dict.fromkeys(ratio.load for ratio in ratios))
         with servers_of(setting, group) as (ensemble, postgres, stock), contextlib.ExitStack() as stack:
@@ -131,12 +131,18 @@ class RatiosBlock(Block):
             if group == TREES:
                 # Only the client of this checkout has all loads.
                 program = client_of(dataclasses.replace(setting, other=None).benchmarks, ensemble, postgres)
-                measure = stack.enter_context(waiting_client(program, places_of(ensemble), loads, seconds, warmup / 2))
+                measure = stack.enter_context(waiting_client(program, places_of(ensemble), loads, seconds))
+                warmup /= 2
             else:
                 # A session keeps its server, so a random one would favor one version in all rounds.
                 places = places_of(ensemble, postgres, [follower_of(ensemble)])
                 program = client_of(setting.benchmarks, ensemble, postgres, stock)
-                measure = stack.enter_context(waiting_client(program, places, loads, seconds, warmup))
+                measure = stack.enter_context(waiting_client(program, places, loads, seconds))
+
+            # The warm-up takes turns too. Otherwise the first commit would finish compiling during that of the second.
+            for load in loads * 2 * math.ceil(warmup / seconds / 2):
+                measure(load)
+                results.end_figure()
             for recorder in recorders:
                 recorder.version = ensemble.version
                 for ratio in ratios:
