@@ -1,4 +1,5 @@
 using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Standby;
 
 namespace GrainKeeper.Lab.Programs;
 
@@ -12,6 +13,7 @@ internal sealed class ModelMarkers(ModelProcess process, ModelLastDatabase datab
 {
     private readonly OverdueDelegations _overdue = new();
     private string[] _deciding = [];
+    private Lineage _lineage;
 
     private ModelTree Tree => process.World.Tree;
 
@@ -74,7 +76,7 @@ internal sealed class ModelMarkers(ModelProcess process, ModelLastDatabase datab
     /// <summary>Returns false after a failure.</summary>
     private async Pending<bool> CleanUpAsync(ModelStore store)
     {
-        var cleanup = new MarkerCleanup();
+        var cleanup = new MarkerCleanup(_lineage);
         while (cleanup.State != CleanupRead.Done)
         {
             CleanupAnswer? answer = cleanup.State switch
@@ -98,6 +100,7 @@ internal sealed class ModelMarkers(ModelProcess process, ModelLastDatabase datab
             cleanup.Step(answer);
         }
 
+        _lineage = cleanup.Lineage;
         return cleanup.Unneeded is [] || (await process.CallAsync(database.DeleteMarkers(cleanup.Unneeded))).IsAnswered;
     }
 }

@@ -1,6 +1,7 @@
 using System.Runtime.ExceptionServices;
 using GrainKeeper.Client.Scheduling;
 using GrainKeeper.Common.AtomicCommit.Programs;
+using GrainKeeper.Common.Standby;
 using Microsoft.Extensions.Logging;
 
 namespace GrainKeeper.Client.Transactions;
@@ -13,6 +14,7 @@ internal sealed class MarkerWorker(IGrainKeeperClient client, ILastDatabase data
 {
     private readonly RecordStore _store = new(client);
     private readonly OverdueDelegations _overdue = new();
+    private Lineage _lineage;
     private bool _hasReportedKept;
 
     /// <summary>Follows the other steps of a round. A blocked probe does not stop the others.</summary>
@@ -64,7 +66,7 @@ internal sealed class MarkerWorker(IGrainKeeperClient client, ILastDatabase data
 
     private async Task CleanUpAsync(EnlistedTransactionIds ids, CancellationToken token)
     {
-        var cleanup = new MarkerCleanup();
+        var cleanup = new MarkerCleanup(_lineage);
         while (cleanup.State != CleanupRead.Done)
         {
             cleanup.Step(cleanup.State switch
@@ -78,6 +80,7 @@ internal sealed class MarkerWorker(IGrainKeeperClient client, ILastDatabase data
             });
         }
 
+        _lineage = cleanup.Lineage;
         await database.Markers.DeleteAsync(cleanup.Unneeded, token).OnPool();
         if (cleanup.Kept > 0 && !_hasReportedKept)
         {

@@ -28,11 +28,15 @@ internal sealed class OverdueDelegations
 /// The reads after which a worker may delete markers, by rule 6 of <see cref="ProgramCommit"/>. Its state is also its
 /// only effect. A failed request ends it.
 /// </summary>
-internal sealed class MarkerCleanup
+/// <param name="known">The <see cref="Lineage"/> of the last cleanup. The markers that it keeps need no reads.</param>
+internal sealed class MarkerCleanup(Lineage known = default)
 {
     private List<Marker> _markers = [];
 
     public CleanupRead State { get; private set; }
+
+    /// <summary>The lineage that this cleanup or an earlier one has read last.</summary>
+    public Lineage Lineage { get; private set; } = known;
 
     /// <summary>At the end: the keys of the markers that nothing needs any longer.</summary>
     public IReadOnlyList<string> Unneeded { get; private set; } = [];
@@ -47,6 +51,7 @@ internal sealed class MarkerCleanup
         {
             case (CleanupRead.ListingMarkers, CleanupAnswer.Markers listed):
                 _markers = [.. listed.OfThisTree];
+                Kept = _markers.RemoveAll(each => Lineage.MayHaveLost(each.Epoch));
                 State = _markers is [] ? CleanupRead.Done : CleanupRead.CatchingUp;
                 break;
             case (CleanupRead.CatchingUp, CleanupAnswer.CaughtUp):
@@ -62,7 +67,8 @@ internal sealed class MarkerCleanup
                 State = isComplete ? CleanupRead.ReadingLineage : CleanupRead.Done;
                 break;
             case (CleanupRead.ReadingLineage, CleanupAnswer.LineageRead read):
-                Kept = _markers.RemoveAll(each => read.Lineage.MayHaveLost(each.Epoch));
+                Kept += _markers.RemoveAll(each => read.Lineage.MayHaveLost(each.Epoch));
+                Lineage = read.Lineage;
                 (Unneeded, State) = ([.. _markers.Select(each => each.Key)], CleanupRead.Done);
                 break;
             default:

@@ -68,6 +68,19 @@ public sealed class MarkerRoundsTests
     }
 
     [Fact]
+    public void Markers_that_stay_for_the_operator_need_no_reads_in_later_rounds()
+    {
+        List(new Marker("a", 3));
+        End(LossBefore(4));
+        var next = new MarkerCleanup(_cleanup.Lineage);
+
+        next.Step(new CleanupAnswer.Markers([new("a", 3)]));
+
+        Assert.Equal((CleanupRead.Done, 0, 1), (next.State, next.Unneeded.Count, next.Kept));
+        Assert.Equal(LossBefore(4), next.Lineage);
+    }
+
+    [Fact]
     public void No_marker_is_deleted_while_a_record_cannot_be_read()
     {
         List(new Marker("a", 3));
