@@ -197,8 +197,9 @@ long_seeds() {
 # Every run of the small worlds, with one more deviation than in the gate. It takes about six processor hours.
 long_explore() {
   built tests/Simulation
-  step simulate --explore Founding --deviations 2
-  step simulate --explore Restored --deviations 2
+  for world in Founding Restored LastGrains LastService LastAhead LastCart; do
+    step simulate --explore $world --deviations 2
+  done
   for world in TwoPhase ThreePhase PaxosCommit Program Service Cart Election Failover; do
     step simulate --explore $world --deviations 3
   done

@@ -505,13 +505,10 @@ internal sealed class ReplicaCore : IZabApplication
         {
             // A learner has offered its permission, which this leader no longer needs.
         }
-        else if (_clients.Reports.TryReceive(payload.Span, leads: _leader is not null))
+        else if (_clients.Reports.TryReceive(payload.Span, leads: _leader is not null)
+            || (_listsTrees && _serverChanges.Survey.TryReceive(from, payload.Span, effects)))
         {
-            // The report is delivered or passed on in this step.
-        }
-        else if (_listsTrees && _serverChanges.Survey.TryReceive(from, payload.Span, effects))
-        {
-            // The survey has handled the message, whether or not this replica serves clients.
+            // The reports or the survey have handled the message, whether or not this replica serves clients.
         }
         else if (_leader is not null)
         {
