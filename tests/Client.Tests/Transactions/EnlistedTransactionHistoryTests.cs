@@ -20,4 +20,23 @@ public sealed class EnlistedTransactionHistoryTests
         Assert.Equal(isComplete, history.Outcome is TransactionOutcome.Aborted);
         Assert.Equal(!isComplete, history.Outcome is null);
     }
+
+    [Theory]
+    [InlineData(true, "creates the record ahead (zxid 0x1)", "begins (zxid 0x2)")]
+    [InlineData(false)]
+    public void History_of_a_record_ahead_begins_before_its_branches_only_if_it_is_read_by_its_name(
+        bool isNamed, params string[] events)
+    {
+        var id = Guid.NewGuid().ToString();
+        var history = new EnlistedTransactionHistory(isNamed ? id : null, isNamed ? null : "root:1:7", null);
+
+        Add(1, NodeChangeType.Created, EnlistedTransactionRecord.Unused);
+        Add(2, NodeChangeType.DataChanged, new() { Transaction = "root:1:7" });
+
+        Assert.Equal((id, isNamed), (history.Id, history.HasCreation));
+        Assert.Equal(events, history.Lines.Select(line => line.What));
+
+        void Add(long zxid, NodeChangeType type, EnlistedTransactionRecord record) => history.Add(
+            new NodeChange(zxid, DateTimeOffset.UnixEpoch, 1, type, RecordStore.PathOf(id)) { Data = record.Encode() });
+    }
 }

@@ -151,6 +151,12 @@ internal static class EnlistedTransactionReader
             await terminal.Error.WriteLineAsync($"gk: the history of {id ?? transaction} is incomplete: {e.Message}");
         }
 
+        if (id is null && history is { Id: { } name, Caller: null, HasCreation: false })
+        {
+            // A record that was created ahead got the id later. Its branches may have begun before that.
+            return await FindAsync(terminal, client, name, null, isInHistory, token);
+        }
+
         if (transaction is not null && Guid.TryParseExact(history.Caller, "D", out _))
         {
             // Branches have the id of their caller's transaction, and may outlast its record.
@@ -270,6 +276,9 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     /// <summary>Its endpoint's method and route, or null. The first value stays too.</summary>
     internal string? Route { get; private set; } = current?.Record.Route;
 
+    /// <summary>Whether the changes include the creation of its record.</summary>
+    internal bool HasCreation { get; private set; }
+
     /// <summary>Whether it began with a ticket, which a record that a worker has created again does not show.</summary>
     internal bool HasTicket { get; private set; } = current?.Record.Transaction is not null;
 
@@ -376,6 +385,8 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
     private void Add(NodeChange change, EnlistedTransactionRecord record)
     {
         _first ??= record;
+        HasCreation |= change.Type == NodeChangeType.Created;
+        var begins = change.Type == NodeChangeType.Created || _last is { IsUnused: true };
         var isDecisive = record.Decision is EnlistedTransactionRecord.Commit or EnlistedTransactionRecord.Last;
         var isOfProgram = (record.Decision is null || isDecisive) && !record.IsOfWorker;
         Named = isOfProgram && record.Databases.Any(d => d.Xids.Count > 0) ? record.Databases : Named;
@@ -392,7 +403,11 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
 
         var program = EnlistedTransactionReader.NameOf(record);
         var joined = string.Join(", ", record.Databases.Where(d => _last?.Databases.Any(b => b.Id == d.Id) != true).Select(d => EnlistedTransactionReader.Plain(d.Name)));
-        if (record.Decision == EnlistedTransactionRecord.Lost)
+        if (record.IsUnused)
+        {
+            Add(change, program, "creates the record ahead");
+        }
+        else if (record.Decision == EnlistedTransactionRecord.Lost)
         {
             var earlier = _last?.Decision == record.Decision && change.Type != NodeChangeType.Created ? _last : null;
             foreach (var found in record.Unfinished.Where(d => earlier?.Unfinished.Any(b => b.Id == d.Id) != true))
@@ -402,9 +417,9 @@ internal sealed class EnlistedTransactionHistory(string? id, string? transaction
         }
         else if (joined.Length > 0)
         {
-            Add(change, program, $"{(change.Type == NodeChangeType.Created ? "begins" : "continues")} in {joined}");
+            Add(change, program, $"{(begins ? "begins" : "continues")} in {joined}");
         }
-        else if (change.Type == NodeChangeType.Created)
+        else if (begins && record.Decision is null)
         {
             Add(change, program, "begins");
         }
