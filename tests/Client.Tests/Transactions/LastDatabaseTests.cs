@@ -118,6 +118,7 @@ public sealed class LastDatabaseTests(ShopDatabases shop, OnePhaseDatabase postg
     [InlineData(LastKind.Sqlite, "INSERT OR ROLLBACK INTO orders SELECT * FROM orders", false, "has already ended")]
     [InlineData(LastKind.Sqlite, "ROLLBACK", false, "has already ended")]
     [InlineData(LastKind.Postgres, "ROLLBACK", false, "has already ended")]
+    [InlineData(LastKind.Postgres, "SET TRANSACTION READ ONLY", true, "its transaction is read-only")]
     [InlineData(LastKind.Postgres, "SELECT 1 / 0", true, "an earlier statement of the transaction has failed")]
     public async Task Local_failure_aborts_the_call_too(LastKind kind, string sql, bool isNotApplied, string reason)
     {
@@ -274,10 +275,9 @@ public sealed class LastDatabaseTests(ShopDatabases shop, OnePhaseDatabase postg
         const string Waiting = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
         await Shop.StartAsync(LastKind.Postgres);
         await CreateTablesAsync();
-        await SetStandbyAsync("missing");
+        await Postgres.SetStandbyAsync("missing");
         try
         {
-            await Eventually.Is(IsCommitWaitingAsync, "commits to wait for the standby");
             var ordering = Shop.OrderAsync();
             const string Cancel = $"SELECT pg_cancel_backend(pid)::text {Waiting} AND query = 'COMMIT'";
             await Eventually.Is(async () => await Postgres.AskAsync(Cancel) is { }, "the commit's wait");
@@ -286,39 +286,49 @@ public sealed class LastDatabaseTests(ShopDatabases shop, OnePhaseDatabase postg
                 "the probe's wait");
 
             Assert.Equal((false, 1), (ordering.IsCompleted, await CountPreparedAsync()));
-            await SetStandbyAsync(string.Empty);
+            await Postgres.SetStandbyAsync(string.Empty);
             await ordering;
         }
         finally
         {
-            await SetStandbyAsync(string.Empty);
+            await Postgres.SetStandbyAsync(string.Empty);
         }
 
         Assert.Equal((LastShop.Whole, 1), (await Shop.DescribeAsync(), Shop.Attempts));
-
-        async Task<bool> IsCommitWaitingAsync()
-        {
-            var writing = Postgres.AskAsync("SELECT pg_logical_emit_message(true, 'test', '')::text");
-            var isWaiting = false;
-            await Eventually.Is(
-                async () => writing.IsCompleted
-                    || (isWaiting = await Postgres.AskAsync($"SELECT pg_cancel_backend(pid) {Waiting}") is { }),
-                "the end of a commit, or its wait");
-            await writing;
-            return isWaiting;
-        }
-
-        async Task SetStandbyAsync(string name)
-        {
-            await Postgres.AskAsync($"ALTER SYSTEM SET synchronous_standby_names = '{name}'");
-            await Postgres.AskAsync("SELECT pg_reload_conf()");
-        }
 
         async Task<int> CountPreparedAsync()
         {
             await using var stock = await Shop.Service.Database.OpenConnectionAsync();
             return await stock.ExecuteScalarAsync<int>("SELECT count(*) FROM pg_prepared_xacts");
         }
+    }
+
+    [Fact]
+    public async Task Work_that_pauses_past_the_limit_of_its_marker_is_repeated()
+    {
+        const string Holding = "SELECT count(*) FROM pg_locks WHERE relation = 'grainkeeper_decisions'::regclass "
+            + "AND mode = 'RowExclusiveLock' AND pid = ";
+        await Shop.StartAsync(LastKind.Postgres);
+        await CreateTablesAsync();
+
+        await Shop.OrderAsync(async (connection, transaction) =>
+        {
+            var session = ((NpgsqlConnection)connection).ProcessID;
+            if (Shop.Attempts == 1)
+            {
+                await connection.ExecuteAsync("SET LOCAL idle_in_transaction_session_timeout = '2s'");
+                transaction.Enlist(new HookedResource { OnPrepare = WaitForEndAsync });
+            }
+
+            async Task WaitForEndAsync()
+            {
+                AmbientWork.Forget();
+                await Eventually.Is(async () => await Shop.AskAsync(Holding + session) == "1", "the marker");
+                await Eventually.Is(async () => await Shop.AskAsync(Holding + session) == "0", "the session's end");
+            }
+        });
+
+        Assert.Equal((LastShop.Whole, 2), (await Shop.DescribeAsync(), Shop.Attempts));
     }
 
     [Fact]

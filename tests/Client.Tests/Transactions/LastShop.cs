@@ -61,6 +61,7 @@ internal sealed class LastShop(ShopDatabases shop, OnePhaseDatabase postgres, st
         {
             builder.Logging.AddFakeLogging();
             builder.Services.AddDbContext<LastOrders>(options => Configure(options).UseGrainKeeperTransactions());
+            builder.Services.AddDbContext<EndpointOrders>(options => Configure(options).UseGrainKeeperTransactions());
             builder.Services.AddGrainKeeperTransactions(options => _ = !hasWorker ? options
                 : Source is NpgsqlDataSource own ? options.Recover(own)
                 : options.RecoverLast(Source));
@@ -153,6 +154,9 @@ public sealed class LastOrders(DbContextOptions<LastOrders> options) : DbContext
         modelBuilder.Entity<LastOrder>().ToTable("orders")
             .Property(o => o.Id).HasColumnName("id").ValueGeneratedNever();
 }
+
+/// <summary>A context that no work has used before its endpoint.</summary>
+public sealed class EndpointOrders(DbContextOptions<EndpointOrders> options) : DbContext(options);
 
 /// <summary>The fixtures of the tests of a last database.</summary>
 public abstract class LastShopTest(ShopDatabases shop, OnePhaseDatabase postgres, Testing.GrainKeeperTestServer server)

@@ -105,6 +105,23 @@ public sealed class MarkerWorkerTests(ShopDatabases shop, OnePhaseDatabase postg
     }
 
     [Fact]
+    public async Task Primary_that_has_lost_its_standby_proves_no_abort()
+    {
+        await StartAsync(LastKind.Postgres);
+        await using var end = _database;
+        var id = await DelegateAsync(_own);
+        await RoundAsync();
+        await Postgres.SetStandbyAsync("missing");
+
+        var failure = await Record.ExceptionAsync(RoundAsync);
+
+        await Postgres.SetStandbyAsync(string.Empty);
+        Assert.Equal((true, "last"), (failure is not null, (await DescribeAsync(id)).Decision));
+        await RoundAsync();
+        Assert.Equal("abort", (await DescribeAsync(id)).Decision);
+    }
+
+    [Fact]
     public async Task Markers_of_another_tree_stay()
     {
         await StartAsync(LastKind.Sqlite);

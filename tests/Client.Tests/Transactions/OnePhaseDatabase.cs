@@ -35,6 +35,26 @@ public sealed class OnePhaseDatabase : IAsyncLifetime
         return await connection.ExecuteScalarAsync<string>(query);
     }
 
+    /// <summary>Ends all waits for the synchronous standby, and returns their number.</summary>
+    internal Task<string?> InterruptAsync() =>
+        AskAsync("SELECT count(pg_cancel_backend(pid))::text FROM pg_stat_activity WHERE wait_event = 'SyncRep'");
+
+    /// <summary>Names the synchronous standby, or none. Returns when commits behave accordingly.</summary>
+    internal async Task SetStandbyAsync(string name)
+    {
+        await AskAsync($"ALTER SYSTEM SET synchronous_standby_names = '{name}'");
+        await AskAsync("SELECT pg_reload_conf()");
+        await Eventually.Is(async () => await IsCommitWaitingAsync() == name.Length > 0, "the setting");
+
+        async Task<bool> IsCommitWaitingAsync()
+        {
+            var (write, waits) = (AskAsync("INSERT INTO taken VALUES (NULL)"), false);
+            await Eventually.Is(async () => (waits |= await InterruptAsync() != "0") || write.IsCompleted, "a commit");
+            await write;
+            return waits;
+        }
+    }
+
     /// <summary>Kills a session. Returns when the same postmaster has recovered.</summary>
     internal async Task CrashAsync(int session)
     {

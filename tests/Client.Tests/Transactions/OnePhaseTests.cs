@@ -161,9 +161,7 @@ public sealed class OnePhaseTests(OnePhaseDatabase database)
     [InlineData(true)]
     public async Task Commit_that_the_standby_has_not_confirmed_is_unknown_whatever_the_session_sets(bool isLost)
     {
-        const string Interrupt = "SELECT count(pg_cancel_backend(pid))::text FROM pg_stat_activity "
-            + "WHERE wait_event = 'SyncRep'";
-        await SetStandbyAsync("missing");
+        await database.SetStandbyAsync("missing");
         try
         {
             if (isLost)
@@ -173,7 +171,7 @@ public sealed class OnePhaseTests(OnePhaseDatabase database)
 
             var running = RunAsync("SET LOCAL synchronous_commit = off", Within(seconds: 3));
             await Eventually.Is(
-                async () => await database.AskAsync(Interrupt) is not null && running.IsCompleted, "the outcome");
+                async () => await database.InterruptAsync() is not null && running.IsCompleted, "the outcome");
 
             var error = await Assert.ThrowsAsync<CommitInDoubtException>(() => running);
             Assert.Contains("the synchronous standby has not confirmed", error.Message, StringComparison.Ordinal);
@@ -181,24 +179,23 @@ public sealed class OnePhaseTests(OnePhaseDatabase database)
         }
         finally
         {
-            await SetStandbyAsync("");
+            await database.SetStandbyAsync("");
         }
+    }
 
-        async Task SetStandbyAsync(string name)
-        {
-            await database.AskAsync($"ALTER SYSTEM SET synchronous_standby_names = '{name}'");
-            await database.AskAsync("SELECT pg_reload_conf()");
-            await Eventually.Is(async () => await IsCommitWaitingAsync() == name.Length > 0, "the setting");
-        }
+    [Fact]
+    public async Task Session_that_a_shutdown_has_ended_before_the_commit_needs_no_question()
+    {
+        var error = await Assert.ThrowsAsync<GrainKeeperException>(
+            () => RunAsync(options: new() { MaxAttempts = 1 }, more: async _ =>
+            {
+                using var separately = TransactionWork.Separately();
+                _link.IsClosed = true;
+                await database.AskAsync($"SELECT pg_terminate_backend({_session}, 60000)::text");
+            }));
 
-        async Task<bool> IsCommitWaitingAsync()
-        {
-            var (write, waits) = (database.AskAsync("INSERT INTO taken VALUES (NULL)"), false);
-            await Eventually.Is(
-                async () => (waits |= await database.AskAsync(Interrupt) != "0") || write.IsCompleted, "a commit");
-            await write;
-            return waits;
-        }
+        Assert.Equal(("0 rows, 1 attempts, 0 actions", true), (await DescribeAsync(), error.IsNotApplied));
+        Assert.Contains("[57P01]", error.Message, StringComparison.Ordinal);
     }
 
     [Theory]

@@ -3,6 +3,7 @@ using Dapper;
 using GrainKeeper.Client.Errors;
 using GrainKeeper.Client.Transactions;
 using GrainKeeper.Testing;
+using Microsoft.AspNetCore.Builder;
 using Microsoft.Data.Sqlite;
 using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.Diagnostics;
@@ -160,6 +161,55 @@ public sealed class SqliteWorkTests(ShopDatabases shop, OnePhaseDatabase postgre
 
         Assert.Equal((LastShop.Whole, 1), (await Shop.DescribeAsync(), pragmas.Runs));
         Assert.Equal(System.Data.ConnectionState.Closed, context.Database.GetDbConnection().State);
+    }
+
+    [Fact]
+    public async Task Connection_that_a_repository_took_before_the_work_rolls_back_with_it()
+    {
+        await Shop.StartAsync(LastKind.Sqlite);
+        await using var context = CreateContext(new Pragmas());
+        var taken = context.Database.GetDbConnection();
+
+        await Assert.ThrowsAsync<InvalidDataException>(() => Shop.Keeper.Transactions.RunAsync(context, async (_, _) =>
+        {
+            await taken.ExecuteAsync($"INSERT INTO orders (id) VALUES ({Shop.Id})");
+            throw new InvalidDataException();
+        }));
+
+        Assert.Equal(LastShop.Absent, await Shop.DescribeAsync());
+    }
+
+    [Fact]
+    public async Task Endpoint_has_the_lock_of_its_file_before_its_code_runs()
+    {
+        await Shop.StartAsync(LastKind.Sqlite, map: app => app
+            .MapPost("/order", () => TransactionWork.Current!.Enlisted?.Resources is [SqliteResource { IsOpen: true }])
+            .JoinTransaction<EndpointOrders>(new() { Begins = true }));
+
+        using var response = await Shop.Service.Http.PostAsync("/order", null);
+
+        Assert.Equal("true", await response.Content.ReadAsStringAsync());
+    }
+
+    [Fact]
+    public async Task Next_work_waits_for_the_other_participants_but_not_for_a_late_one()
+    {
+        await Shop.StartAsync(LastKind.Sqlite);
+        var (hasWaited, hasBegun) = (false, false);
+        await using var connection = Shop.Connect();
+
+        await Shop.Keeper.Transactions.RunAsync(
+            connection, (own, _) => Task.FromResult(own.Enlist(new HookedResource { OnCommit = WaitForTurnAsync })));
+
+        Assert.Equal((true, true), (hasWaited, hasBegun));
+
+        async Task WaitForTurnAsync()
+        {
+            var next = SqliteTurns.EnterAsync(connection.DataSource, isProbe: false, SqliteTurns.MaxWait, default);
+            hasWaited = !next.IsCompleted;
+            using var turn = await next;
+            hasBegun = true;
+        }
     }
 
     [Fact]

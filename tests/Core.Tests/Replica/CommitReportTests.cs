@@ -77,6 +77,15 @@ public sealed class CommitReportTests
     }
 
     [Fact]
+    public void Report_with_a_long_path_is_not_passed_on()
+    {
+        var (branch, path) = (Subscribe(_ensemble.Follower), $"{Root}/{new string('a', 512)}");
+        branch.Create(path);
+
+        Assert.Equal(ErrorCode.NoNode, Report(branch, Subscribe(_ensemble.Leader), path));
+    }
+
+    [Fact]
     public void Report_for_an_ended_session_is_dropped()
     {
         var (branch, caller) = (Subscribe(_ensemble.Follower), Subscribe(_ensemble.Leader));

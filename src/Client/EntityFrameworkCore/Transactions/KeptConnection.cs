@@ -1,3 +1,6 @@
+using System.Reflection;
+using System.Runtime.CompilerServices;
+using Microsoft.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore.Diagnostics;
 using Microsoft.EntityFrameworkCore.Infrastructure;
 using Microsoft.EntityFrameworkCore.Storage;
@@ -12,7 +15,17 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed class KeptConnection(NamedContext named, IRelationalConnection relational)
     : EnlistedRun(relational.DbConnection, new()), IAsyncDisposable
 {
+    // The types that have had SQLite, and whether their configuration is complete before they are initialized.
+    private static readonly ConditionalWeakTable<Type, StrongBox<bool>> _types = [];
     private bool _isKept;
+
+    /// <summary>Whether a context has SQLite. It creates no connection, because an interceptor may do that.</summary>
+    public static bool Suits(JoiningContext joining) =>
+        joining.Context.Database.ProviderName == "Microsoft.EntityFrameworkCore.Sqlite"
+        && _types.GetValue(joining.Context.GetType(), type => new(!HasOnConfiguring(type))) is not null;
+
+    /// <summary>Whether a type has had SQLite, and has no <c>OnConfiguring</c> that may read a later tenant.</summary>
+    public static bool MayOpenEarly(Type type) => _types.TryGetValue(type, out var known) && known.Value;
 
     /// <summary>Follows the opening. If it throws, the connection is closed again.</summary>
     public static async Task EnlistAsync(NamedContext named, JoiningContext joining, CancellationToken token)
@@ -72,8 +85,12 @@ internal sealed class KeptConnection(NamedContext named, IRelationalConnection r
         await logger.ConnectionClosedAsync(relational, since, DateTimeOffset.UtcNow - since).ConfigureAwait(false);
     }
 
+    private static bool HasOnConfiguring(Type type) => type
+        .GetMethod("OnConfiguring", BindingFlags.Instance | BindingFlags.NonPublic, [typeof(DbContextOptionsBuilder)])
+        ?.DeclaringType != typeof(DbContext);
+
     private static string? FindChooser(JoiningContext joining) => joining.Interceptors.BeforeOpenings is { } interceptor
         ? $"in SQLite, {interceptor.Name} would run only before its first opening, and miss a later choice of a file. "
-            + "Choose the file in its options, or with SetConnectionString"
+            + "Choose the file in its options, or before the work"
         : null;
 }

@@ -36,7 +36,7 @@ internal sealed class NamedContext(DbContext context) : INamedContext
 
     public bool IsOfEndpoint { get; init; }
 
-    public bool IsAlwaysLast => JoiningContext.Of(context) is { } joining && SqliteDriver.Owns(joining.Connection);
+    public bool IsAlwaysLast => JoiningContext.Of(context) is { } joining && KeptConnection.Suits(joining);
 
     private string Name => Type.Name;
 
@@ -101,6 +101,15 @@ internal sealed class NamedContext(DbContext context) : INamedContext
         if (_hasForcedTransactions = context.Database.AutoTransactionBehavior == AutoTransactionBehavior.WhenNeeded)
         {
             context.Database.AutoTransactionBehavior = AutoTransactionBehavior.Always;
+        }
+    }
+
+    public async Task OpenEarlyAsync(CancellationToken token)
+    {
+        if ((IsInUse || KeptConnection.MayOpenEarly(Type)) && IsAlwaysLast)
+        {
+            await context.Database.OpenConnectionAsync(token).ConfigureAwait(false);
+            await context.Database.CloseConnectionAsync().ConfigureAwait(false);
         }
     }
 

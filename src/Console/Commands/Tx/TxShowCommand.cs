@@ -51,7 +51,8 @@ internal static class TxShowCommand
             {
                 await context.Terminal.Error.WriteLineAsync(
                     $"gk: no server knows transaction {timeline.Id}: it never started, or it has finished and its "
-                    + "record was removed. To search the log for a program's record, name its tree and chroot");
+                    + "record was removed. To search the log for a program's record, name its tree and chroot. A "
+                    + "work with only one connection has no record, even if it has committed: look at its rows");
                 return ExitCode.Failed;
             }
 

@@ -21,6 +21,8 @@ namespace GrainKeeper.Core.Replica.Forwarding;
 /// <param name="skipAcl">Whether the server ignores ACLs.</param>
 internal sealed class CommitReportRelay(ReplicaState state, ConnectedClients connections, bool skipAcl)
 {
+    // Reports have no back pressure, so they must be small.
+    private const int MaxPath = 512;
     private static readonly byte[] Subscription = Encoding.UTF8.GetBytes($"/{CommitReport.Subscription}");
     private readonly List<CommitReport> _remote = [];
 
@@ -30,7 +32,7 @@ internal sealed class CommitReportRelay(ReplicaState state, ConnectedClients con
     /// <summary>Takes a report from a client. After an error, the branch deletes its record at once.</summary>
     public ErrorCode Accept(ConnectedClient sender, CommitReport report)
     {
-        if (!state.Tree.TryFind(report.Record.Span, out var record) || record.IsRoot
+        if (report.Record.Length > MaxPath || !state.Tree.TryFind(report.Record.Span, out var record) || record.IsRoot
             || !record.Parent.Path.EndsWith(NodeStore.RecordsPath))
         {
             return ErrorCode.NoNode;

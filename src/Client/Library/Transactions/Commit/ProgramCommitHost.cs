@@ -240,6 +240,7 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
 
     private bool TryChange(CommitEffect effect)
     {
+        (effect is CommitEffect.MarkFinished or CommitEffect.DeleteRecord ? Last : null)?.PublishNow();
         switch (effect)
         {
             case CommitEffect.DeleteOwner owner:
@@ -311,6 +312,7 @@ internal sealed class ProgramCommitHost : IAsyncDisposable
         finally
         {
             Groups?.EndCommit();
+            Last?.Resource.NoteApplied();
         }
     }
 

@@ -17,6 +17,11 @@ internal interface ILastResource : IOnePhaseResource
     /// <param name="token">Cancels the attempt.</param>
     Task<HeldMarker> MarkAsync(Marker marker, ProgramCommitHost commit, CancellationToken token);
 
+    /// <summary>Follows the wait for the other participants of its commit.</summary>
+    void NoteApplied()
+    {
+    }
+
     /// <summary>Closes the connection after a failed rollback, which ends its transaction too.</summary>
     Task CloseAsync();
 }

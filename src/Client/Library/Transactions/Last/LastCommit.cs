@@ -11,6 +11,8 @@ namespace GrainKeeper.Client.Transactions;
 internal sealed class LastCommit(ProgramCommitHost commit, ILastResource resource)
 {
     private const string Remedy = "In PostgreSQL, max_prepared_transactions above 0 removes this limit";
+    private const int PublishDelay = 100;
+    private CommitEffect.Publish? _unpublished;
     private HeldMarker? _marker;
     private Task? _ending;
 
@@ -80,8 +82,22 @@ internal sealed class LastCommit(ProgramCommitHost commit, ILastResource resourc
     }
 
     /// <summary>Carries it out as a change. If that fails too, a worker settles the records.</summary>
-    public Task PublishLaterAsync(CommitEffect.Publish change) =>
-        commit.Client.TransactionCleaner.TrackAsync(() => PublishOrSettleAsync(change));
+    /// <remarks>Without a branch that waits for it, it shares a round of proposals with the record's deletion.</remarks>
+    public async Task PublishLaterAsync(CommitEffect.Publish change)
+    {
+        _unpublished = change;
+        await (change.Writes is [_] ? ProgramContext.DelayAsync(PublishDelay, default) : Task.CompletedTask).OnPool();
+        PublishNow();
+    }
+
+    /// <summary>Sends that change, unless that has happened. It precedes each other change of the record.</summary>
+    public void PublishNow()
+    {
+        if (Interlocked.Exchange(ref _unpublished, null) is { } change)
+        {
+            _ = commit.Client.TransactionCleaner.TrackAsync(() => PublishOrSettleAsync(change));
+        }
+    }
 
     /// <summary>Answers <see cref="CommitEffect.Settle"/>. Retries until the transaction's timeout expires.</summary>
     public Task<CommitInput> SettleAsync(CommitEffect.Settle request) =>
@@ -103,6 +119,7 @@ internal sealed class LastCommit(ProgramCommitHost commit, ILastResource resourc
 
     private async Task PublishOrSettleAsync(CommitEffect.Publish change)
     {
+        await (change.Writes is [_] ? commit.Groups?.Join() : null).OrCompleted().OnPool();
         if (await PublishAsync(change).OnPool() is CommitInput.Decided)
         {
             return;

@@ -73,16 +73,15 @@ internal abstract class MarkerTables : IMarkerStore
     public async Task<bool?> ReadAsync(Delegation delegation, CancellationToken token)
     {
         var read = Sql.Read(delegation.Marker.Key, delegation.Database.Name);
-        switch (await QueryAsync(read, Access.Read, token).OnPool())
+        if (await QueryAsync(read, Access.Read, token).OnPool()
+            is not [[(EnlistedTransactionRecord.Commit or EnlistedTransactionRecord.Abort) and var outcome]])
         {
-            case [[EnlistedTransactionRecord.Commit]]:
-                await ConfirmAsync(token).OnPool();
-                return true;
-            case [[EnlistedTransactionRecord.Abort]]:
-                return false;
-            default:
-                return null;
+            return null;
         }
+
+        // A former primary accepts an abort, although its successor has the commit.
+        await ConfirmAsync(token).OnPool();
+        return outcome is EnlistedTransactionRecord.Commit;
     }
 
     public Task InsertAbortAsync(Delegation delegation, CancellationToken token) =>
@@ -117,7 +116,7 @@ internal abstract class MarkerTables : IMarkerStore
     /// <summary>Returns null if the database does not exist yet.</summary>
     protected abstract Task<Place?> LocateAsync(CancellationToken token);
 
-    /// <summary>Throws if a failover could undo a commit that is visible.</summary>
+    /// <summary>Throws if a failover could undo a marker that is visible, or has done so.</summary>
     protected virtual Task ConfirmAsync(CancellationToken token) => Task.CompletedTask;
 
     private async Task<(Place? Place, FoundTables? Found)> LookAsync(CancellationToken token)

@@ -20,9 +20,14 @@ internal sealed class SqliteResource(
 
     // It exists as long as the enlisted transaction does.
     private const string Savepoint = "grainkeeper_work";
+
+    // A late service must not stop the works that never call it.
+    private static readonly TimeSpan AppliedWait = TimeSpan.FromSeconds(1), Never = Timeout.InfiniteTimeSpan;
+    private ITimer? _limit;
     private DbTransaction? _local;
     private long _synchronous = Durable;
     private bool _isChecked;
+    private bool _decides;
 
     /// <summary>The full path of its file; empty for a database in memory.</summary>
     public string Path { get; } = connection.DataSource;
@@ -96,6 +101,7 @@ internal sealed class SqliteResource(
         try
         {
             SqliteDriver.Query(connection, found.Sql.Insert(marker, commits: true, found.Database.Name));
+            _decides = true;
             return new(found.Database, database);
         }
         catch (DbException e) when (e.Message.Contains("grainkeeper_", StringComparison.Ordinal))
@@ -107,9 +113,19 @@ internal sealed class SqliteResource(
 
     public Task<bool> CommitAloneAsync(CancellationToken token)
     {
+        // The next work would read the old rows of the services that this one has called.
         _local!.Commit();
-        End();
+        End(passesTurn: !_decides);
+        _limit = _decides ? ProgramContext.Time.CreateTimer(_ => turn?.Dispose(), null, AppliedWait, Never) : null;
         return Task.FromResult(true);
+    }
+
+    public void NoteApplied()
+    {
+        if (!IsOpen)
+        {
+            PassTurn();
+        }
     }
 
     public bool IsRefusal(Exception failure) => failure is not DbException error || error.IsRefusal();
@@ -131,7 +147,7 @@ internal sealed class SqliteResource(
         }
         finally
         {
-            End();
+            End(passesTurn: true);
         }
     }
 
@@ -159,19 +175,19 @@ internal sealed class SqliteResource(
         }
     }
 
-    private void End()
+    private void PassTurn()
     {
-        if (!IsOpen)
-        {
-            return;
-        }
-
-        IsOpen = false;
         connection.StateChange -= Observe;
-        using var passed = turn;
+        _limit?.Dispose();
+        turn?.Dispose();
+    }
+
+    private void End(bool passesTurn)
+    {
+        (var wasOpen, IsOpen) = (IsOpen, false);
         try
         {
-            if (_synchronous < Durable && connection.State == ConnectionState.Open)
+            if (wasOpen && _synchronous < Durable && connection.State == ConnectionState.Open)
             {
                 SqliteDriver.Query(connection, $"PRAGMA main.synchronous = {_synchronous}");
             }
@@ -181,8 +197,15 @@ internal sealed class SqliteResource(
             // The program has begun another transaction. The connection stays durable, and the outcome is the same.
             return;
         }
+        finally
+        {
+            if (passesTurn)
+            {
+                PassTurn();
+            }
+        }
     }
 
     // Closing has rolled back, and the program may never dispose of the transaction.
-    private void Observe(object sender, StateChangeEventArgs change) => End();
+    private void Observe(object sender, StateChangeEventArgs change) => End(passesTurn: true);
 }

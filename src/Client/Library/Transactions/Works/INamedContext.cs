@@ -26,6 +26,12 @@ internal interface INamedContext
     /// <exception cref="InvalidOperationException">The context is in a state in which it cannot join.</exception>
     void Join(AmbientWork work, IsolationLevel isolation);
 
+    /// <summary>
+    /// Follows <see cref="Join"/>. A context of SQLite takes the lock of its file before the work continues. Otherwise
+    /// its connection could commit alone, and works would take that lock and their grains in different orders.
+    /// </summary>
+    Task OpenEarlyAsync(CancellationToken token) => Task.CompletedTask;
+
     /// <summary>Rolls back its own transaction and closes it, as the end of a request would. Never throws.</summary>
     /// <param name="work">The work, which has ended.</param>
     Task LeaveAsync(Task work);

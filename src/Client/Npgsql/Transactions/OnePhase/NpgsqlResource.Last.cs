@@ -9,6 +9,7 @@ internal sealed partial class NpgsqlResource : ILastResource
 {
     private const string Idle = "idle_in_transaction_session_timeout";
     private const string InBlock = "grainkeeper.marks";
+    private bool _decides;
 
     public bool IsLast { get; set; }
 
@@ -32,6 +33,7 @@ internal sealed partial class NpgsqlResource : ILastResource
                     + $"WHERE current_setting('{InBlock}', true) = 'on'",
             ];
             await CheckAsync(further, token).ConfigureAwait(false);
+            _decides = true;
             return new(found.Database, store);
         }
         catch (InvalidOperationException e) when (e.InnerException is PostgresException cause)
@@ -42,6 +44,10 @@ internal sealed partial class NpgsqlResource : ILastResource
                     or PostgresErrorCodes.InvalidSchemaName:
                     store.Forget();
                     throw FoundTables.Missed(cause);
+                case PostgresErrorCodes.ReadOnlySqlTransaction when cause.Routine == "PreventCommandIfReadOnly":
+                    throw new InvalidOperationException(
+                        "its transaction is read-only, but must store the decision, because the database has no "
+                        + "prepared transactions: let it write, or set max_prepared_transactions");
                 case PostgresErrorCodes.InsufficientPrivilege:
                     throw new InvalidOperationException(
                         $"{e.Message}: grant the role of the work SELECT and INSERT on {found.Sql.Prefix}"

@@ -25,6 +25,7 @@ internal sealed partial class NpgsqlResource : IOnePhaseResource
     private string? _xidAlone;
     private string? _incarnation;
     private bool _hasSentCommit;
+    private bool _hasPassedGuard;
 
     public async Task<string?> CheckAsync(CancellationToken token)
     {
@@ -74,7 +75,14 @@ internal sealed partial class NpgsqlResource : IOnePhaseResource
         _hasSentCommit = true;
         try
         {
-            await batch.ExecuteNonQueryAsync(token).ConfigureAwait(false);
+            var reader = await batch.ExecuteReaderAsync(token).ConfigureAwait(false);
+            _hasPassedGuard = true;
+            await using (reader.ConfigureAwait(false))
+            {
+                // No further statement has rows, so this waits for all of them.
+                await reader.NextResultAsync(token).ConfigureAwait(false);
+            }
+
             return !standby.WasInterrupted;
         }
         catch (Exception) when (standby.WasInterrupted)
@@ -84,13 +92,19 @@ internal sealed partial class NpgsqlResource : IOnePhaseResource
         catch (NpgsqlException e)
         {
             MayHaveCommitted = e is PostgresException && e.Message.Contains(HasEnded, StringComparison.Ordinal);
-            throw MayHaveCommitted ? EndedEarly() : ExplainCommit(e);
+            throw MayHaveCommitted ? EndedEarly()
+                : _decides && e.SqlState == PostgresErrorCodes.IdleInTransactionSessionTimeout
+                    ? Errors.DatabaseOutages.Create($"the program has paused before its commit ({e.Message})")
+                : ExplainCommit(e);
         }
     }
 
     // A pooler may report the loss of its server with the same severity. Only PostgreSQL's own errors name a routine.
-    public bool IsRefusal(Exception failure) => MayHaveCommitted || failure.InnerException
-        is PostgresException { InvariantSeverity: "ERROR", Routine: not null } or NpgsqlOperationInProgressException;
+    // The answers keep their order, so COMMIT has not begun if even a shutdown precedes the row of its guard.
+    public bool IsRefusal(Exception failure) => MayHaveCommitted
+        || failure.InnerException is NpgsqlOperationInProgressException
+        || (failure.InnerException is PostgresException { Routine: not null } error
+            && (error.InvariantSeverity == "ERROR" || (error.Routine == "ProcessInterrupts" && !_hasPassedGuard)));
 
     public async Task<OnePhaseInput.Reported> AskAsync(bool confirms, CancellationToken token)
     {

@@ -92,7 +92,7 @@ internal enum SettlementStep
 /// <summary>The answers to the requests of a <see cref="LastSettlement"/>.</summary>
 internal abstract record SettlementAnswer
 {
-    /// <summary>The marker's outcome; null without a row. No failover can undo a commit that it reports.</summary>
+    /// <summary>The marker's outcome; null without a row. No failover can undo it.</summary>
     public sealed record MarkerRead(bool? Commits) : SettlementAnswer;
 
     /// <summary>The insert has succeeded or failed.</summary>
