@@ -122,17 +122,20 @@ public sealed class MarkerWorkerTests(ShopDatabases shop, OnePhaseDatabase postg
     }
 
     [Fact]
-    public async Task Markers_of_another_tree_stay()
+    public async Task Markers_of_another_tree_stay_and_so_do_those_that_the_history_lacks()
     {
         await StartAsync(LastKind.Sqlite);
         var own = await DelegateAsync(_own);
         await Store.DeleteAsync(own, -1, default);
         var foreign = Guid.NewGuid().ToString();
-        await Shop.AskAsync($"{Insert(own)}; {Insert(foreign)}");
+        var lost = (await Store.ReadIdsAsync(default))!.Value.Create(new(Shop.Keeper.LastZxid + 1_000), random: 1);
+        await Shop.AskAsync($"{Insert(own)}; {Insert(foreign)}; {Insert(lost)}");
 
         await RoundAsync();
 
-        Assert.Equal(foreign, await Shop.AskAsync("SELECT id FROM grainkeeper_decisions"));
+        Assert.Equal(
+            string.Join(' ', new[] { foreign, lost }.Order(StringComparer.Ordinal)),
+            await Shop.AskAsync("SELECT id FROM grainkeeper_decisions ORDER BY id"));
     }
 
     private async Task StartAsync(LastKind kind)

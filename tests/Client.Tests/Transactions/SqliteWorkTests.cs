@@ -111,6 +111,19 @@ public sealed class SqliteWorkTests(ShopDatabases shop, OnePhaseDatabase postgre
     }
 
     [Fact]
+    public async Task Second_writer_of_a_work_fails_it_once()
+    {
+        await Shop.StartAsync(LastKind.Sqlite);
+        await using var other = Shop.Connect(Shop.Text + ";Default Timeout=1");
+
+        var error = await Assert.ThrowsAsync<InvalidOperationException>(
+            () => Shop.OrderAsync((_, _) => other.ExecuteAsync("INSERT INTO orders (id) VALUES (-1)")));
+
+        Assert.Equal((LastShop.Absent, 1), (await Shop.DescribeAsync(), Shop.Attempts));
+        Assert.Contains("a second connection cannot write", error.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task Closed_connection_aborts_its_work_and_frees_the_file()
     {
         await Shop.StartAsync(LastKind.Sqlite);

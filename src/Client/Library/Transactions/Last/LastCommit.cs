@@ -82,7 +82,7 @@ internal sealed class LastCommit(ProgramCommitHost commit, ILastResource resourc
     }
 
     /// <summary>Carries it out as a change. If that fails too, a worker settles the records.</summary>
-    /// <remarks>Without a branch that waits for it, it shares a round of proposals with the record's deletion.</remarks>
+    /// <remarks>Without a branch that waits for it, it shares a round of proposals with the deletion.</remarks>
     public async Task PublishLaterAsync(CommitEffect.Publish change)
     {
         _unpublished = change;

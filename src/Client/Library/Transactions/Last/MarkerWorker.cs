@@ -81,7 +81,16 @@ internal sealed class MarkerWorker(IGrainKeeperClient client, ILastDatabase data
         }
 
         _lineage = cleanup.Lineage;
-        await database.Markers.DeleteAsync(cleanup.Unneeded, token).OnPool();
+        // After a rollback that nobody has declared, an operator needs the markers that the history lacks.
+        foreach (var keys in cleanup.Unneeded.GroupBy(key => ids.FindZxid(key)?.Epoch))
+        {
+            if (keys.Select(ids.FindZxid).MaxBy(zxid => zxid?.Value) is not { } last
+                || !await _store.IsRolledBackAsync(last, token).OnPool())
+            {
+                await database.Markers.DeleteAsync([.. keys], token).OnPool();
+            }
+        }
+
         if (cleanup.Kept > 0 && !_hasReportedKept)
         {
             _hasReportedKept = true;

@@ -55,6 +55,24 @@ internal sealed class SqliteResource(
 
     public static string IdOf(string path) => "sqlite:" + path;
 
+    /// <summary>Explains a failed work that has waited for its own lock. A repetition would stop all works.</summary>
+    public static Exception? FindSecondWriter(TransactionBuilder transaction, Exception failure)
+    {
+        if (transaction.Enlisted?.Resources.OfType<SqliteResource>().FirstOrDefault() is not { } own
+            || EnlistedRun.CauseOf(failure) is not { } cause || cause.GetType().Namespace != SqliteDriver.Namespace
+            || !cause.IsTemporary())
+        {
+            return null;
+        }
+
+        var refusal = new InvalidOperationException(
+            $"a second connection cannot write to {own.Name} while a work has locked it ({cause.Message}): use the "
+                + "work's connection or context, AfterCommit, or another file",
+            failure);
+        EnlistedRun.MarkAsFinal(refusal);
+        return refusal;
+    }
+
     /// <summary>Begins the transaction, always as SERIALIZABLE. Its durability cannot change afterwards.</summary>
     public DbTransaction Begin()
     {

@@ -115,6 +115,11 @@ internal abstract class WorkRunner<T>
             return null;
         }
 
+        if (!HasWorked && SqliteResource.FindSecondWriter(transaction, failure) is { } blocked)
+        {
+            return blocked;
+        }
+
         var mayRepeat = Work?.HasMissedVote != true;
         if (!mayRepeat)
         {

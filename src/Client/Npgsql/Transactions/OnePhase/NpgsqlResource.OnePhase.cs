@@ -13,6 +13,7 @@ internal sealed partial class NpgsqlResource : IOnePhaseResource
     // With these values from its begin, a work needs no request for its check.
     private const string AndXid = $" || ',' || pg_current_xact_id() || ',' || coalesce({Incarnation}, '')";
 
+    private const string IdleTimeout = "25P03";
     private const string HasEnded = "the enlisted transaction has ended";
 
     private static readonly string _durableSettings = PreparedTransactionCommands.DurableSettings(isLocal: true);
@@ -93,7 +94,7 @@ internal sealed partial class NpgsqlResource : IOnePhaseResource
         {
             MayHaveCommitted = e is PostgresException && e.Message.Contains(HasEnded, StringComparison.Ordinal);
             throw MayHaveCommitted ? EndedEarly()
-                : _decides && e.SqlState == PostgresErrorCodes.IdleInTransactionSessionTimeout
+                : _decides && e.SqlState == IdleTimeout
                     ? Errors.DatabaseOutages.Create($"the program has paused before its commit ({e.Message})")
                 : ExplainCommit(e);
         }
