@@ -184,18 +184,23 @@ public sealed class OnePhaseTests(OnePhaseDatabase database)
     }
 
     [Fact]
-    public async Task Session_that_a_shutdown_has_ended_before_the_commit_needs_no_question()
+    public async Task Work_is_repeated_if_a_shutdown_has_ended_its_session_before_the_commit()
     {
-        var error = await Assert.ThrowsAsync<GrainKeeperException>(
-            () => RunAsync(options: new() { MaxAttempts = 1 }, more: async _ =>
-            {
-                using var separately = TransactionWork.Separately();
-                _link.IsClosed = true;
-                await database.AskAsync($"SELECT pg_terminate_backend({_session}, 60000)::text");
-            }));
+        var direct = $";Host=127.0.0.1:{database.Port};Pooling=false";
 
-        Assert.Equal(("0 rows, 1 attempts, 0 actions", true), (await DescribeAsync(), error.IsNotApplied));
-        Assert.Contains("[57P01]", error.Message, StringComparison.Ordinal);
+        await RunAsync(settings: direct, more: _ => _attempts == 1 ? RestartAsync() : Task.CompletedTask);
+
+        Assert.Equal("1 rows, 2 attempts, 1 actions", await DescribeAsync());
+
+        // After the crash, the database's report proves nothing.
+        async Task RestartAsync()
+        {
+            using var separately = TransactionWork.Separately();
+            await database.AskAsync($"SELECT pg_terminate_backend({_session}, 60000)::text");
+            await using var other = new NpgsqlConnection(OnePhaseDatabase.TextOf(database.Port) + direct);
+            await other.OpenAsync();
+            await database.CrashAsync(other.ProcessID);
+        }
     }
 
     [Theory]
