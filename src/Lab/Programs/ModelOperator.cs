@@ -34,7 +34,7 @@ internal static class ModelOperator
 
     private static List<string> Resolve(ProgramWorld world, string id)
     {
-        if (world.LastDatabases.FirstOrDefault()?.TryProbe(world[id].Root.Id) == false)
+        if (world.LastDatabases is [var last, ..] && !last.TryProbe(world[id].Root.Id))
         {
             return [];
         }

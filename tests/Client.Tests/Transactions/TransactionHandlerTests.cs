@@ -242,7 +242,7 @@ public sealed class TransactionHandlerTests(GrainKeeperTestServer server)
             await http.Response.WriteAsync($"{error?.Message}");
         });
         var resource = new HookedResource { OnPrepare = () => _prepare() };
-        app.MapPost("/open", Task (HttpContext http) => http.JoinTransactionAsync(
+        app.MapPost("/open", async http => await http.JoinTransactionAsync(
             (branch, _) => Task.FromResult(branch.Enlist(resource)), new() { Continues = true }));
     }
 
