@@ -90,7 +90,7 @@ internal sealed class LastCommit(ProgramCommitHost commit, ILastResource resourc
         PublishNow();
     }
 
-    /// <summary>Sends that change, unless that has happened. It precedes each other change of the record.</summary>
+    /// <summary>Sends that change with the next group, unless that has happened.</summary>
     public void PublishNow()
     {
         if (Interlocked.Exchange(ref _unpublished, null) is { } change)

@@ -16,6 +16,9 @@ internal abstract class MarkerTables : IMarkerStore
     {
         Read,
 
+        /// <summary>If it returns a row, no failover can undo that, or has done so. More columns may follow.</summary>
+        ConfirmedRead,
+
         /// <summary>It may be lost in a crash, and must not wait long for a lock.</summary>
         Write,
 
@@ -73,15 +76,14 @@ internal abstract class MarkerTables : IMarkerStore
     public async Task<bool?> ReadAsync(Delegation delegation, CancellationToken token)
     {
         var read = Sql.Read(delegation.Marker.Key, delegation.Database.Name);
-        if (await QueryAsync(read, Access.Read, token).OnPool()
-            is not [[(EnlistedTransactionRecord.Commit or EnlistedTransactionRecord.Abort) and var outcome]])
-        {
-            return null;
-        }
 
         // A former primary accepts an abort, although its successor has the commit.
-        await ConfirmAsync(token).OnPool();
-        return outcome is EnlistedTransactionRecord.Commit;
+        return await QueryAsync(read, Access.ConfirmedRead, token).OnPool() switch
+        {
+            [[EnlistedTransactionRecord.Commit, ..]] => true,
+            [[EnlistedTransactionRecord.Abort, ..]] => false,
+            _ => null,
+        };
     }
 
     public Task InsertAbortAsync(Delegation delegation, CancellationToken token) =>
@@ -115,9 +117,6 @@ internal abstract class MarkerTables : IMarkerStore
 
     /// <summary>Returns null if the database does not exist yet.</summary>
     protected abstract Task<Place?> LocateAsync(CancellationToken token);
-
-    /// <summary>Throws if a failover could undo a marker that is visible, or has done so.</summary>
-    protected virtual Task ConfirmAsync(CancellationToken token) => Task.CompletedTask;
 
     private async Task<(Place? Place, FoundTables? Found)> LookAsync(CancellationToken token)
     {

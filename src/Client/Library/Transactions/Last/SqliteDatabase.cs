@@ -74,7 +74,7 @@ internal sealed class SqliteDatabase : MarkerTables, ILastDatabase
 
     protected override async Task<List<object[]>> QueryAsync(string statement, Access access, CancellationToken token)
     {
-        using var turn = access == Access.Read
+        using var turn = access is Access.Read or Access.ConfirmedRead
             ? null
             : await SqliteTurns.EnterAsync(_path!, isProbe: true, SqliteTurns.MaxWait, token).OnPool();
         using var connection = Open();

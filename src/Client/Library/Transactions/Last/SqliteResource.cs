@@ -66,8 +66,8 @@ internal sealed class SqliteResource(
         }
 
         var refusal = new InvalidOperationException(
-            $"a second connection cannot write to {own.Name} while a work has locked it ({cause.Message}): use the "
-                + "work's connection or context, AfterCommit, or another file",
+            $"a statement has waited for a lock in vain ({cause.Message}). The work has locked {own.Name}, so a second "
+                + "connection cannot write there: use the work's connection or context, AfterCommit, or another file",
             failure);
         EnlistedRun.MarkAsFinal(refusal);
         return refusal;

@@ -117,7 +117,7 @@ internal abstract class WorkRunner<T>
 
         if (!HasWorked && SqliteResource.FindSecondWriter(transaction, failure) is { } blocked)
         {
-            return blocked;
+            return Work?.Refuse(blocked) ?? blocked;
         }
 
         var mayRepeat = Work?.HasMissedVote != true;

@@ -1,3 +1,4 @@
+using GrainKeeper.Client.Errors;
 using GrainKeeper.Common.AtomicCommit.Programs;
 
 namespace GrainKeeper.Client.Transactions;
@@ -7,6 +8,8 @@ namespace GrainKeeper.Client.Transactions;
 /// <param name="address">Its configured hosts, port and database.</param>
 internal sealed class NpgsqlMarkerTables(NpgsqlRecoverableDatabase database, string address) : MarkerTables
 {
+    private const string Begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
+
     private const string Locate = $"SELECT {PreparedTransactionCommands.Server}, "
         + "(SELECT relnamespace::regnamespace::text || '.' FROM pg_class "
         + $"WHERE oid = to_regclass('{DecisionTables.Identity}') "
@@ -29,13 +32,17 @@ internal sealed class NpgsqlMarkerTables(NpgsqlRecoverableDatabase database, str
         database.UseAsync(
             async (connection, limit) =>
             {
-                var before = access == Access.Write ? _hasty : _durable;
-                string[] all = access == Access.Read
-                    ? [statement]
-                    : ["BEGIN ISOLATION LEVEL READ COMMITTED", .. before, statement, "COMMIT"];
-                return (await PreparedTransactionCommands.QueryAsync(connection, all, limit).ConfigureAwait(false))[0];
+                // The confirmation is a part of the statement, because the next one may reach another server.
+                string[] all = access switch
+                {
+                    Access.Read => [statement],
+                    Access.ConfirmedRead =>
+                        [$"SELECT *, {PreparedTransactionCommands.Confirmation} FROM ({statement}) m"],
+                    _ => [Begin, .. access == Access.Write ? _hasty : _durable, statement, "COMMIT"],
+                };
+                using var standby = new StandbyWaitObserver(connection);
+                var rows = await PreparedTransactionCommands.QueryAsync(connection, all, limit).ConfigureAwait(false);
+                return standby.WasInterrupted ? throw DatabaseOutages.Create(StandbyWaitObserver.Explanation) : rows[0];
             },
             token);
-
-    protected override Task ConfirmAsync(CancellationToken token) => database.VerifyAsync([], token);
 }
