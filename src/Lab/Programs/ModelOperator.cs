@@ -34,7 +34,7 @@ internal static class ModelOperator
 
     private static List<string> Resolve(ProgramWorld world, string id)
     {
-        if (world.LastDatabases is [var last, ..] && !last.TryProbe(world[id].Root.Id))
+        if (world.LastDatabases is [var database, ..] && !database.TryProbe(world[id].Root.Id))
         {
             return [];
         }
