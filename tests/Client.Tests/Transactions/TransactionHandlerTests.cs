@@ -242,8 +242,13 @@ public sealed class TransactionHandlerTests(GrainKeeperTestServer server)
             await http.Response.WriteAsync($"{error?.Message}");
         });
         var resource = new HookedResource { OnPrepare = () => _prepare() };
-        app.MapPost("/open", async http => await http.JoinTransactionAsync(
-            (branch, _) => Task.FromResult(branch.Enlist(resource)), new() { Continues = true }));
+        app.MapPost("/open", http => http.JoinTransactionAsync(EnlistAsync, new() { Continues = true }));
+
+        Task EnlistAsync(TransactionBuilder branch, CancellationToken token)
+        {
+            branch.Enlist(resource);
+            return Task.CompletedTask;
+        }
     }
 
     private sealed class Answering(Func<HttpResponseMessage> answer) : HttpMessageHandler
