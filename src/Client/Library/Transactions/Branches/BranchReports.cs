@@ -71,7 +71,7 @@ internal sealed class BranchReports(GrainKeeperClient client)
             if (_reportsInRow == MinReportsInRow && !reported.Contains(path))
             {
                 // A clock of the program may stand still.
-                using var timer = call.Session.Scheduler.Adopt(TimeProvider.System)
+                using var timer = call.Session.Scheduler.Adopt(ProgramContext.Time)
                     .CreateTimer(_ => call.Signal(), null, WatchDelay, Timeout.InfiniteTimeSpan);
                 call.Watch(ClientWatchKind.Data, path);
                 await call.ChangedAsync().ConfigureAwait(true);
