@@ -62,7 +62,8 @@ public sealed class OnePhaseTests(OnePhaseDatabase database)
     [InlineData(true)]
     public async Task Context_commits_its_saves(bool isNamed)
     {
-        var options = new DbContextOptionsBuilder().UseNpgsql(OnePhaseDatabase.TextOf(_link.Port));
+        var options = new DbContextOptionsBuilder().UseNpgsql(OnePhaseDatabase.TextOf(_link.Port))
+            .EnableServiceProviderCaching(false);
         await using var context = new Stock((isNamed ? options.UseGrainKeeperTransactions() : options).Options);
 
         await _client.Transactions.RunAsync(context, (transaction, _) =>
