@@ -81,7 +81,7 @@ internal sealed class MarkerWorker(IGrainKeeperClient client, ILastDatabase data
         }
 
         _lineage = cleanup.Lineage;
-        // After a rollback that nobody has declared, an operator needs the markers that the history lacks.
+        // After an undeclared rollback, an operator needs the markers that the history lacks.
         foreach (var keys in cleanup.Unneeded.GroupBy(key => ids.FindZxid(key)?.Epoch))
         {
             if (keys.Select(ids.FindZxid).MaxBy(zxid => zxid?.Value) is not { } last

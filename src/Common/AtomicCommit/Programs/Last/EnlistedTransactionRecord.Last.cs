@@ -10,8 +10,8 @@ internal sealed partial record EnlistedTransactionRecord
     public const string Last = "last";
 
     /// <summary>
-    /// The database whose local commit decides, or null. It prepares nothing, so it is none of the
-    /// <see cref="Databases"/>. The caller's record may name it before the delegation, and all keep it afterwards.
+    /// The database whose local commit decides, or null. It prepares nothing, so <see cref="Databases"/> omits it.
+    /// The caller's record may name it before the delegation, and all keep it afterwards.
     /// </summary>
     public DecidingDatabase? DecidedBy { get; init; }
 
